@@ -76,21 +76,28 @@ class RemoteContainer:
 
         await self.send(("tar", "-xmf", "-", *plain, "-C", folder or "."), packing(pack))
 
-    async def send(self, command: Sequence[str], feed: Feed) -> None:
-        """Run a command that reads what `feed` writes to its call. Raises CommandError."""
+    async def send(
+        self, command: Sequence[str], feed: Feed, take: Callable[[bytes], Awaitable[None]] | None = None
+    ) -> None:
+        """Run a command that reads what `feed` writes to its call. `take` gets its output. Raises
+        CommandError."""
         call = await self._start(*command, stdin=True)
 
         async def write() -> None:
             await feed(call)
             await call.write(api_pb2.ExecRequest(stdin_eof=True))
 
+        async def end() -> tuple[int, str]:
+            # A command that has failed reads no more, so the writing must not be waited for.
+            _raise_on_failure(*await _wait_for_exit(call, take or _discard))
+            return 0, ""
+
         try:
-            ending = asyncio.create_task(_wait_for_exit(call, _discard))
+            ending = asyncio.create_task(end())
             await _wait_for_both(asyncio.create_task(write()), ending)
-            code, complaint = await ending
+            await ending
         finally:
             call.cancel()
-        _raise_on_failure(code, complaint)
 
     async def download(self, source: str, target: Path) -> None:
         """Copy a file or directory from the container. Raises CommandError."""

@@ -42,6 +42,12 @@ HELPER_IMAGE = f"{SANDBOX_REPOSITORY}:1"
 #: A command that the howbelet runs for a container, whose image need not have tar. `pack PATH` writes an
 #: archive, and `unpack FOLDER` reads one. `list` names the VOLUMEs that end with the container.
 ARCHIVE, PACK, UNPACK, LIST = "/h9s/archive", "pack", "unpack", "list"
+#: `unpack` first writes the names that the volume has, each with a null byte, and this one if they are all.
+END_OF_NAMES = "."
+#: `replace` writes a line, and reads an archive whose folder `TOP` becomes the content of the pod's claim.
+REPLACE, TOP = "replace", "files"
+#: In the refusal of a command that is unknown, or that the pod may not run.
+NOT_FOR_TRANSFER = "is not meant for this transfer of files"
 
 #: Desktops mount disks below /run/media.
 _NO_DATA = re.compile(r"/(?:dev|proc|sys|(?:var/)?run(?!/media(?:/|$))|etc/localtime|etc/timezone)(?:/|$)")

@@ -11,7 +11,7 @@ import pytest
 
 from cluster.images.published import own_name
 from tests.e2e.support import Done, ForkedHowbectl, Howbectl
-from tests.waiting import TIMEOUT_SECONDS
+from tests.waiting import TIMEOUT_SECONDS, until
 
 pytestmark = pytest.mark.docker
 
@@ -128,3 +128,30 @@ async def test_unnamed_volumes_are_carried_over_kept_and_lent(options, project, 
     await project.up(db=f"{db}, environment: [CHANGED=1]", **others)
     assert (await project.shell("db", "cat /kept/rows /anonymous/rows")).split() == ["1", "2"]
     assert (await project.shell("fresh", "cat /kept/rows")).split() == ["3"]
+
+
+async def test_a_second_push_names_what_stays_or_replaces_it(project, tmp_path):
+    data = tmp_path / "data"
+    data.mkdir()
+    (data / "db").write_text("monday\n")
+    assert "keep" not in await project.up(app=f"image: {BUSYBOX}, volumes: [./data:/data]")
+    await project.shell("app", "echo rehearsal > /data/db-wal")
+    (data / "db").write_text("friday\n")
+
+    async def volume(*words: object) -> str:
+        done = await project.howbectl.run("volume", *map(str, words), "-n", project.name)
+        assert done.code == 0, done.err
+        return done.err
+
+    assert "does not have: db-wal." in await volume("push", "folder-data", data)
+    await volume("pull", "folder-data", tmp_path / "out")
+    assert "keep" not in await volume("push", "--replace", "folder-data", data)
+    assert "claim folder-data: db-wal." in await volume(
+        "pull", "--overwrite", "folder-data", tmp_path / "out"
+    )
+
+    async def seen() -> bool:
+        command = "exec", "-n", project.name, "deployment/app", "--", "sh", "-c", "ls -A /data; cat /data/db"
+        return (await project.howbectl.run(*command)).out.split() == ["db", "friday"]
+
+    await until(seen)

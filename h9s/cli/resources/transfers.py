@@ -3,7 +3,7 @@
 So the scheduler finds a node for a new claim, any kind of volume works, and it takes no other right than to
 run a pod with that claim.
 
-An archive is unpacked inside a container's root, never the machine's.
+An archive is unpacked inside a container's root, or into a new directory: never among the machine's files.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import os
 import posixpath
+import shlex
 import stat
 import sys
 import tarfile
@@ -29,19 +30,21 @@ from h9s.api import conditions, pods, replication, storage
 from h9s.cli.archives import NoProgramError, RemoteContainer, extract_member, packing
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.printers.tables import printable
+from h9s.cli.resources.leftovers import ClaimListing, not_written
 from h9s.client.updates import read_merge_write
 from h9s.compose import files
 from h9s.conventions import stack_volumes
-from h9s.conventions.stack_volumes import ARCHIVE, PACK, UNPACK
-from h9s.errors import NotFoundError, UnavailableError
+from h9s.conventions.stack_volumes import ARCHIVE, PACK, REPLACE, UNPACK
+from h9s.errors import ForbiddenError, NotFoundError, RefusedError, UnavailableError
 from h9s.syntax.quantity import byte_count, format_bytes
 
 if TYPE_CHECKING:
+    from h9s.cli.archives import Call, Feed
     from h9s.client.client import Client
 
 #: The claim is mounted in this folder, so that an archive has an entry for its owner and mode.
 PARENT = "/volume"
-_NAME = "files"
+_NAME = stack_volumes.TOP
 _NOBODY = 65534
 _POLL_SECONDS = 0.1
 #: For a pod that a killed howbectl has left.
@@ -63,28 +66,70 @@ class Transfer:
     #: What else decides where a new claim gets its volume: further claims, an affinity, a container's needs.
     placement: PodSpec = field(default_factory=PodSpec)
 
-    async def push(self, path: Path, holes: Collection[Path] = ()) -> None:
-        """Add a folder's content to the claim, or a single file. Of `holes`, only a mount point."""
+    async def push(self, path: Path, holes: Collection[Path] = (), *, replace: bool = False) -> None:
+        """Add a folder's content to the claim, or a single file, and warn of what stays beside it. Of
+        `holes`, only a mount point. `replace`: nothing stays, unless it fails; then everything does."""
+        listing, shown = ClaimListing(path), files.shown(path)
+        cure = f"`howbectl volume push --replace -n {self.namespace} {self.claim} {shlex.quote(shown)}`"
         total, entries, fingerprint = await asyncio.to_thread(_survey, path, holes)
         async with self.pod() as far:
             await self._make_room(total, entries)
-            with self._progress(f"pushing {files.shown(path)} to {self.claim}", total) as count:
+            with self._progress(f"pushing {shown} to {self.claim}", total) as count:
                 feed = packing(lambda archive: _add(archive, path, holes), count)
-                await far.send((ARCHIVE, UNPACK, PARENT), feed)
+                if replace:
+                    await self._replace(far, feed)
+                else:
+                    with _unless_whole(f"claim {self.claim}", f"push again, or run {cure}"):
+                        await far.send((ARCHIVE, UNPACK, PARENT), feed, listing.take)
+        if not replace and await asyncio.to_thread(path.is_dir):
+            if stay := str(listing.leftovers):
+                fact = f"claim {self.claim} keeps files that {shown} does not have: {stay}"
+                print_warning(printable(f"{fact}. Old files can spoil a database; {cure} removes them"))
+            elif not listing.is_complete:
+                fact = f"claim {self.claim} may keep files that {shown} does not have"
+                print_warning(printable(f"{fact}: its node cannot list them"))
         await self._record(fingerprint)
+
+    async def _replace(self, far: RemoteContainer, feed: Feed) -> None:
+        is_known = asyncio.Event()
+
+        async def take(_: bytes) -> None:
+            is_known.set()
+
+        async def feed_when_known(call: Call) -> None:
+            # The refusal of an older node would get lost while the files are sent.
+            await is_known.wait()
+            await feed(call)
+
+        try:
+            await far.send((ARCHIVE, REPLACE), feed_when_known, take)
+        except RefusedError as error:
+            if stack_volumes.NOT_FOR_TRANSFER not in error.message:
+                raise
+            raise CommandError(f"the node of claim {self.claim} has no --replace yet: upgrade it") from error
 
     async def pull(self, path: Path, *, is_file: bool) -> None:
         """Write the claim's content into a folder, or its single file to `path`."""
         name = stack_volumes.FILE if is_file else _NAME
         source = posixpath.join(PARENT, _NAME, name) if is_file else posixpath.join(PARENT, name)
 
+        shown, was_empty = files.shown(path), await asyncio.to_thread(files.is_empty, path)
+        pulled: set[Path] = set()
+
         def extract(archive: tarfile.TarFile, member: tarfile.TarInfo) -> None:
             if written := extract_member(archive, member, name, path):
                 _restore_attributes(written, member)
+                pulled.update(() if was_empty else [written])
 
         async with self.pod() as far:
-            with self._progress(f"pulling {self.claim} to {files.shown(path)}", 0) as count:
+            with (
+                _unless_whole(shown, "pull again, into an empty folder"),
+                self._progress(f"pulling {self.claim} to {shown}", 0) as count,
+            ):
                 await far.receive((ARCHIVE, PACK, source), extract, count)
+        if pulled and (stay := str(await asyncio.to_thread(not_written, path, pulled))):
+            fact = f"{shown} keeps files that did not come from claim {self.claim}: {stay}"
+            print_warning(printable(f"{fact}. Old files can spoil a database: pull into an empty folder"))
         await self._record(await asyncio.to_thread(files.fingerprint, path), is_pulled=True)
 
     @asynccontextmanager
@@ -211,6 +256,19 @@ class Transfer:
 
         yield count
         show(", done\n")
+
+
+@contextmanager
+def _unless_whole(place: str, cure: str) -> Iterator[None]:
+    """Warn if the block, which writes files one by one, fails or is interrupted."""
+    try:
+        yield
+    except (RefusedError, ForbiddenError, NoProgramError):
+        # These come before the first file.
+        raise
+    except BaseException:
+        print_warning(printable(f"{place} may now have only a part of the new files: {cure}"))
+        raise
 
 
 async def helpers_of(client: Client, namespace: str, claims: Collection[str]) -> list[Pod]:

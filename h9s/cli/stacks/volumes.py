@@ -22,6 +22,7 @@ from h9s.api.stacks import STACK_LABEL
 from h9s.cli.archives import NoProgramError, RemoteContainer
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.printers.tables import printable
+from h9s.cli.resources.leftovers import ClaimListing
 from h9s.cli.resources.transfers import PARENT, Transfer, wait_for_pod
 from h9s.compose import Conversion, Deployed, Folder, files
 from h9s.conventions import stack_volumes
@@ -181,8 +182,12 @@ class StackVolumes:
                 command = ARCHIVE, stack_volumes.PACK, path
                 await old.output(command, lambda piece: call.write(api_pb2.ExecRequest(stdin=piece)))
 
+            listing = ClaimListing(None)
             async with transfer.pod(posixpath.basename(path), folder) as new:
-                await new.send((ARCHIVE, stack_volumes.UNPACK, PARENT), feed)
+                await new.send((ARCHIVE, stack_volumes.UNPACK, PARENT), feed, listing.take)
+            if had := str(listing.leftovers):
+                fact = f"{container}: the volume {carry.claim} had files for {path} already ({had})"
+                print_warning(printable(f"{fact}, and those that the pod did not have stay"))
             if not self.quiet:
                 click.echo(f"{container}: its data in {path} is now in the volume {carry.claim}", err=True)
 

@@ -4,20 +4,25 @@ in an archive or a volume leads to the machine's files."""
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import posixpath
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Generator
 from contextlib import aclosing, asynccontextmanager
 from typing import Any
 
-from h9s.conventions.stack_volumes import LIST, PACK
+from h9s.conventions.stack_volumes import END_OF_NAMES, LIST, PACK
 from h9s.kubelet.child_process import run_program
 from h9s.kubelet.docker import pause_image
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.sandboxes import force_remove
+from h9s.kubelet.images.threads import steps_in_thread
 from h9s.kubelet.runtime import ExecOutput, RuntimeFailureError
 
+logger = logging.getLogger(__name__)
+
 _CHUNKS_AHEAD = 8
+_NAMES_BYTES = 64 * 1024
 _SYNC_SECONDS = 3600.0
 
 
@@ -50,12 +55,17 @@ class DockerArchive:
                     async for piece in pieces:
                         yield ExecOutput(piece)
             else:
+                volumes = await self._reachable_volumes()
+                for volume in volumes:
+                    async with aclosing(steps_in_thread(_names(volume))) as pieces:
+                        async for piece in pieces:
+                            yield ExecOutput(piece)
                 # An empty folder of the archive must not take the place of a file, nor the reverse.
                 query["noOverwriteDirNonDir"] = "1"
                 address = f"{self._address}/archive"
                 async with self._engine.stream("PUT", address, query=query, body=self._chunks()) as response:
                     await response.read()
-                await self._sync()
+                await _sync(volumes)
             self._code = 0
         except (RuntimeFailureError, OSError) as error:
             self._code = 1
@@ -94,16 +104,14 @@ class DockerArchive:
         while chunk := await self._input.get():
             yield chunk
 
-    async def _sync(self) -> None:
-        """Whoever has pushed files may delete their own. An engine on another machine is out of reach."""
-        for mount in await self._mounts():
-            source = mount["Source"]
-            if posixpath.dirname(mount["Destination"]) == self._path and await asyncio.to_thread(
-                os.access, source, os.R_OK
-            ):
-                ended = await run_program(["sync", "--file-system", source], seconds=_SYNC_SECONDS)
-                if ended.code:
-                    raise RuntimeFailureError("the files could not be written to the disk")
+    async def _reachable_volumes(self) -> list[str]:
+        """Where this machine has what is unpacked to. An engine on another machine is out of reach."""
+        return [
+            mount["Source"]
+            for mount in await self._mounts()
+            if posixpath.dirname(mount["Destination"]) == self._path
+            if await asyncio.to_thread(os.access, mount["Source"], os.R_OK)
+        ]
 
     async def write(self, data: bytes) -> None:
         if data and self._code is None:
@@ -124,3 +132,30 @@ class DockerArchive:
 
     async def close(self) -> None:
         """Nothing is open but in `output`."""
+
+
+async def _sync(volumes: list[str]) -> None:
+    """Whoever has pushed files may delete their own."""
+    for volume in volumes:
+        if (await run_program(["sync", "--file-system", volume], seconds=_SYNC_SECONDS)).code:
+            raise RuntimeFailureError("the files could not be written to the disk")
+
+
+def _names(volume: str) -> Generator[bytes, None, None]:
+    """All below the folder, in pieces, as `END_OF_NAMES` describes it. No link is followed."""
+    waiting, piece = [""], bytearray()
+    try:
+        while waiting:
+            folder = waiting.pop()
+            with os.scandir(os.path.join(volume, folder)) as entries:
+                for entry in entries:
+                    name = os.path.join(folder, entry.name)
+                    waiting += [name] if entry.is_dir(follow_symlinks=False) else []
+                    piece += os.fsencode(name) + b"\0"
+                    if len(piece) >= _NAMES_BYTES:
+                        yield bytes(piece)
+                        piece.clear()
+        piece += END_OF_NAMES.encode() + b"\0"
+    except OSError as error:
+        logger.warning("a push cannot name all files that stay: %s", error)
+    yield bytes(piece)

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from h9s.conventions.stack_volumes import LIST, PACK
+from h9s.conventions.stack_volumes import END_OF_NAMES, LIST, PACK
 from h9s.kubelet.runtime import ImagePullError
 from h9s.syntax.image_names import SANDBOX_REPOSITORY
 
@@ -45,7 +45,9 @@ def archive_command(verb: str, path: str = "") -> tuple[str, ...]:
         return ("true",)
     if verb == PACK:
         return "tar", "--create", f"--directory={Path(path).parent}", "--", Path(path).name
-    return "sh", "-c", 'tar --extract --numeric-owner --directory="$0" && sync --file-system "$0"/*', path
+    names = f"""find "$0"/* -mindepth 1 -printf '%P\\0' 2>/dev/null && printf '{END_OF_NAMES}\\0'"""
+    unpack = 'tar --extract --numeric-owner --directory="$0" && sync --file-system "$0"/*'
+    return "sh", "-c", f"{names}; {unpack}", path
 
 
 def command_line(image: str, command: Sequence[str], arguments: Sequence[str]) -> tuple[str, ...]:

@@ -46,9 +46,10 @@ from h9s.kubelet.runtime import (
     Runtime,
 )
 from h9s.kubelet.server.calls import Context, OwnGeneration, abort, require_apiserver
-from h9s.kubelet.server.streaming import drain_requests, relay, relay_exec
+from h9s.kubelet.server.streaming import drain_requests, relay, relay_exec, whole_input
 from h9s.kubelet.stats.reports import NodeReports
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
+from h9s.kubelet.volume_snapshots.pushes import Pushes
 from h9s.monitoring.metrics import REGISTRY
 
 #: How long calls in progress may continue when the server stops.
@@ -67,12 +68,14 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         is_secure: bool,
         reports: NodeReports | None = None,
         claim_users: ClaimUsers | None = None,
+        pushes: Pushes | None = None,
         image_id: Callable[[str, str], Awaitable[str]] | None = None,
     ) -> None:
         """`is_secure`: the port has TLS, and callers need a client certificate."""
         self._desired = desired
         self._reports = reports
         self._claim_users = claim_users
+        self._pushes = pushes
         self._image_id = image_id
         self._runtime = runtime
         self._clock = clock
@@ -104,7 +107,8 @@ class PodsServer(api_pb2_grpc.PodsServicer):
             if first is None or not first.start.command:
                 raise InvalidError("the first message of an exec must have start, with a command")
             if first.start.command[0] == stack_volumes.ARCHIVE:
-                await self._archive(first.start, requests, context)
+                is_replacing = first.start.command[1:] == [stack_volumes.REPLACE]
+                await (self._replace if is_replacing else self._archive)(first.start, requests, context)
                 return
             session = await self._start(first.start)
         except H9sError as error:
@@ -137,10 +141,31 @@ class PodsServer(api_pb2_grpc.PodsServicer):
                     if self._claim_users is not None:
                         await held.enter_async_context(self._claim_users.stopped(claim))
                 case _:
-                    raise RefusedError(f"pod {start.pod!r} is not meant for this transfer of files")
+                    raise RefusedError(f"pod {start.pod!r} {stack_volumes.NOT_FOR_TRANSFER}")
             await _relay_exec(
                 await self._runtime.exec(runs[-1].id, options), requests, context, keep_open=False
             )
+        if start.keep_open:
+            await asyncio.Event().wait()
+
+    async def _replace(
+        self, start: api_pb2.ExecRequest.Start, requests: AsyncIterator[api_pb2.ExecRequest], context: Context
+    ) -> None:
+        """The pod shows that the caller may write to the whole claim, and keeps its volume on this node."""
+        pod = self._pod(start.namespace, start.pod)
+        claim = next(storage.claim_names(pod), "")
+        runs = await self._runs(start.namespace, start.pod, start.container)
+        if self._pushes is None or not (runs and claim and stack_volumes.is_helper(pod)):
+            raise RefusedError(f"pod {start.pod!r} {stack_volumes.NOT_FOR_TRANSFER}")
+        await context.write(api_pb2.ExecResponse(stdout=b"\n"))
+        try:
+            await self._pushes.replace((start.namespace, claim), whole_input(requests))
+        except (H9sError, OSError) as error:
+            # A call that ends while its caller writes would only look broken.
+            await context.write(api_pb2.ExecResponse(stderr=str(error).encode(errors="replace")))
+            await context.write(api_pb2.ExecResponse(exit_code=1))
+        else:
+            await context.write(api_pb2.ExecResponse(exit_code=0))
         if start.keep_open:
             await asyncio.Event().wait()
 

@@ -18,6 +18,7 @@ import grpc.aio
 from h9s._pb import api_pb2
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.concurrency.time_limit import time_limit
+from h9s.errors import RefusedError
 from h9s.kubelet.runtime import ExecOutput, ExecSession
 
 #: How long to read from a caller before its error is sent.
@@ -52,6 +53,15 @@ async def drain_requests(requests: AsyncIterator[api_pb2.ExecRequest]) -> None:
                 pass
     except TimeoutError:
         return
+
+
+async def whole_input(requests: AsyncIterator[api_pb2.ExecRequest]) -> AsyncIterator[bytes]:
+    """The caller's input. Raises RefusedError if the call ends before the caller has said that it is all."""
+    async for request in requests:
+        if request.stdin_eof:
+            return
+        yield request.stdin
+    raise RefusedError("the input was cut short")
 
 
 async def _feed(session: ExecSession, requests: AsyncIterator[api_pb2.ExecRequest]) -> None:

@@ -12,11 +12,12 @@ import hashlib
 import os
 import re
 import shutil
-from collections.abc import AsyncGenerator, Callable
-from contextlib import aclosing, suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from contextlib import aclosing, closing, suppress
 from functools import partial
 from pathlib import Path
 
+from h9s.concurrency.tasks import cancel_and_wait
 from h9s.errors import DiskFullError, RefusedError, UnsupportedError
 from h9s.kubelet.images.threads import in_thread
 from h9s.kubelet.volume_snapshots.staging import LONGEST_PATH_BYTES
@@ -106,6 +107,20 @@ async def unpack(archive: Path, directory: Path, keeps_reserve: bool = True) -> 
     await _run("sync", "--file-system", str(directory), beside=beside)
 
 
+async def unpack_stream(archive: AsyncIterator[bytes], directory: Path, keeps_reserve: bool) -> None:
+    """As `unpack`, for an archive of a user: it sets no extended attributes, and tar starts no program to
+    decompress its input. Also raises what `archive` does."""
+    beside = directory if keeps_reserve else None
+    await in_thread(directory.mkdir, 0o700)
+    await _run(
+        *("tar", "--extract", "--numeric-owner", "--same-owner", "--same-permissions", "--ignore-zeros"),
+        *("--delay-directory-restore", "--warning=no-timestamp", "--file=-", f"--directory={directory}"),
+        beside=beside,
+        pieces=archive,
+    )
+    await _run("sync", "--file-system", str(directory), beside=beside)
+
+
 async def read(file: Path) -> AsyncGenerator[bytes, None]:
     """The file's content, read in a thread. Raises OSError."""
     with file.open("rb") as opened:
@@ -122,9 +137,9 @@ async def sha256(file: Path) -> str:
     return digest.hexdigest()
 
 
-async def _run(*command: str, beside: Path | None) -> None:
-    """Run a program that writes `beside`. Any complaint is a failure: tar only warns of an attribute that
-    it could not set. The program has ended when this returns or raises."""
+async def _run(*command: str, beside: Path | None, pieces: AsyncIterator[bytes] | None = None) -> None:
+    """Run a program that writes `beside`, and reads `pieces`. Any complaint is a failure: tar only warns of
+    an attribute that it could not set. The program has ended when this returns or raises."""
     check_space: Callable[[], None] = (
         (lambda: None) if beside is None else partial(require_space, beside.parent)
     )
@@ -132,7 +147,7 @@ async def _run(*command: str, beside: Path | None) -> None:
     try:
         process = await asyncio.create_subprocess_exec(
             *command,
-            stdin=asyncio.subprocess.DEVNULL,
+            stdin=asyncio.subprocess.DEVNULL if pieces is None else asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.DEVNULL,
             stderr=asyncio.subprocess.PIPE,
             # Without the user's TAR_OPTIONS, and with English messages.
@@ -143,6 +158,7 @@ async def _run(*command: str, beside: Path | None) -> None:
     assert process.stderr is not None
     # Only the first: a volume can cause a complaint for each of its files.
     complaint = asyncio.create_task(process.stderr.readuntil(b"\n"))
+    feeding = asyncio.create_task(_feed(process.stdin, pieces))
     try:
         while not (await asyncio.wait([complaint], timeout=_SPACE_CHECK_SECONDS))[0]:
             check_space()
@@ -153,12 +169,20 @@ async def _run(*command: str, beside: Path | None) -> None:
             raise RefusedError(f"{command[0]} has failed at a path that is too long")
         if code := await process.wait():
             raise RefusedError(f"{command[0]} has ended with code {code}")
+        await feeding
     finally:
-        complaint.cancel()
         if process.returncode is None:
             process.kill()
-        await asyncio.gather(complaint, return_exceptions=True)
+        await cancel_and_wait(complaint, feeding)
         await process.communicate()
+
+
+async def _feed(pipe: asyncio.StreamWriter | None, pieces: AsyncIterator[bytes] | None) -> None:
+    if pipe is not None and pieces is not None:
+        with closing(pipe):
+            async for piece in pieces:
+                pipe.write(piece)
+                await pipe.drain()
 
 
 def _failure(complaint: str) -> DiskFullError | RefusedError:

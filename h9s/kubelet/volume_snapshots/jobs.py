@@ -29,6 +29,7 @@ from h9s.kubelet.volume_snapshots import archives, transfer
 from h9s.kubelet.volume_snapshots.captures import Captures
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from h9s.kubelet.volume_snapshots.deliveries import Deliveries
+from h9s.kubelet.volume_snapshots.pushes import Pushes
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
 from h9s.kubelet.volumes import linux_mounts, local_path
 from h9s.kubelet.volumes.remove_tree import remove_tree
@@ -81,6 +82,7 @@ class Jobs:
         self._store = store
         self._users = users
         self.deliveries = Deliveries()
+        self.pushes = Pushes(context.client, store, users, self.opened)
         self._node_name = context.settings.node_name
 
     async def run(self, order: Order) -> None:

@@ -120,7 +120,7 @@ class VolumeSnapshotManager:
         """What a crash has left. That of a job which has begun again goes when the job ends."""
         busy = {uid for (uid, _), task in self._tasks.items() if not task.done()}
         for directory, uid in self._store.work_directories().items():
-            if uid not in busy:
+            if uid not in busy and uid not in self._jobs.pushes.busy:
                 await asyncio.to_thread(remove_tree, directory)
 
     async def _settle_volumes(self) -> None:

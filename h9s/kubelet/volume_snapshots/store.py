@@ -1,7 +1,7 @@
 """The files of snapshots on one node. They are beside the volumes, so that a rename moves content into one.
 
     .snapshots/archives/UID.tar    complete snapshots
-    .snapshots/work/UID.RANDOM/    what is being written for the snapshot or restore with this uid
+    .snapshots/work/UID.RANDOM/    what is being written for the snapshot, restore or push with this uid
     .snapshots/staging/VOLUME/     a copy of a volume, from which a snapshot or a backup is read
     .snapshots/scratch/            what a trial restore has downloaded
     .snapshots/unbound/VOLUME      marks a restored directory whose PersistentVolume may never be created
@@ -100,7 +100,7 @@ class VolumeSnapshotStore:
         if renameat2(_AT_FDCWD, bytes(content), _AT_FDCWD, bytes(volume), _RENAME_EXCHANGE):
             number = ctypes.get_errno()
             raise OSError(number, os.strerror(number), str(volume))
-        sync_paths(self.root)
+        sync_paths(volume.parent)
 
     def add_volume(self, content: Path, name: str) -> None:
         """Make `content` the directory of a volume that has no object yet, durably."""

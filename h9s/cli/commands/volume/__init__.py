@@ -7,6 +7,7 @@ if howbectl is gone.
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -17,7 +18,7 @@ from h9s._pb import meta_pb2
 from h9s._pb.core_pb2 import Pod, PodSpec
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec, ClaimSnapshot, ClaimSnapshotSpec
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import replication, snapshots, storage
+from h9s.api import pods, replication, snapshots, storage
 from h9s.cli.commands import delete, get
 from h9s.cli.commands.volume.orders import carry_out
 from h9s.cli.completion import complete_nodes
@@ -27,7 +28,8 @@ from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
 from h9s.client.served_objects import get_object
 from h9s.clock import now_timestamp
-from h9s.conventions import stack_volumes
+from h9s.conventions import restored_data, stack_volumes
+from h9s.errors import ForbiddenError
 from h9s.presentation.columns.snapshots import size_of
 from h9s.syntax.suggestions import suggestion
 
@@ -86,6 +88,10 @@ def restore(session: Session, snapshot: str, claim: str | None, node: str) -> No
             claim or (await get_object(client, ClaimSnapshot, snapshot, session.namespace)).spec.claim_name
         )
         spec = ClaimRestoreSpec(snapshot_name=snapshot, claim_name=_claim_name(target), node_name=node)
+        with suppress(ForbiddenError):
+            users = filter(pods.is_active, (await client.list(Pod, session.namespace)).items)
+            if kept := restored_data.beside(users, [restored_data.claim_place(spec.claim_name)]):
+                print_warning(printable(restored_data.mixture(kept)))
         return await carry_out(client, _restore_order(session, spec))
 
     done = session.run(work)
@@ -142,15 +148,20 @@ def move_claim(session: Session, claim: str, storage_class: str, node: str, quie
 @click.argument("claim")
 @click.argument("folder", type=click.Path(exists=True, resolve_path=True, path_type=Path))
 @click.option("--node", default="", shell_complete=complete_nodes, help="The node of a new volume.")
+@click.option("--replace", is_flag=True, help="Replace the whole content, and delete all other files.")
 @_timeout_option
 @_quiet_option
 @pass_session
-def push(session: Session, claim: str, folder: Path, node: str, timeout: float, quiet: bool) -> None:
+def push(
+    session: Session, claim: str, folder: Path, node: str, replace: bool, timeout: float, quiet: bool
+) -> None:
     """Copy the content of FOLDER into a claim, with owners and modes. Its pods stop meanwhile.
 
-    Files of the same names are replaced, and others stay. A claim that does not exist is created, and a stack
-    with a volume of that name takes it: that is how an installation moves to h9s. For the claim of a single
-    file, FOLDER is that file.
+    Files of the same names are replaced; others stay, and are named. For a database, add --replace: the
+    content is then swapped in one step, which needs room for both the old and the new files.
+
+    A claim that does not exist is created, and a stack with a volume of that name takes it: that is how an
+    installation moves to h9s. For the claim of a single file, FOLDER is that file.
     """
     from h9s.cli.resources.transfers import Transfer
     from h9s.cli.stacks.volumes import on_node
@@ -174,7 +185,7 @@ def push(session: Session, claim: str, folder: Path, node: str, timeout: float, 
             pushed = [n for n, each in claims.items() if stack_volumes.CONTENT in each.metadata.annotations]
             for other in () if node else pushed[:1]:
                 placement.volumes.add().persistent_volume_claim.claim_name = other
-        await Transfer(client, namespace, name, timeout, quiet, placement).push(folder)
+        await Transfer(client, namespace, name, timeout, quiet, placement).push(folder, replace=replace)
 
     session.run(work)
 
@@ -182,7 +193,9 @@ def push(session: Session, claim: str, folder: Path, node: str, timeout: float, 
 @volume_command.command("pull")
 @click.argument("claim")
 @click.argument("folder", type=click.Path(resolve_path=True, path_type=Path))
-@click.option("--overwrite", is_flag=True, help="Write into a FOLDER that has files, and replace those.")
+@click.option(
+    "--overwrite", is_flag=True, help="Write into a FOLDER that has files. Those of other names stay."
+)
 @_timeout_option
 @_quiet_option
 @pass_session

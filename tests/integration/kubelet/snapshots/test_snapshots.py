@@ -84,7 +84,9 @@ class Node:
         howbelet = await self.start()
         service = transfer.SnapshotsServer(self.client, self.store, node_name=self.name, is_secure=True)
         server = await serve(
-            PodsServer(howbelet.desired, self.runtime, clock=SystemClock(), is_secure=True),
+            PodsServer(
+                howbelet.desired, self.runtime, clock=SystemClock(), is_secure=True, pushes=self.pushes
+            ),
             MetricsServer(howbelet.usage, howbelet.usage_history, is_secure=True),
             address=f"127.0.0.1:{self.settings.port}",
             config=lambda: self.config,
@@ -97,8 +99,8 @@ class Node:
         howbelet = Howbelet(
             self.client, self.runtime, clock=SystemClock(), data_dir=self.folder, settings=self.settings
         )
-        assert howbelet.captures is not None
-        self.captures = howbelet.captures
+        assert howbelet.storage is not None
+        self.captures, self.pushes = howbelet.storage.captures, howbelet.storage.jobs.pushes
         self.plane.start(self.name, howbelet.run(await self.runtime.prepare()))
         return howbelet
 

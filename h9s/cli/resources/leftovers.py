@@ -1,0 +1,70 @@
+"""Names the files that a transfer leaves among those that it has written."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection
+from pathlib import Path
+
+from h9s.compose import files
+from h9s.conventions.stack_volumes import END_OF_NAMES
+
+_MOST_NAMED = 10
+#: What a database replays into the file beside it.
+_JOURNALS = ("-wal", "-journal", ".wal")
+
+
+class Leftovers:
+    """Of a folder that stays whole, only the folder is named."""
+
+    def __init__(self) -> None:
+        self._named: list[str] = []
+        self._count = 0
+
+    def add(self, name: str) -> None:
+        """Note a file. Journals come first, since they do the most harm."""
+        self._count += 1
+        names = sorted((*self._named, name), key=lambda each: (not each.endswith(_JOURNALS), each))
+        self._named = names[:_MOST_NAMED]
+
+    def __str__(self) -> str:
+        """Empty if nothing stays."""
+        more = self._count - len(self._named)
+        return ", ".join(self._named) + f" and {more} more" * bool(more)
+
+
+class ClaimListing:
+    """Reads the names that a node sends before it unpacks, and compares them with the local `folder`."""
+
+    def __init__(self, folder: Path | None) -> None:
+        """Without a folder, all that the claim has counts as a leftover."""
+        self._folder = folder
+        self._rest = b""
+        self.leftovers = Leftovers()
+        #: Older nodes send no names, and those without root may not be able to read all.
+        self.is_complete = False
+
+    async def take(self, piece: bytes) -> None:
+        """The next piece of the node's output."""
+        *names, self._rest = (self._rest + piece).split(b"\0")
+        for name in map(os.fsdecode, names):
+            if name == END_OF_NAMES:
+                self.is_complete = True
+            elif name != "lost+found" and self._stays(name):
+                self.leftovers.add(name.encode(errors="replace").decode())
+
+    def _stays(self, name: str) -> bool:
+        if self._folder is None:
+            return "/" not in name
+        path = self._folder / name
+        is_pushed = os.path.islink(path) or os.path.isfile(path) or os.path.isdir(path)
+        return not is_pushed and os.path.isdir(path.parent)
+
+
+def not_written(folder: Path, written: Collection[Path]) -> Leftovers:
+    """What a local folder has beside these paths. Raises InvalidError."""
+    found = Leftovers()
+    for name, path, _ in files.walk(folder):
+        if path not in written and path.parent in written:
+            found.add(name.encode(errors="replace").decode())
+    return found

@@ -1,0 +1,38 @@
+"""Which data of an application stays at its present state while a restore takes other data back. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+
+from h9s._pb.core_pb2 import Pod
+from h9s.api import pods, storage
+from h9s.conventions.stack_volumes import is_helper, may_hold_data
+
+
+def claim_place(name: str) -> str:
+    """What `data_of` calls a claim."""
+    return f"claim {name}"
+
+
+def data_of(pod: Pod) -> Iterator[str]:
+    """What the pod may write to and what outlives it, as messages name that."""
+    mounts = (mount for each in pods.all_containers(pod) for mount in each.volume_mounts)
+    written = {mount.name for mount in mounts if not mount.read_only}
+    for volume in () if is_helper(pod) else (each for each in pod.spec.volumes if each.name in written):
+        if volume.HasField("persistent_volume_claim"):
+            yield claim_place(volume.persistent_volume_claim.claim_name)
+        elif volume.HasField("nfs"):
+            yield f"NFS {storage.nfs_export(volume.nfs)}"
+        elif may_hold_data(volume.host_path.path):
+            yield f"host path {volume.host_path.path}"
+
+
+def beside(namespace_pods: Iterable[Pod], restored: Collection[str]) -> set[str]:
+    """The other data of the pods that write to any of `restored`."""
+    places = [set(data_of(pod)) for pod in namespace_pods]
+    return {place for own in places if not own.isdisjoint(restored) for place in own}.difference(restored)
+
+
+def mixture(kept: Iterable[str]) -> str:
+    """The warning about data that is not restored."""
+    return f"not restored, and so perhaps newer than the restored data: {', '.join(sorted(kept))}"

@@ -1,0 +1,103 @@
+"""`volume push --replace`: the caller's archive becomes the whole content of a volume.
+
+It is unpacked beside the volume while the pods run, and swapped with it in one step. So a broken connection,
+a full disk or a power cut leaves all of the old content, or all of the new.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from pathlib import Path
+
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
+from h9s.api import replication, storage
+from h9s.client.client import Client
+from h9s.conventions.stack_volumes import TOP
+from h9s.errors import DiskFullError, RefusedError
+from h9s.kubelet.images.threads import in_thread
+from h9s.kubelet.pods.claim_holds import ClaimKey
+from h9s.kubelet.volume_snapshots import archives
+from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
+from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
+from h9s.kubelet.volumes import linux_mounts
+from h9s.kubelet.volumes.remove_tree import remove_tree
+
+logger = logging.getLogger(__name__)
+
+#: In the file system of a replicated volume, beside the folder that pods get.
+_INCOMING = ".h9s-push"
+
+
+class Pushes:
+    """Those of one node. `opened`: gives the folder that a volume's pods use."""
+
+    def __init__(
+        self,
+        client: Client,
+        store: VolumeSnapshotStore,
+        users: ClaimUsers,
+        opened: Callable[[PersistentVolume], AbstractAsyncContextManager[Path]],
+    ) -> None:
+        self._client, self._store, self._users, self._opened = client, store, users, opened
+        #: The volumes that are being pushed to, after which their work directories are named.
+        self.busy: set[str] = set()
+
+    async def replace(self, claim: ClaimKey, archive: AsyncIterator[bytes]) -> None:
+        """`archive` has the new content in the folder `TOP`, and must raise if it is cut short. Raises
+        H9sError, OSError."""
+        volume = await self._volume(claim)
+        self._users.require_restartable(claim)
+        async with self._opened(volume) as directory, self._work_directory(volume, directory) as work:
+            for mount in linux_mounts.mounts_below(directory):
+                raise RefusedError(f"the content cannot be replaced while {mount} is a mount point")
+            try:
+                await archives.unpack_stream(archive, work / "new", not replication.is_replicated(volume))
+            except DiskFullError:
+                raise RefusedError(
+                    f"there is no room for the new files beside the old ones, so claim {claim[1]} is as it"
+                    " was: free disk space, or raise the request of a replicated claim"
+                ) from None
+            content = work / "new" / TOP
+            if await in_thread(content.is_symlink) or not await in_thread(content.is_dir):
+                raise RefusedError(f"the archive has no folder {TOP!r}")
+            async with self._users.stopped(claim):
+                await in_thread(self._store.exchange, content, directory)
+
+    async def _volume(self, claim: ClaimKey) -> PersistentVolume:
+        found = await self._client.get(PersistentVolumeClaim, claim[1], claim[0])
+        volume = await self._client.get(PersistentVolume, found.spec.volume_name)
+        is_own = storage.is_local_path(volume) or replication.is_replicated(volume)
+        if not (is_own and storage.refers_to(volume, found)):
+            raise RefusedError(
+                f"h9s has not made the volume of claim {claim[1]}, so it cannot swap its content: stop its"
+                " pods, empty it, and push without --replace"
+            )
+        return volume
+
+    @asynccontextmanager
+    async def _work_directory(self, volume: PersistentVolume, directory: Path) -> AsyncIterator[Path]:
+        """On the volume's file system, where no pod sees it. What a crash leaves of it goes when the howbelet
+        starts, or in a replicated volume with the next push."""
+        name = volume.metadata.name
+        if name in self.busy:
+            raise RefusedError("an earlier push is still ending: try again")
+        self.busy.add(name)
+        try:
+            if replication.is_replicated(volume):
+                work = directory.with_name(_INCOMING)
+                with suppress(FileNotFoundError):
+                    await in_thread(remove_tree, work)
+                await in_thread(work.mkdir, 0o700)
+            else:
+                work = await in_thread(self._store.new_work_directory, name)
+            try:
+                yield work
+            finally:
+                try:
+                    await in_thread(remove_tree, work)
+                except OSError as error:
+                    logger.warning("%s will be removed later: %s", work, error)
+        finally:
+            self.busy.discard(name)
