@@ -502,6 +502,7 @@ class BackupRestoreSpec(_message.Message):
     STORAGE_CLASS_NAME_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
     CONFIRMED_FIELD_NUMBER: _builtins.int
+    REACH_FIELD_NUMBER: _builtins.int
     backup_name: _builtins.str
     namespace: _builtins.str
     """What is restored: a namespace, or one stack or claim of it. Without a namespace: all volumes and images
@@ -520,6 +521,10 @@ class BackupRestoreSpec(_message.Message):
     """It begins when so many nodes are ready, or after ten minutes."""
     confirmed: _builtins.bool
     """Until this is set, it is only planned."""
+    @_builtins.property
+    def reach(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What the pods of a copy may connect to beside each other: namespaces, addresses, CIDR blocks, or "all"."""
+
     def __init__(
         self,
         *,
@@ -533,10 +538,11 @@ class BackupRestoreSpec(_message.Message):
         storage_class_name: _builtins.str = ...,
         nodes: _builtins.int = ...,
         confirmed: _builtins.bool = ...,
+        reach: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_name", b"backup_name", "claim_name", b"claim_name", "confirmed", b"confirmed", "copy_to", b"copy_to", "existing", b"existing", "namespace", b"namespace", "node_name", b"node_name", "nodes", b"nodes", "stack", b"stack", "storage_class_name", b"storage_class_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_name", b"backup_name", "claim_name", b"claim_name", "confirmed", b"confirmed", "copy_to", b"copy_to", "existing", b"existing", "namespace", b"namespace", "node_name", b"node_name", "nodes", b"nodes", "reach", b"reach", "stack", b"stack", "storage_class_name", b"storage_class_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

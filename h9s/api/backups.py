@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import re
 from collections.abc import Iterable
 
@@ -14,6 +15,10 @@ COMPLETE, PARTIAL, DAMAGED = "Complete", "Partial", "Damaged"
 PLANNED, SUCCEEDED = "Planned", "Succeeded"
 CLAIM, FOLDER, IMAGE = "Claim", "Folder", "Image"
 REPLACE, KEEP = "Replace", "Keep"
+#: Among what a copy may reach: it is not kept from anything.
+REACH_ALL = "all"
+#: How the step of a copy's plan begins that says what it reaches. Earlier versions have none, and no limits.
+REACHES = "the copy reaches"
 #: The schedule of a target that has none.
 NEVER = "never"
 #: Among the declared features of a node whose howbelet runs backup jobs.
@@ -60,6 +65,14 @@ def url_problem(url: str) -> str:
     if not _URL.fullmatch(url):
         return "must be s3:https://HOST/BUCKET, sftp:USER@HOST:/PATH, rest:https://HOST/ or an absolute path"
     return ""
+
+
+def address_block(text: str) -> str:
+    """An IPv4 address or network as a CIDR block; "" if it is neither."""
+    try:
+        return str(ipaddress.IPv4Network(text, strict=False))
+    except ValueError:
+        return ""
 
 
 def is_unfinished(backup: ClusterBackup) -> bool:

@@ -7,7 +7,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from h9s._pb import batch_pb2, config_pb2, core_pb2, rbac_pb2, services_pb2, volumes_pb2
+from h9s._pb import batch_pb2, config_pb2, core_pb2, networking_pb2, rbac_pb2, services_pb2, volumes_pb2
 from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s._pb.images_pb2 import LoadedImage
@@ -16,6 +16,7 @@ from h9s.api.kinds import ADMISSION_GROUP, ApiObject, M, is_custom_group, kind_o
 from h9s.api.objects import controller_of, object_name
 from h9s.api.patch.undo import new_from_old
 from h9s.api.rules.jobs import JOB_UID_LABELS
+from h9s.backups import isolation
 from h9s.backups.inventory import is_provisioned
 from h9s.client.operations import creation_order
 from h9s.conventions.stack_volumes import is_helper, may_hold_data
@@ -55,7 +56,7 @@ def select(saved: Sequence[ApiObject], spec: BackupRestoreSpec, remarks: list[st
     for each in inside:
         if _comes_by_itself(each, selecting):
             continue
-        if spec.copy_to and (why := _why_not_copied(each)):
+        if spec.copy_to and (why := _why_not_copied(each, is_isolated=isolation.is_isolated(spec))):
             remarks.append(f"leave out {object_name(each)}: {why}")
         else:
             chosen.append(each)
@@ -89,7 +90,9 @@ def _comes_by_itself(obj: ApiObject, selecting: set[str]) -> bool:
     )
 
 
-def _why_not_copied(obj: ApiObject) -> str:
+def _why_not_copied(obj: ApiObject, *, is_isolated: bool) -> str:
+    if isolation.is_policy(obj):
+        return "it says what the original may reach"
     if kind_of(obj).built_in_name == "Ingress":
         return "its hosts belong to the original"
     if isinstance(obj, config_pb2.Secret) and obj.type == _HELM_RELEASE:
@@ -97,6 +100,10 @@ def _why_not_copied(obj: ApiObject) -> str:
     for spec in _pod_specs(obj):
         if spec.host_network:
             return "it would take the original's ports on the machines"
+        if is_isolated and (path := isolation.socket_of(spec)):
+            return f"it could reach the original through {path}"
+        if is_isolated and (spec.host_pid or spec.host_ipc):
+            return "it could reach the original's processes on its machine"
         mounts = (mount for each in (*spec.init_containers, *spec.containers) for mount in each.volume_mounts)
         written = {mount.name for mount in mounts if not mount.read_only}
         for volume in spec.volumes:
@@ -192,7 +199,10 @@ def _make_copy(new: ApiObject, spec: BackupRestoreSpec, remarks: list[str]) -> N
         if port.host_port:
             remarks.append(f"do not publish port {port.host_port} of {object_name(new)}")
             port.ClearField("host_port")
-    if isinstance(new, rbac_pb2.RoleBinding):
+    if isinstance(new, networking_pb2.NetworkPolicy):
+        if isolation.is_isolated(spec) and isolation.narrow(new):
+            remarks.append(f"let {object_name(new)} allow connections only within the copy")
+    elif isinstance(new, rbac_pb2.RoleBinding):
         for subject in new.subjects:
             subject.namespace = spec.copy_to if subject.namespace == spec.namespace else subject.namespace
     elif isinstance(new, services_pb2.Service) and published_ports(new):
@@ -208,6 +218,12 @@ def _make_copy(new: ApiObject, spec: BackupRestoreSpec, remarks: list[str]) -> N
             outside.ClearField(field)
         new.spec.type = "ClusterIP"
         remarks.append(f"do not publish {object_name(new)}: its ports belong to the original")
+
+
+def ties_of(new: ApiObject, spec: BackupRestoreSpec) -> Iterator[str]:
+    """Warnings about what connects a renewed object with the original, if it is a copy."""
+    if spec.copy_to and new.metadata.namespace:
+        yield from isolation.ties(new, _pod_specs(new), spec.namespace)
 
 
 def give_up_addresses(service: services_pb2.Service) -> None:

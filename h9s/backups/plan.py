@@ -5,8 +5,8 @@ from __future__ import annotations
 import copy
 import hashlib
 from collections import Counter
-from collections.abc import Container, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from typing import cast
 
@@ -17,8 +17,9 @@ from h9s._pb.cluster_backups_pb2 import BackupPart, BackupRestore, ClusterBackup
 from h9s._pb.config_pb2 import Secret, ServiceAccount
 from h9s._pb.core_pb2 import Namespace, Node, Pod
 from h9s._pb.images_pb2 import LoadedImage
+from h9s._pb.networking_pb2 import Ingress, NetworkPolicy
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s._pb.services_pb2 import Service
+from h9s._pb.services_pb2 import Endpoints, Service
 from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api import backups, loaded_images, replication, storage, tokens
@@ -27,10 +28,11 @@ from h9s.api.loaded_images import size_text
 from h9s.api.objects import controller_of, new_controller_ref, object_name
 from h9s.api.patch.undo import new_from_old, restored
 from h9s.apiserver.allocations import required_allocations
-from h9s.backups import objects
+from h9s.backups import isolation, objects
 from h9s.backups.inventory import Group, groups_of, is_awaited, is_provisioned, node_problem, uses
 from h9s.backups.state import SavedState
 from h9s.client import operations
+from h9s.conventions import restored_data
 from h9s.errors import RefusedError
 from h9s.placement import filters
 from h9s.placement.node import observed_node
@@ -54,6 +56,9 @@ class Present:
     #: Those that an earlier attempt has made.
     orders: Mapping[str, ClaimRestore]
     pods: Sequence[Pod] = ()
+    #: For a copy: the policies of its namespace, and where the API is.
+    policies: Sequence[NetworkPolicy] = ()
+    api: Endpoints = field(default_factory=Endpoints)
 
 
 @dataclass
@@ -131,6 +136,9 @@ class Plan:
             raise RefusedError(
                 f"there is no class {self._spec.storage_class_name!r} of local or replicated volumes"
             )
+        self._warnings: list[str] = []
+        if self._spec.copy_to and not self._spec.claim_name:
+            self._isolate(chosen)
         for saved in chosen:
             self._add(saved, present.objects.get(saved.metadata.uid))
         pods = state.of(Pod)
@@ -140,11 +148,49 @@ class Plan:
         groups.sort(key=lambda it: (not self._settled_on(it), it.parts[0].node_name not in present.nodes))
         #: Those of each belong to the same pods.
         self.groups = [placed for group in groups if (placed := self._place(group))]
+        self.steps += [*self._warnings, *self._mixtures(pods)]
+
+    def _isolate(self, chosen: Sequence[ApiObject]) -> None:
+        """The copy's policy is the first of the writes, so that no pod starts without it."""
+        spec, present = self._spec, self._present
+        policy = isolation.policy_of(spec, present.api)
+        current = next((it for it in present.policies if it.metadata.name == policy.metadata.name), None)
+        self.steps.append(isolation.summary(spec))
+        if not isolation.is_isolated(spec):
+            self.writes += [] if current is None else [[operations.delete(current)]]
+            return
+        if current is None:
+            isolation.require_no_strangers(spec, chosen, present.pods)
+        self.writes.append([operations.create(policy) if current is None else operations.update(policy)])
+        copied = {it.metadata.name for it in chosen if isinstance(it, NetworkPolicy)}
+        staying = (
+            it for it in present.policies if spec.existing == backups.KEEP or it.metadata.name not in copied
+        )
+        original: list[ApiObject] = [*self._state.of(Ingress), *self._state.of(Pod)]
+        original = [it for it in original if it.metadata.namespace == spec.namespace]
+        self._warnings += isolation.gaps(present.nodes.values(), staying, original)
+
+    def _mixtures(self, saved_pods: Sequence[Pod]) -> Iterator[str]:
+        """Name the data that stays as it is: that of the same pods, and the claims of a whole namespace."""
+        spec = self._spec
+        for namespace in sorted({namespace for namespace, _ in self._deliveries}):
+            parts = (each.part for key, each in self._deliveries.items() if key[0] == namespace)
+            delivered = set(map(restored_data.place_of, parts))
+            users = [it for it in self._present.pods if it.metadata.namespace == (spec.copy_to or namespace)]
+            users += [it for it in saved_pods if it.metadata.namespace == namespace and not spec.copy_to]
+            kept = restored_data.beside(users, delivered)
+            claims = {restored_data.claim_place(name) for home, name in self._places if home == namespace}
+            kept = {it for it in kept if it in claims or not it.startswith(restored_data.claim_place(""))}
+            if spec.namespace and not (spec.stack or spec.claim_name):
+                kept |= claims - delivered
+            if kept:
+                yield f"warning: in namespace {spec.copy_to or namespace}, {restored_data.mixture(kept)}"
 
     def _add(self, saved: ApiObject, current: ApiObject | None) -> None:
         if current is not None and current.metadata.HasField("deletion_timestamp") and self._spec.namespace:
             raise RefusedError(f"{object_name(current)} is being deleted: wait until it is gone")
         new = objects.renewed(saved, self._spec, self.steps)
+        self._warnings += objects.ties_of(new, self._spec)
         if current is None and not self._spec.namespace:
             return
         if isinstance(saved, PersistentVolumeClaim):

@@ -29,7 +29,8 @@ from h9s._pb.core_pb2 import Namespace, Node, Pod
 from h9s._pb.images_pb2 import LoadedImage
 from h9s._pb.meta_pb2 import OwnerReference
 from h9s._pb.network_pb2 import Allocation
-from h9s._pb.services_pb2 import Service
+from h9s._pb.networking_pb2 import NetworkPolicy
+from h9s._pb.services_pb2 import Endpoints, Service
 from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api import backups, snapshots, storage
@@ -47,6 +48,7 @@ from h9s.client.client import Client
 from h9s.client.images import name_images
 from h9s.client.updates import read_merge_write
 from h9s.concurrency.bounded import gather_bounded
+from h9s.conventions.gateways import API_NAMESPACE, API_SERVICE
 from h9s.errors import (
     AdmissionError,
     DamagedError,
@@ -164,6 +166,7 @@ class Restoration:
 
     async def _present(self, chosen: Sequence[ApiObject]) -> Present:
         current = zip(chosen, await gather_bounded(map(self._current, chosen)), strict=True)
+        copy_to = self._restore.spec.copy_to
         return Present(
             {saved.metadata.uid: each for saved, each in current if each is not None},
             await self._by_name(Node),
@@ -172,6 +175,8 @@ class Restoration:
             await self._by_name(Allocation),
             await self._orders(),
             (await self._client.list(Pod)).items,
+            policies=(await self._client.list(NetworkPolicy, copy_to)).items if copy_to else (),
+            api=(await self._client.look_up(Endpoints, API_SERVICE, API_NAMESPACE))[0] or Endpoints(),
         )
 
     async def _current(self, saved: ApiObject) -> ApiObject | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 
+from h9s._pb.cluster_backups_pb2 import BackupPart
 from h9s._pb.core_pb2 import Pod
 from h9s.api import pods, storage
 from h9s.conventions.stack_volumes import is_helper, may_hold_data
@@ -12,6 +13,18 @@ from h9s.conventions.stack_volumes import is_helper, may_hold_data
 def claim_place(name: str) -> str:
     """What `data_of` calls a claim."""
     return f"claim {name}"
+
+
+def place_of(part: BackupPart) -> str:
+    """What `data_of` calls a part of a backup."""
+    if "/" not in part.name:
+        return claim_place(part.name)
+    source = part.source
+    return (
+        f"NFS {storage.nfs_export(source.nfs)}"
+        if source.HasField("nfs")
+        else f"host path {source.host_path.path}"
+    )
 
 
 def data_of(pod: Pod) -> Iterator[str]:
@@ -35,4 +48,4 @@ def beside(namespace_pods: Iterable[Pod], restored: Collection[str]) -> set[str]
 
 def mixture(kept: Iterable[str]) -> str:
     """The warning about data that is not restored."""
-    return f"not restored, and so perhaps newer than the restored data: {', '.join(sorted(kept))}"
+    return f"this stays as it is, and may not fit the restored data: {', '.join(sorted(kept))}"

@@ -228,14 +228,24 @@ def test_a_namespace_is_copied_replaced_and_brought_back(site):
 
     site.write("tuesday")
     site.ok("patch secret login -p", '{"stringData": {"word": "other"}}')
-    site.ok("backup restore monday --as copy")
+    plan = site.ok("backup restore monday --as copy --reach mail --reach 192.0.2.7")
+    assert "the copy reaches only itself, mail, 192.0.2.7, the DNS and the API" in plan
+    assert "on nodes that cannot enforce network policies: n1" in plan
     site.namespace = "copy"
+    own, api, *_ = site.get("networkpolicy h9s-copy")["spec"]["egress"]
+    assert (own["to"][0], own["to"][2]) == ({"podSelector": {}}, {"ipBlock": {"cidr": "192.0.2.7/32"}})
+    assert api["to"] == [{"ipBlock": {"cidr": "127.0.0.1/32"}}]
     assert site.starts() == "monday monday."
     assert site.get("cronjob mail")["spec"]["suspend"]
     assert site.get("ingresses")["items"] == []
     assert site.get("service db")["spec"]["type"] == "ClusterIP"
 
     site.namespace = "shop"
+    site.ok("backup restore monday --as copy --keep-existing")
+    assert len(site.get("networkpolicy h9s-copy -n copy")["spec"]["egress"][0]["to"]) == 1
+    assert "restored data: claim log-db-0" in site.ok(
+        "backup restore monday --claim data-db-0 --replace --dry-run"
+    )
     assert "say --replace" in site.fails("backup restore monday")
     site.ok("delete ingress db")
     assert "create ingress" in site.ok("backup restore monday --keep-existing")

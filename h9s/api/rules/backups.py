@@ -6,7 +6,7 @@ from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBack
 from h9s.api import backups, rules
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
-from h9s.syntax import cron_schedules
+from h9s.syntax import cron_schedules, names
 
 _DEFAULTS = {
     "keep_daily": 7,
@@ -61,6 +61,13 @@ def restore_errors(restore: BackupRestore) -> FieldErrors:
     if spec.copy_to:
         errors += check.dns_label("spec.copyTo", spec.copy_to)
         errors += check.error("spec.copyTo", "must be another namespace" * (spec.copy_to == spec.namespace))
+    if spec.reach and (spec.claim_name or not spec.copy_to):
+        errors += check.error("spec.reach", "is only for the copy of a namespace or a stack")
+    for index, each in enumerate(spec.reach):
+        if not backups.address_block(each) and names.dns_label_problem(each):
+            errors += check.error(
+                f"spec.reach[{index}]", "must be a namespace, an IPv4 address or block, or all"
+            )
     errors += check.enum("spec.existing", spec.existing, ("", backups.REPLACE, backups.KEEP))
     errors += check.subdomain("spec.nodeName", spec.node_name)
     return errors + check.subdomain("spec.storageClassName", spec.storage_class_name)

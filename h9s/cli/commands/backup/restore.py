@@ -13,7 +13,7 @@ from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupRestoreSpec, Cluste
 from h9s.api import backups
 from h9s.cli.commands.backup.waiting import run, until
 from h9s.cli.completion import complete_nodes
-from h9s.cli.errors import CommandError
+from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.options import command, pass_session
 from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
@@ -31,8 +31,12 @@ _ENDS = (backups.SUCCEEDED, backups.FAILED)
 @click.option("--stack", metavar="NAME", help="Only this stack.")
 @click.option("--claim", "claim_name", metavar="NAME", help="Only this claim.")
 @click.option("--lost", is_flag=True, help="All volumes and images that a restored cluster still lacks.")
+@click.option("--as", "copy_to", metavar="NAMESPACE", help="Make a copy there, which reaches only itself.")
 @click.option(
-    "--as", "copy_to", metavar="NAMESPACE", help="Make a copy there, which the outside cannot reach."
+    "--reach",
+    metavar="WHAT",
+    multiple=True,
+    help="Let the copy also connect to this namespace, address or CIDR block, or to all.",
 )
 @click.option(
     "--replace", is_flag=True, help="Replace the data of claims that exist, and objects that differ."
@@ -57,7 +61,8 @@ def restore_command(
     """Restore the namespace that -n names, or one stack or claim. It shows its plan first.
 
     Nothing changes before all data has arrived, and objects that the backup does not have stay. A copy has
-    no Ingresses or published ports, and its CronJobs are suspended. A stack keeps its name.
+    no Ingresses or published ports, its CronJobs are suspended, and a network policy keeps it from the
+    original and everything else. A stack keeps its name.
     """
     if "" in fields.values():
         raise UsageError("a name is empty")
@@ -69,10 +74,16 @@ def restore_command(
         raise UsageError("say what to restore: --namespace, --stack or --claim, or else only --lost")
     if replace and keep_existing:
         raise UsageError("--replace and --keep-existing exclude each other")
+    has_pods = bool(spec.copy_to) and not spec.claim_name
+    if spec.reach and not has_pods:
+        raise UsageError("--reach is for the copy of a namespace or a stack: it needs --as")
     runner = click.get_current_context().with_resource(asyncio.Runner())
     planned = run(session, lambda client: _plan(client, spec, joins=lost and not dry_run), runner)
     for step in planned.status.steps:
         click.echo(printable(step))
+    is_known = any(step.startswith(backups.REACHES) for step in planned.status.steps)
+    if has_pods and planned.status.phase != backups.FAILED and not is_known:
+        print_warning("the server that restores is too old to keep the copy from the original: upgrade it")
     asks = replace and not yes and sys.stdin.isatty()
     goes_on = planned.status.phase != backups.FAILED and not dry_run and (not asks or click.confirm("Go on?"))
     ended = run(session, lambda client: _finish(client, planned, goes_on=goes_on), runner)

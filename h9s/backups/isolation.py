@@ -1,0 +1,215 @@
+"""Keeps a copy of a namespace away from its original. Pure; raises RefusedError.
+
+A copy has the original's passwords, and often its addresses. So it gets a NetworkPolicy that lets its pods
+connect only to each other. Policies add up, so the copied ones are narrowed too. What no policy covers is
+left out of the copy, or named in its plan.
+"""
+
+from __future__ import annotations
+
+import base64
+import ipaddress
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
+
+from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec
+from h9s._pb.config_pb2 import Secret
+from h9s._pb.core_pb2 import Node, Pod, PodSpec
+from h9s._pb.networking_pb2 import Ingress, NetworkPolicy, NetworkPolicyPeer
+from h9s._pb.services_pb2 import Endpoints
+from h9s._pb.volumes_pb2 import Volume
+from h9s.api import backups, conditions, pods, storage
+from h9s.api.components import SERVICE_PROXY_READY
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.manifests.codec import to_dict
+from h9s.api.objects import object_name
+from h9s.api.stacks import STACK_LABEL
+from h9s.backups.records import at_most
+from h9s.conventions.stack_volumes import may_hold_data
+from h9s.errors import RefusedError
+from h9s.stacks.members import plain_name, stack_of
+
+_POLICY = "h9s-copy"
+_NAMESPACE_LABEL = "kubernetes.io/metadata.name"
+_SOCKETS = re.compile(r"/(?:var/)?run(?!/media(?:/|$))(?:/|$)|.*\.sock$")
+#: Where the name of a namespace is no address, or is repeated from elsewhere in the object.
+_SKIPPED = frozenset(
+    {"labels", "matchLabels", "selector", "image", "managedFields", "status"}
+    | {"kubectl.kubernetes.io/last-applied-configuration"}
+)
+_MOST_NAMED = 10
+
+
+def is_isolated(spec: BackupRestoreSpec) -> bool:
+    """Whether the restore makes a copy that has pods, and is not told to let them reach everything."""
+    return bool(spec.copy_to) and not spec.claim_name and backups.REACH_ALL not in spec.reach
+
+
+def policy_name(spec: BackupRestoreSpec) -> str:
+    """Stacks that are copied into one namespace have one each."""
+    return f"{_POLICY}-{plain_name(spec.stack)}" if spec.stack else _POLICY
+
+
+def is_policy(obj: ApiObject) -> bool:
+    """Whether it is the policy of a copy."""
+    return isinstance(obj, NetworkPolicy) and f"{obj.metadata.name}-".startswith(f"{_POLICY}-")
+
+
+def policy_of(spec: BackupRestoreSpec, api: Endpoints) -> NetworkPolicy:
+    """`api`: those of the API's Service. Databases elect their primaries there, and the roles of a copy hold
+    only in its own namespace."""
+    policy = NetworkPolicy()
+    policy.metadata.name, policy.metadata.namespace = policy_name(spec), spec.copy_to
+    policy.spec.policy_types.append("Egress")
+    policy.spec.pod_selector.SetInParent()
+    policy.spec.pod_selector.match_labels.update({STACK_LABEL: spec.stack} if spec.stack else {})
+    peers = policy.spec.egress.add().to
+    peers.add().pod_selector.SetInParent()
+    for each in spec.reach:
+        if block := backups.address_block(each):
+            peers.add().ip_block.cidr = block
+        else:
+            peers.add().namespace_selector.match_labels[_NAMESPACE_LABEL] = each
+    for subset in api.subsets:
+        rule = policy.spec.egress.add()
+        for address in sorted(each.ip for each in (*subset.addresses, *subset.not_ready_addresses)):
+            rule.to.add().ip_block.cidr = str(ipaddress.ip_network(address))
+        for port in subset.ports:
+            rule.ports.add(protocol="TCP").port.int_value = port.port
+    return policy
+
+
+def narrow(policy: NetworkPolicy) -> bool:
+    """Let a copied policy allow connections only within its namespace, in place. False if it did so."""
+    if not _leads_out(policy):
+        return False
+    for rule in list(policy.spec.egress):
+        inside = [
+            NetworkPolicyPeer(pod_selector=each.pod_selector)
+            for each in rule.to or [NetworkPolicyPeer()]
+            if not each.HasField("ip_block")
+        ]
+        if inside:
+            del rule.to[:]
+            rule.to.extend(inside)
+        else:
+            policy.spec.egress.remove(rule)
+    return True
+
+
+def _leads_out(policy: NetworkPolicy) -> bool:
+    return "Egress" in policy.spec.policy_types and any(
+        not rule.to or any(to.HasField("ip_block") or to.HasField("namespace_selector") for to in rule.to)
+        for rule in policy.spec.egress
+    )
+
+
+def socket_of(spec: PodSpec) -> str:
+    """A host path through which the pod can talk to other programs of its machine, even if it is read-only;
+    "" if it has none."""
+    paths = (each.host_path for each in spec.volumes)
+    return next((each.path for each in paths if each.type == "Socket" or _SOCKETS.match(each.path)), "")
+
+
+def require_no_strangers(spec: BackupRestoreSpec, chosen: Sequence[ApiObject], found: Iterable[Pod]) -> None:
+    """Raise RefusedError if a new policy would cut off pods that do not come from the copied objects."""
+    own = tuple(f"{each.metadata.name}-" for each in chosen if each.metadata.namespace)
+    strangers = [
+        pod.metadata.name
+        for pod in filter(pods.is_active, found)
+        if pod.metadata.namespace == spec.copy_to and spec.stack in ("", stack_of(pod))
+        if not f"{pod.metadata.name}-".startswith(own)
+    ]
+    if strangers:
+        raise RefusedError(
+            f"a copy reaches only itself, and so would the other pods of namespace {spec.copy_to} "
+            f"({_some(strangers)}): choose a new namespace, or say --reach {backups.REACH_ALL}"
+        )
+
+
+def summary(spec: BackupRestoreSpec) -> str:
+    """The first step of a copy's plan."""
+    if not is_isolated(spec):
+        return f"{backups.REACHES} all that the original does, and the original itself"
+    more = "".join(f", {each}" for each in spec.reach)
+    cure = f"--reach allows more, and so does deleting networkpolicy/{policy_name(spec)}"
+    return f"{backups.REACHES} only itself{more}, the DNS and the API; {cure}"
+
+
+def gaps(nodes: Iterable[Node], others: Iterable[NetworkPolicy], original: Sequence[ApiObject]) -> list[str]:
+    """Warnings about the ways around the copy's policy. `others`: the policies in its namespace that the
+    restore does not write. `original`: the Ingresses and pods of the original."""
+    unprotected = [
+        node.metadata.name
+        for node in nodes
+        # Only nodes with the cluster's pod network report on it.
+        if not all(
+            conditions.get(node.status.conditions, it) for it in (SERVICE_PROXY_READY, "NetworkUnavailable")
+        )
+    ]
+    on_machines = [
+        each
+        for each in original
+        if isinstance(each, Ingress) or (isinstance(each, Pod) and each.spec.host_network)
+    ]
+    found = {
+        "nothing keeps the copy from the original on nodes that cannot enforce network policies": unprotected,
+        "these policies of the copy's namespace may let it reach more": [
+            each.metadata.name for each in others if _leads_out(each) and not is_policy(each)
+        ],
+        "a pod always reaches its own machine, where the original may answer through": [
+            *map(object_name, on_machines)
+        ],
+    }
+    return [f"warning: {text}: {_some(names)}" for text, names in found.items() if names]
+
+
+def ties(new: ApiObject, specs: Iterable[PodSpec], namespace: str) -> Iterator[str]:
+    """Warnings about what still connects a copied object with the original in `namespace`. `specs`: those of
+    its pods. No value is repeated, since it may be a password."""
+    name = object_name(new)
+    if places := list(_mentions(_content(new), re.escape(namespace), "")):
+        yield f"warning: {name} names the namespace {namespace} in {_some(places)}"
+    if shared := [place for spec in specs for each in spec.volumes if (place := _shared_files(each))]:
+        yield f"warning: {name} reads the original's files in {_some(shared)}"
+    if kind_of(new).is_custom:
+        yield f"warning: an operator in another namespace acts on {name}, and is not kept from the original"
+
+
+def _shared_files(volume: Volume) -> str:
+    if volume.HasField("nfs"):
+        return storage.nfs_export(volume.nfs)
+    return volume.host_path.path if may_hold_data(volume.host_path.path) else ""
+
+
+def _content(new: ApiObject) -> dict[str, Any]:
+    content = to_dict(new)
+    for key in (
+        ("data",) if isinstance(new, Secret) else ("binaryData",) if not kind_of(new).is_custom else ()
+    ):
+        encoded = content.get(key, {}).items()
+        content[key] = {name: base64.b64decode(value).decode(errors="replace") for name, value in encoded}
+    return content
+
+
+def _mentions(value: object, namespace: str, path: str) -> Iterator[str]:
+    """The paths of the texts that have the namespace in a host name or after the word, or that are it."""
+    if isinstance(value, dict):
+        for key in sorted(value.keys() - _SKIPPED):
+            yield from _mentions(value[key], namespace, f"{path}.{key}".lstrip("."))
+    elif isinstance(value, list):
+        for index, item in enumerate(value):
+            label = item.get("name", index) if isinstance(item, dict) else index
+            yield from _mentions(item, namespace, f"{path}[{label}]")
+    elif isinstance(value, str):
+        before = r"[\w*)}]\.|(?i:namespaces?)\W{1,4}|-n "
+        # Objects, containers and users are often called like their namespace.
+        is_name = path.endswith((".name", "Name", ".hostname"))
+        whole = "" if is_name else rf"|^{namespace}$"
+        if re.search(rf"(?:{before}){namespace}(?![\w-])|(?<![\w-]){namespace}\.svc{whole}", value):
+            yield path
+
+
+def _some(names: Sequence[str]) -> str:
+    return ", ".join(at_most(names, _MOST_NAMED))
