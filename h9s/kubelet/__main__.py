@@ -187,6 +187,7 @@ async def _start_server(howbelet: Howbelet, info: RuntimeInfo) -> grpc.aio.Serve
         is_secure=is_secure,
         reports=NodeReports(context, info, howbelet.known_pods, howbelet.usage),
         claim_users=howbelet.claim_users,
+        pushes=howbelet.storage.jobs.pushes if howbelet.storage else None,
         image_id=howbelet.image_id,
     )
     store = VolumeSnapshotStore(Path(settings.local_path_directory))
