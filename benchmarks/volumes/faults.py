@@ -10,7 +10,8 @@ from dataclasses import dataclass
 
 from benchmarks.report import Result, at_most, median
 from benchmarks.volumes.records import NAME, applied, await_objects, is_whole, mounted_on
-from cluster.lab.bare.postgres import CommitRecorder, postgres_manifest, recording_commits
+from cluster.lab.bare.commits import CommitRecorder
+from cluster.lab.bare.postgres import postgres_manifest, recording_commits
 from cluster.lab.bare.volume_cluster import TIMEOUT, VolumeCluster, make_leader
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.replication_pb2 import ReplicatedVolume
@@ -28,7 +29,7 @@ _POWER = "power cut of {}, until {}"
 _LEADER, _FOLLOWER, _COMMIT = "Raft's leader", "a follower", "the next commit"
 _PAUSE = "pause of writes when the second copy is lost"
 _DRAIN = "drain, from the old container's end to the new one's start"
-_AIMS = {_PAUSE: 6.0, _DRAIN: 3.0} | {_POWER.format(role, _COMMIT): 30.0 for role in (_LEADER, _FOLLOWER)}
+_AIMS = {_PAUSE: 6.0, _DRAIN: 3.0} | {_POWER.format(role, _COMMIT): 12.0 for role in (_LEADER, _FOLLOWER)}
 
 
 @dataclass(frozen=True)

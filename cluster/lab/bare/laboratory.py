@@ -14,7 +14,7 @@ from cluster.lab.bare.root import DISK_IMAGE, new_files
 from cluster.lab.bare.system import provide_system
 from cluster.lab.guests.guest import Guest
 from cluster.lab.guests.qemu import QemuGuest
-from cluster.lab.guests.uml import UmlGuest
+from cluster.lab.guests.uml import UmlGuest, share_cores
 from cluster.lab.hosts import Hosts
 from cluster.lab.machines import Machine, MachineError, create_control_groups, limit_control_group
 from cluster.lab.topology import NEIGHBOUR
@@ -84,6 +84,7 @@ class BareLaboratory(Hosts):
     def start_host(self, name: str) -> None:
         """Start a host and wait until Docker answers. Other services may still be starting."""
         self.start_machine(name)
+        share_cores(self._machines.values())
         is_guest = self.topology.host(name).guest
         deadline = _CLOCK.monotonic() + (_GUEST_BOOT_SECONDS if is_guest else _BOOT_SECONDS)
         # Looking again and again would slow a guest down.
@@ -98,6 +99,12 @@ class BareLaboratory(Hosts):
                     said = self.journal(name) if has_journal else tail(self.layout.log_file(name))
                     raise MachineError(f"{name} does not start: {error.message}\n{said}") from error
             time.sleep(0.3 if is_guest else 0.05)
+
+    def stop_host(self, name: str) -> bool:
+        """Also gives a guest's core to the others."""
+        ran = super().stop_host(name)
+        share_cores(self._machines.values())
+        return ran
 
     def await_boot(self, name: str) -> None:
         """Wait until all enabled services of a host have started. Raises MachineError if one has failed."""

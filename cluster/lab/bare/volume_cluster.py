@@ -79,11 +79,12 @@ class VolumeCluster:
 
 @contextmanager
 def volume_cluster(
-    guests: int = 2, *, guests_are_servers: bool = False, qemu: bool = False
+    guests: int = 2, *, guests_are_servers: bool = False, public: bool = False, qemu: bool = False
 ) -> Iterator[VolumeCluster]:
     """Yield a new cluster whose nodes are ready and have the images `postgres` and `busybox`; remove it at
     the end. If the guests are its servers, `CLIENT` is a worker that takes no pods, and new volumes are
-    replicated by default. `qemu`: the guests have Debian's kernel. Raises H9sError."""
+    replicated by default. `public`: these servers also have Ingresses, and the laboratory's free address as
+    their virtual one. `qemu`: the guests have Debian's kernel. Raises H9sError."""
     remove_abandoned_laboratories()
     options = LabOptions(near=1, bare=True, guests=guests, qemu=qemu, image_cache=_provide_images())
     lab = start_bare_laboratory(options, progress=NoProgress())
@@ -92,7 +93,10 @@ def volume_cluster(
         install_everywhere(lab)
         for name in cluster.guests:
             create_engine_data(_provide_images(), lab.layout.engine_dir(name))
-        (_install_servers if guests_are_servers else _install_workers)(cluster)
+        if guests_are_servers:
+            _install_servers(cluster, f"--ingress --vip {lab.topology.free_address}" if public else "")
+        else:
+            _install_workers(cluster)
         lab.layout.admin_config.write_text(lab.run(CLIENT, "cat", _ADMIN_CONFIG))
         yield cluster
     finally:
@@ -122,11 +126,12 @@ def _install_workers(cluster: VolumeCluster) -> None:
     _join(cluster, dict.fromkeys(cluster.guests, as_worker))
 
 
-def _install_servers(cluster: VolumeCluster) -> None:
+def _install_servers(cluster: VolumeCluster, options: str) -> None:
     first, *others = cluster.guests
     cluster.lab.start_hosts(cluster.guests)
-    as_server, as_worker = _found(cluster, first, "--default-storage replicated")
-    _join(cluster, dict.fromkeys(others, as_server) | {CLIENT: f"{as_worker} --node-taint client:NoSchedule"})
+    as_server, as_worker = _found(cluster, first, f"--default-storage replicated {options}")
+    servers = dict.fromkeys(others, f"{as_server} {options}")
+    _join(cluster, servers | {CLIENT: f"{as_worker} --node-taint client:NoSchedule"})
 
     def complete_config() -> str:
         text = cluster.shell(first, f"cat {_ADMIN_CONFIG}")

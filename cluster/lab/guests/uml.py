@@ -7,14 +7,16 @@ processor.
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+import threading
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from cluster.lab.bare.root import DISK_IMAGE
 from cluster.lab.bare.system import cached, provide_system
 from cluster.lab.guests.guest import INIT, INITRD, Guest, copy_system, pack_system
 from cluster.lab.guests.uml_kernel import provide_kernel
-from cluster.lab.machines import run_here
+from cluster.lab.machines import Machine, run_here
 
 #: The kernel has no modules. `modprobe` succeeds for these, as it does wherever they are built in.
 _BUILT_IN = (
@@ -28,6 +30,7 @@ _KERNEL_OPTIONS = (
     # With io_uring, this kernel reports "Bad page map" for the howbelet.
     "sysctl.kernel.io_uring_disabled=2",
 )
+_SHARING = threading.Lock()
 
 
 class UmlGuest(Guest):
@@ -41,11 +44,8 @@ class UmlGuest(Guest):
 
     def _command(self, kernel_options: Sequence[str], mac: str) -> list[str]:
         system = self.provide_system()
-        # A system call takes half the time if the kernel and its processes share one core.
-        cores = sorted(os.sched_getaffinity(0))
-        core = cores[int(self.name.removeprefix("g")) % len(cores)]
         return [
-            *("taskset", "--cpu-list", str(core), str(provide_kernel())),
+            str(provide_kernel()),
             *(f"mem={self.memory_mib}M", f"initrd={system}/{INITRD}"),
             *(f"ubd0r={system}/{DISK_IMAGE}", f"ubd1={self.disk}/{DISK_IMAGE}"),
             # A tap hands over packets that are larger than the MTU, for which only `gro` makes room.
@@ -53,6 +53,27 @@ class UmlGuest(Guest):
             *_KERNEL_OPTIONS,
             *kernel_options,
         ]
+
+
+def share_cores(machines: Iterable[Machine]) -> None:
+    """Give each running guest among these one core, and no core two guests while another has none.
+
+    A system call takes half the time if the kernel and its processes share one core.
+    """
+    cores = sorted(os.sched_getaffinity(0))
+    with _SHARING:
+        running = [record for each in machines if isinstance(each, UmlGuest) and (record := each.record())]
+        for number, record in enumerate(running, 1):
+            _pin(record.pid, cores[number % len(cores)])
+
+
+def _pin(pid: int, core: int) -> None:
+    """Parents come first, since new processes inherit their core."""
+    with suppress(FileNotFoundError, ProcessLookupError):
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            os.sched_setaffinity(int(thread), {core})
+            for child in Path(f"/proc/{pid}/task/{thread}/children").read_text().split():
+                _pin(int(child), core)
 
 
 def _build(folder: Path) -> None:

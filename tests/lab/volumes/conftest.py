@@ -7,7 +7,8 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-from cluster.lab.bare.postgres import CommitRecorder, postgres_manifest, recording_commits
+from cluster.lab.bare.commits import CommitRecorder
+from cluster.lab.bare.postgres import postgres_manifest, recording_commits
 from cluster.lab.bare.volume_cluster import SERVER, VolumeCluster, volume_cluster
 from h9s.client.client import Client
 from tests.backup_programs import conda_program

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TypeAlias, TypeVar
 
-from cluster.lab.bare.postgres import CommitRecorder
+from cluster.lab.bare.commits import CommitRecorder
 from cluster.lab.bare.volume_cluster import VolumeCluster
 from cluster.slowness import scaled
 from h9s._pb import core_pb2, volumes_pb2
