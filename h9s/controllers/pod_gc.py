@@ -1,4 +1,7 @@
-"""Deletes the oldest terminated pods if there are too many. The others are kept for their logs and status."""
+"""Deletes the oldest terminated pods if there are too many. The others are kept for their logs and status.
+
+It also removes the deleted pods of a lost node that a person has declared out of service.
+"""
 
 from __future__ import annotations
 
@@ -6,13 +9,17 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from h9s._pb import core_pb2
-from h9s.api import pods
+from h9s.api import conditions, pods
+from h9s.api.components import READY
 from h9s.client import operations
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch
-from h9s.controllers.decision import BATCH_SIZE, Decision
+from h9s.controllers.decision import BATCH_SIZE, NOTHING_TO_DO, Decision, EventNote, first_batch
 
+#: No node has this name.
 _EVERYTHING = "ended pods"
+#: With this taint, a person confirms that a machine is off.
+OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 
 
 def decide(ended: Sequence[core_pb2.Pod], threshold: int) -> Decision:
@@ -25,8 +32,32 @@ def decide(ended: Sequence[core_pb2.Pod], threshold: int) -> Decision:
     return Decision(tuple(operations.delete(pod, grace_period_seconds=0) for pod in to_delete))
 
 
+def decide_for_node(node: core_pb2.Node | None, members: Iterable[core_pb2.Pod]) -> Decision:
+    """Remove the pods that wait for a node which is out of service to confirm their end."""
+    if node is None or not _is_out_of_service(node):
+        return NOTHING_TO_DO
+    waiting = first_batch([pod for pod in members if _awaits_its_node(pod)])
+    if not waiting:
+        return NOTHING_TO_DO
+    message = f"node {node.metadata.name} is out of service, so the pod is taken to have ended"
+    return Decision(
+        (operations.unchanged(node), *(operations.delete(pod, grace_period_seconds=0) for pod in waiting)),
+        tuple(EventNote(pod, "Warning", "NodeOutOfService", message) for pod in waiting),
+        requeue_after=0.0,
+    )
+
+
+def _is_out_of_service(node: core_pb2.Node) -> bool:
+    is_tainted = any(taint.key == OUT_OF_SERVICE for taint in node.spec.taints)
+    return is_tainted and not conditions.is_true(node.status.conditions, READY)
+
+
+def _awaits_its_node(pod: core_pb2.Pod) -> bool:
+    return pod.metadata.HasField("deletion_timestamp") and not pods.is_deleted_for_good(pod)
+
+
 class PodGarbageCollector(Controller[str]):
-    """Has one key, for all pods."""
+    """Has one key for all terminated pods. The others are names of nodes."""
 
     name: ClassVar[str] = "podgc"
     workers: ClassVar[int] = 1
@@ -36,14 +67,22 @@ class PodGarbageCollector(Controller[str]):
         self._threshold = threshold
 
     def watches(self) -> Sequence[Watch[str]]:
-        return (Watch(self._cluster.pods, _keys),)
+        return Watch(self._cluster.pods, _keys), Watch(self._cluster.nodes, _keys_of_node)
 
     async def decide(self, key: str) -> Decision:
-        del key
+        if key != _EVERYTHING:
+            return decide_for_node(self._cluster.nodes.get("", key), self._cluster.pods_by_node.get(key))
         return decide(self._cluster.pods_by_end.get(True), self._threshold)
 
 
 def _keys(old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable[str]:
-    """The one key, when a pod terminates or a terminated pod is deleted."""
+    """The one key, when a pod terminates or a terminated pod is deleted; and the node of a deleted pod."""
     either = old if new is None else new
-    return (_EVERYTHING,) if either is not None and pods.is_terminal(either) else ()
+    if either is not None and pods.is_terminal(either):
+        yield _EVERYTHING
+    if new is not None and _awaits_its_node(new):
+        yield new.spec.node_name
+
+
+def _keys_of_node(_: core_pb2.Node | None, new: core_pb2.Node | None) -> Iterable[str]:
+    return (new.metadata.name,) if new is not None and _is_out_of_service(new) else ()

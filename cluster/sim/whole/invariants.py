@@ -43,6 +43,8 @@ class Invariants:
         self._now = asyncio.get_running_loop().time
         #: When each app last lost a ready pod other than by its own controller.
         self._disturbed_at: dict[str, float] = {}
+        #: Uids of the pods whose node was not ready at some time.
+        self._lost: set[str] = set()
         self.changed_at = 0.0
         self.counts: Counter[str] = Counter()
 
@@ -65,8 +67,14 @@ class Invariants:
                 stored[namespace, name] = new
             if _state(old) != _state(new):
                 self._trace(f"{record.revision} {record.author}: {kind.kind} {name} is {_state(new)}")
+            if isinstance(new, Node) and not _is_healthy(new):
+                self._lost |= {each.metadata.uid for each in self.objects(Pod) if each.spec.node_name == name}
             if isinstance(new, Pod):
                 self._pods[new.metadata.uid] = new
+                if new.spec.node_name and not _is_healthy(
+                    self._stored[Node].get(("", new.spec.node_name), Node())
+                ):
+                    self._lost.add(new.metadata.uid)
                 for violation in self._check_pod(old or Pod(), new, record.author):
                     self._fail(f"revision {record.revision}: {name} {violation}")
 
@@ -85,6 +93,8 @@ class Invariants:
             ]
             if len(places) > 1:
                 self._fail(f"{pod.name} runs twice: on {' and '.join(places)}")
+        for violation in self._broken_recreate(stored):
+            self._fail(f"{pod.name} {violation}")
         running = [self._pods[each.uid] for each in self._runtimes[node].running_pods()]
         if machine := self._stored[Node].get(("", node)):
             for lack in _lacks(machine, running):
@@ -138,6 +148,23 @@ class Invariants:
                 self._disturbed_at[app] = self._now()
             elif self._now() > self._disturbed_at.get(app, -math.inf) + _NOTICE_SECONDS:
                 yield from self._broken_rollout_limit(pod, app)
+
+    def _broken_recreate(self, pod: Pod) -> Iterator[str]:
+        """Pods that were given up with their node count only against a new revision."""
+        app = (pod.metadata.namespace, pod.metadata.labels.get("app", ""))
+        owner = self._stored[Deployment].get(app)
+        if owner is None or owner.spec.strategy.type != "Recreate":
+            return
+        running = [
+            other
+            for runtime in self._runtimes.values()
+            for other in (self._pods[each.uid] for each in runtime.running_pods())
+            if (other.metadata.namespace, other.metadata.labels.get("app")) == app
+        ]
+        if any(other.spec.containers[0].image != pod.spec.containers[0].image for other in running):
+            yield "runs beside another revision, against the strategy Recreate"
+        if sum(other.metadata.uid not in self._lost for other in running) > owner.spec.replicas:
+            yield "runs beside the pod that it replaces, against the strategy Recreate"
 
     def _broken_rollout_limit(self, pod: Pod, app: str) -> Iterator[str]:
         owner = self._stored[Deployment].get((pod.metadata.namespace, app))

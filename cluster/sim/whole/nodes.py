@@ -36,6 +36,8 @@ class SimRuntime(FakeRuntime):
     def __init__(self, clock: Clock, rng: random.Random, on_start: Callable[[PodIdentity], None]) -> None:
         super().__init__(clock=clock)
         self._rng, self._on_start = rng, on_start
+        #: The least and the most time from the stop signal to the end.
+        self.stop_seconds = (0.05, 2.0)
 
     async def start_container(self, container_id: str) -> None:
         await asyncio.sleep(self._rng.uniform(0.05, 2.0))
@@ -45,7 +47,7 @@ class SimRuntime(FakeRuntime):
     async def terminate_container(self, container_id: str) -> None:
         self._container(container_id)
         asyncio.get_running_loop().call_later(
-            self._rng.uniform(0.05, 2.0),
+            self._rng.uniform(*self.stop_seconds),
             lambda: self.exit(container_id) if container_id in self._containers else None,
         )
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import random
 from collections import Counter
 from contextlib import suppress
@@ -17,7 +18,14 @@ from h9s._pb.core_pb2 import Node, Pod
 from h9s.client import operations
 from h9s.client.election import NAMESPACE
 from h9s.conventions.rebalancing import Setting
-from h9s.errors import ConflictError, NotFoundError, TimeoutExpiredError, TooManyDisruptionsError
+from h9s.errors import (
+    AlreadyExistsError,
+    ConflictError,
+    NotFoundError,
+    RefusedError,
+    TimeoutExpiredError,
+    TooManyDisruptionsError,
+)
 
 #: Longer than any controller waits before it tries again.
 _QUIET_SECONDS = 35.0
@@ -99,10 +107,11 @@ async def _roll_out(cluster: SimCluster) -> None:
 
 async def _drain(cluster: SimCluster, rng: random.Random) -> None:
     """Somebody tries for a while to empty a node, whatever else goes on."""
+    grace = None
 
     async def evict(pod: Pod) -> None:
         with suppress(TooManyDisruptionsError, NotFoundError, ConflictError, TimeoutExpiredError):
-            await cluster.admin.commit([operations.evict(pod)])
+            await cluster.admin.commit([operations.evict(pod, grace_period_seconds=grace)])
 
     await asyncio.sleep(rng.uniform(0.0, 10.0))
     node = rng.choice(cluster.objects(Node))
@@ -114,6 +123,46 @@ async def _drain(cluster: SimCluster, rng: random.Random) -> None:
         await asyncio.sleep(1.0)
     with suppress(NotFoundError):
         await cluster.edit(node, lambda stored: setattr(stored.spec, "unschedulable", False))
+
+
+async def _meddle(cluster: SimCluster, rng: random.Random) -> None:
+    """Somebody tries to get rid of pods in all ways that force nothing, whatever else goes on."""
+    for _ in range(4):
+        await asyncio.sleep(rng.uniform(0.0, 6.0))
+        sets = cluster.objects(StatefulSet)
+        apps = {each.metadata.name for each in sets} | {
+            each.metadata.name
+            for each in cluster.objects(Deployment)
+            if each.spec.strategy.type == "Recreate"
+        }
+        if not (members := [pod for pod in cluster.objects(Pod) if pod.metadata.labels.get("app") in apps]):
+            return
+        pod, way = copy.deepcopy(rng.choice(members)), rng.choice(("delete", "fail", "renew"))
+        cluster.invariants.counts["meddlings"] += 1
+        with suppress(RefusedError, NotFoundError, ConflictError):
+            if way == "renew" and sets:
+                await renew(cluster, rng.choice(sets), rng.choice(("Background", "Orphan")))
+            elif way == "fail":
+                pod.status.phase = "Failed"
+                await cluster.admin.commit([operations.update_status(pod)])
+            else:
+                await cluster.admin.commit(
+                    [operations.delete(pod, grace_period_seconds=rng.choice((None, 1)))]
+                )
+
+
+async def renew(cluster: SimCluster, workload: StatefulSet, policy: str) -> None:
+    """Delete a StatefulSet without a grace period, and create it again as soon as it is gone."""
+    await cluster.admin.commit(
+        [operations.delete(workload, grace_period_seconds=0, propagation_policy=policy)]
+    )
+    again = copy.deepcopy(workload)
+    again.metadata.resource_version = ""
+    while True:
+        with suppress(AlreadyExistsError):
+            await cluster.create([again])
+            return
+        await asyncio.sleep(0.5)
 
 
 async def _deploy_important(cluster: SimCluster, rng: random.Random) -> None:

@@ -25,6 +25,7 @@ from h9s.api.custom_kinds import CLEANUP_FINALIZER
 from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, Kind, kind_of
 from h9s.api.objects import object_reference
 from h9s.api.priorities import SYSTEM_CLASSES
+from h9s.conventions.single_pods import may_be_replaced
 from h9s.errors import ForbiddenError, InvalidError
 from h9s.syntax import names
 from h9s.syntax.cron_schedules import SCHEDULE_CHANGE_ANNOTATION
@@ -312,7 +313,11 @@ def lacks_pod_range(target: ApiObject) -> bool:
 
 def _grace_seconds(target: ApiObject, operation: api_pb2.Operation) -> int:
     """The grace period of a deletion: only for a pod on a node that has not ended yet. After that no howbelet
-    is needed to end it, and a lost node would delay the deletion for ever."""
+    is needed to end it, and a lost node would delay the deletion for ever.
+
+    0 removes the pod without a word from its node, where it may go on running. So unlike in Kubernetes, a pod
+    that may be replaced gets 0 only from a DELETE that asks for it, which kubectl sends only with `--force`.
+    """
     if operation.HasField("grace_period_seconds") and operation.grace_period_seconds < 0:
         raise InvalidError(f"gracePeriodSeconds {operation.grace_period_seconds} is negative")
     if not isinstance(target, core_pb2.Pod) or not target.spec.node_name or pods.is_terminal(target):
@@ -320,7 +325,9 @@ def _grace_seconds(target: ApiObject, operation: api_pb2.Operation) -> int:
     wanted = target.spec.termination_grace_period_seconds
     if operation.HasField("grace_period_seconds"):
         wanted = operation.grace_period_seconds
-    return min(wanted, _LONGEST_GRACE_SECONDS)
+    is_forced = operation.verb == api_pb2.Operation.DELETE and operation.HasField("grace_period_seconds")
+    least = 1 if may_be_replaced(target) and not is_forced else 0
+    return min(max(wanted, least), _LONGEST_GRACE_SECONDS)
 
 
 def _copy_field(target: Any, source: Any, field: str) -> None:

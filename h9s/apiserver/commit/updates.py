@@ -13,7 +13,7 @@ from h9s.api.objects import encode, from_any, object_key
 from h9s.api.rules.metadata import label_and_annotation_errors
 from h9s.api.rules.pod_resources import resize_errors
 from h9s.apiserver import errors
-from h9s.apiserver.admission import certificate_requests, replicated_volumes
+from h9s.apiserver.admission import certificate_requests, pod_ends, replicated_volumes
 from h9s.apiserver.admission.security.admission import Security
 from h9s.apiserver.commit import ignored_fields, object_metadata
 from h9s.apiserver.commit.draft import Draft
@@ -183,6 +183,8 @@ def _require_valid_update(
     draft.require_valid(kind, new, problems)
     if status_only and isinstance(new, ReplicatedVolume) and isinstance(old, ReplicatedVolume):
         replicated_volumes.check_status(new, old)
+    if status_only and isinstance(new, core_pb2.Pod) and isinstance(old, core_pb2.Pod):
+        pod_ends.check_phase(draft.context.caller, new, old, draft.keys)
     # Nothing mutates these kinds, so a change of their owners need not compile their expressions.
     is_unchanged = operation.verb == _UPDATE_OWNERS and kind.group == ADMISSION_GROUP
     if kind.feature_level >= EXTENSIONS_LEVEL and not is_unchanged:

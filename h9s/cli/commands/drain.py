@@ -110,9 +110,9 @@ def drain_command(
     """
     if bool(nodes) == bool(selector):
         raise UsageError("name the nodes, or choose them with -l")
-    draining = DrainOptions(
-        grace_period=grace_period if grace_period >= 0 else None, dry_run=dry_run != "none", **options
-    )
+    # 0 would remove a pod without waiting for its end, as only `delete --force` may.
+    seconds = max(grace_period, 1) if grace_period >= 0 else None
+    draining = DrainOptions(grace_period=seconds, dry_run=dry_run != "none", **options)
     wanted = Selector.parse(pod_selector)
 
     async def plan(client: Client) -> tuple[list[str], bool]:

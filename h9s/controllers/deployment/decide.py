@@ -64,12 +64,17 @@ class Plan:
         terminating."""
         new = self._running()
         self.sizes = {rs.metadata.uid: 0 for rs in self.old}
-        old_uids = set(self.sizes)
-        left = any(map(rollout.pods_of, self.old)) or any(
+        self.sizes[new.metadata.uid] = (
+            new.spec.replicas if self.has_old_pods(running) else self.limits.desired
+        )
+
+    def has_old_pods(self, running: Iterable[core_pb2.Pod]) -> bool:
+        """Whether a pod of an old ReplicaSet may still run."""
+        old_uids = {rs.metadata.uid for rs in self.old}
+        return any(map(rollout.pods_of, self.old)) or any(
             (owner := controller_of(pod)) is not None and owner.uid in old_uids and not pods.is_terminal(pod)
             for pod in running
         )
-        self.sizes[new.metadata.uid] = new.spec.replicas if left else self.limits.desired
 
     def decision(self, *, now: float) -> Decision:
         """One commit with all changes."""
@@ -181,7 +186,10 @@ def decide(observed: ObservedDeployment) -> Decision:
         return Decision((operations.unchanged(deployment), *adopt_and_release(deployment, claimed)))
     plan = Plan(deployment, list(claimed.held))
     if deployment.spec.paused or rollout.is_scaling(plan.limits, claimed.held):
-        plan.scale()
+        # Halfway through a Recreate, all ReplicaSets have the size 0, and scaling would start the new one.
+        is_halfway = plan.new is not None and not any(rs.spec.replicas for rs in claimed.held)
+        if not (is_halfway and rollout.is_recreated(deployment) and plan.has_old_pods(observed.pods)):
+            plan.scale()
         return plan.decision(now=observed.now)
     if plan.new is None:
         created = revisions.new_replica_set(deployment)

@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import ClassVar, Generic
 
-from h9s._pb import apps_pb2
-from h9s.api import conditions
+from h9s._pb import apps_pb2, core_pb2
+from h9s.api import conditions, pods
+from h9s.api.components import READY
+from h9s.api.objects import controller_of
 from h9s.client.informer import Key, key_of
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Watch, keys_of_old_and_new
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
+from h9s.controllers.deployment.rollout import is_recreated
 from h9s.controllers.replica_set.decide import FAILURE, ObservedReplicaSet, R, decide
 from h9s.controllers.workloads import WorkloadController
 
@@ -46,14 +49,17 @@ class PodReplicasController(WorkloadController, Generic[R]):
         delay = self._status_delay(key, replica_set)
         if delay > 0:
             return Decision(requeue_after=delay)
-        pods = self._cluster.pods_by_controller.candidates(replica_set)
+        members = self._cluster.pods_by_controller.candidates(replica_set)
         is_active = self._cluster.is_active_namespace(key[0])
-        decision = decide(
-            ObservedReplicaSet(replica_set, pods, self._clock.wall(), namespace_active=is_active)
-        )
+        ending = self._ending(replica_set)
+        decision = decide(ObservedReplicaSet(replica_set, members, self._clock.wall(), is_active, ending))
         if decision.operations:
             self._written[key] = self._clock.monotonic()
         return decision
+
+    def _ending(self, _replica_set: R, /) -> int:
+        """How many deleted pods have to end before they are replaced."""
+        return 0
 
     def _status_delay(self, key: Key, replica_set: R) -> float:
         """For how many seconds to delay the update of the status; 0 if pods may have to be created or
@@ -68,10 +74,33 @@ class PodReplicasController(WorkloadController, Generic[R]):
 
 
 class ReplicaSetController(PodReplicasController[apps_pb2.ReplicaSet]):
-    """Keys are those of ReplicaSets."""
+    """Keys are those of ReplicaSets.
+
+    With the strategy Recreate, a deleted pod is replaced only when it has ended, unlike in Kubernetes: people
+    choose that strategy so that two pods never use the same files. A lost node is not waited for.
+    """
 
     name: ClassVar[str] = "replicaset"
     events_on = apps_pb2.ReplicaSet
+
+    def watches(self) -> Sequence[Watch[Key]]:
+        return (*super().watches(), Watch(self._cluster.nodes, self._keys_of_lost_node))
+
+    def _ending(self, replica_set: apps_pb2.ReplicaSet, /) -> int:
+        cluster, owner = self._cluster, controller_of(replica_set)
+        if owner is None or owner.kind != "Deployment":
+            return 0
+        deployment = cluster.deployments.get(replica_set.metadata.namespace, owner.name)
+        if deployment is None or not is_recreated(deployment):
+            return 0
+        members = cluster.pods_by_controller.get(replica_set.metadata.uid)
+        return sum(_is_ready(cluster.nodes.get("", pod.spec.node_name)) for pod in members if _is_ending(pod))
+
+    def _keys_of_lost_node(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> Iterable[Key]:
+        if old is None or not _is_ready(old) or _is_ready(new):
+            return ()
+        ending = filter(_is_ending, self._cluster.pods_by_node.get(old.metadata.name))
+        return [key for pod in ending for key in self._keys_of_part(pod)]
 
 
 class ReplicationControllerController(PodReplicasController[apps_pb2.ReplicationController]):
@@ -79,6 +108,14 @@ class ReplicationControllerController(PodReplicasController[apps_pb2.Replication
 
     name: ClassVar[str] = "replicationcontroller"
     events_on = apps_pb2.ReplicationController
+
+
+def _is_ready(node: core_pb2.Node | None) -> bool:
+    return node is not None and conditions.is_true(node.status.conditions, READY)
+
+
+def _is_ending(pod: core_pb2.Pod) -> bool:
+    return pod.metadata.deletion_grace_period_seconds > 0 and not pods.is_terminal(pod)
 
 
 def _is_short(replica_set: apps_pb2.ReplicaSet | apps_pb2.ReplicationController) -> bool:

@@ -103,6 +103,8 @@ class ObservedReplicaSet(Generic[R]):
     now: float
     #: Whether pods can be created: its namespace exists and is not being deleted.
     namespace_active: bool = True
+    #: How many deleted pods have to end before they are replaced.
+    ending: int = 0
 
 
 def decide(observed: ObservedReplicaSet[R]) -> Decision:
@@ -124,7 +126,7 @@ def decide(observed: ObservedReplicaSet[R]) -> Decision:
     if missing and not replica_set.metadata.HasField("deletion_timestamp"):
         if missing < 0:
             return _delete(observed, held, min(-missing, BATCH_SIZE))
-        if observed.namespace_active:
+        if observed.namespace_active and (missing := missing - observed.ending) > 0:
             # After a refusal try only one pod: the next ones would probably be refused too.
             most = 1 if conditions.is_true(replica_set.status.conditions, FAILURE) else BATCH_SIZE
             further = min(missing - most, len(held) // 2) // BATCH_SIZE if most > 1 else 0

@@ -31,11 +31,14 @@ def identity(pod: core_pb2.Pod) -> PodIdentity:
 
 def grace_seconds(pod: core_pb2.Pod) -> int:
     """The grace period of its containers: the one of its deletion, else the one in its spec."""
-    if pod.metadata.HasField("deletion_grace_period_seconds"):
-        return pod.metadata.deletion_grace_period_seconds
+    own = _DEFAULT_GRACE_SECONDS
     if pod.spec.HasField("termination_grace_period_seconds"):
-        return pod.spec.termination_grace_period_seconds
-    return _DEFAULT_GRACE_SECONDS
+        own = pod.spec.termination_grace_period_seconds
+    if not pod.metadata.HasField("deletion_grace_period_seconds"):
+        return own
+    # The apiserver turns a period of 0 into 1, only so that the pod stays until its node confirms the end.
+    asked = pod.metadata.deletion_grace_period_seconds
+    return 0 if (own, asked) == (0, 1) else asked
 
 
 def spec_hash(container: core_pb2.Container) -> str:

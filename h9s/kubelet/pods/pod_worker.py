@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from h9s._pb import core_pb2
 from h9s.api import conditions, pods, resize
 from h9s.concurrency.time_limit import is_set_within
+from h9s.conventions.single_pods import runs_once
 from h9s.kubelet import metrics
 from h9s.kubelet.containers.run_options import REFERENCE_FAILURES
 from h9s.kubelet.pods import resizing
@@ -244,7 +245,10 @@ class PodWorker:
     def _hold_back(
         self, pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState
     ) -> Waiting | None:
-        """What the pod has to wait for, if it is new."""
+        """What the pod has to wait for, if it is new, or known only from before the machine went down."""
+        is_down = observed.sandbox is None and not observed.running
+        if is_down and not self._context.desired.complete and runs_once(pod):
+            return Waiting("ContainerCreating", "no apiserver has confirmed that the pod was not replaced")
         has_run = any(known.last is not None for known in sync_state.containers.values())
         if has_run or not observed.is_empty or not pods.is_active(pod):
             return None

@@ -1,0 +1,46 @@
+"""Lets only its node say that a pod has ended, where a successor relies on that. Pure."""
+
+from __future__ import annotations
+
+from h9s._pb.apps_pb2 import Deployment, ReplicaSet
+from h9s._pb.core_pb2 import Node, Pod
+from h9s.api import pods
+from h9s.api.kinds import ApiObject, M, kind_of
+from h9s.api.objects import controller_of
+from h9s.apiserver.commit.read_write_set import ReadWriteSet
+from h9s.conventions.single_pods import runs_once
+from h9s.errors import RefusedError
+from h9s.pki import ROLE_NODE, Identity
+
+
+def check_phase(caller: Identity, new: Pod, old: Pod, keys: ReadWriteSet) -> None:
+    """Raise RefusedError if the new status would let the pod run beside its successor."""
+    has_ended, name, node = pods.is_terminal(old), old.metadata.name, old.spec.node_name
+    if has_ended == pods.is_terminal(new) or (caller.role == ROLE_NODE and not has_ended):
+        return
+    if not node or not (runs_once(old) or _is_recreated(old, keys)) or not _has_howbelet(node, keys):
+        return
+    if has_ended:
+        # Also for its node, which may have started with a copy of the pod from before its end.
+        raise RefusedError(f'pod "{name}" has ended and may have been replaced: its phase is final')
+    raise RefusedError(
+        f'pod "{name}" must never run twice, so only node {node} can report its end. Delete the pod instead; '
+        "if that machine is off, with --force --grace-period=0"
+    )
+
+
+def _has_howbelet(name: str, keys: ReadWriteSet) -> bool:
+    value = keys.peek(kind_of(Node), "", name)
+    return value is not None and bool(Node.FromString(value).status.node_info.kubelet_version)
+
+
+def _is_recreated(pod: Pod, keys: ReadWriteSet) -> bool:
+    deployment = _controller(_controller(pod, ReplicaSet, keys), Deployment, keys)
+    return deployment is not None and deployment.spec.strategy.type == "Recreate"
+
+
+def _controller(obj: ApiObject | None, cls: type[M], keys: ReadWriteSet) -> M | None:
+    if obj is None or (owner := controller_of(obj)) is None or owner.kind != cls.__name__:
+        return None
+    value = keys.peek(kind_of(cls), obj.metadata.namespace, owner.name)
+    return None if value is None else cls.FromString(value)

@@ -1,0 +1,195 @@
+"""Each way to get rid of a pod, on a whole cluster. Its invariants fail a story in which a pod runs twice."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from cluster.sim.whole.cluster import SimCluster, simulate
+from cluster.sim.whole.scenarios import renew
+from h9s._pb.apps_pb2 import Deployment, StatefulSet
+from h9s._pb.core_pb2 import Node, Pod
+from h9s.client import operations
+from h9s.controllers.pod_gc import OUT_OF_SERVICE
+from h9s.errors import RefusedError
+from tests.sim.test_cluster_invariants import NODES, deploy, made, workload
+
+
+def database(kind: str = "StatefulSet", grace: int = 0) -> Any:
+    found = workload("db", 1, "600m", kind=kind, terminationGracePeriodSeconds=grace)
+    if kind == "Deployment":
+        found.spec.strategy.type = "Recreate"
+    return found
+
+
+def running(cluster: SimCluster) -> dict[str, str]:
+    """The nodes of the database's pods, by uid."""
+    return {
+        pod.uid: name
+        for name, runtime in cluster.runtimes.items()
+        for pod in runtime.running_pods()
+        if pod.name.startswith("db-")
+    }
+
+
+async def start(cluster: SimCluster, obj: Any) -> tuple[Pod, Node]:
+    await deploy(cluster, obj)
+    (pod,) = cluster.objects(Pod)
+    return pod, await cluster.admin.get(Node, pod.spec.node_name)
+
+
+def with_image(image: str) -> Callable[[Any], None]:
+    return lambda stored: setattr(stored.spec.template.spec.containers[0], "image", image)
+
+
+async def taint(cluster: SimCluster, node: Node, key: str) -> None:
+    await cluster.edit(node, lambda stored: stored.spec.taints.add(key=key, effect="NoExecute"))
+
+
+async def write_failed(cluster: SimCluster, pod: Pod, _: Node) -> None:
+    failed = copy.deepcopy(pod)
+    failed.status.Clear()
+    failed.status.phase = "Failed"
+    with pytest.raises(RefusedError, match="can report its end"):
+        await cluster.admin.commit([operations.update_status(failed)])
+
+
+async def preempt(cluster: SimCluster, pod: Pod, _: Node) -> None:
+    on_its_node = {"kubernetes.io/hostname": pod.spec.node_name}
+    important = workload("important", 1, "600m", priorityClassName="high", nodeSelector=on_its_node)
+    await cluster.create([made("scheduling.k8s.io/v1", "PriorityClass", "high", value=10), important])
+
+
+WAYS = {
+    "nothing": lambda *_: asyncio.sleep(0),
+    "delete": lambda cluster, pod, _: cluster.admin.commit([operations.delete(pod)]),
+    "evict": lambda cluster, pod, _: cluster.admin.commit([operations.evict(pod, grace_period_seconds=0)]),
+    "taint": lambda cluster, _, node: taint(cluster, node, "maintenance"),
+    "preempt": preempt,
+    "roll out": lambda cluster, *_: cluster.edit(cluster.objects(StatefulSet)[0], with_image("app:2")),
+    "renew": lambda cluster, *_: renew(cluster, cluster.objects(StatefulSet)[0], "Background"),
+    "phase": write_failed,
+}
+FORCED = {
+    "force": lambda cluster, pod, _: cluster.admin.commit([operations.delete(pod, grace_period_seconds=0)]),
+    "delete node": lambda cluster, _, node: cluster.admin.commit([operations.delete(node)]),
+    "out of service": lambda cluster, _, node: taint(cluster, node, OUT_OF_SERVICE),
+}
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_a_member_that_is_cut_off_is_replaced_only_when_its_node_is_back(way: str) -> None:
+    async def story(cluster: SimCluster) -> None:
+        pod, node = await start(cluster, database())
+        cluster.cut(node.metadata.name)
+        await WAYS[way](cluster, pod, node)
+        await cluster.rest(12)
+        assert running(cluster) == {pod.metadata.uid: node.metadata.name}
+        await cluster.power_on(node.metadata.name)
+        await cluster.rest(12)
+        (uid,) = running(cluster)
+        assert uid != pod.metadata.uid
+
+    simulate(story, NODES)
+
+
+@pytest.mark.parametrize("way", FORCED)
+def test_a_person_can_force_it_and_the_machine_does_not_start_it_again_by_itself(way: str) -> None:
+    async def story(cluster: SimCluster) -> None:
+        pod, node = await start(cluster, database())
+        name = node.metadata.name
+        await cluster.power_off(name)
+        await cluster.rest(8)
+        await FORCED[way](cluster, pod, node)
+        await cluster.rest(12)
+        replaced = running(cluster)
+        assert len(replaced) == 1
+        assert name not in replaced.values()
+        await cluster.power_on(name)
+        cluster.cut(name)
+        await cluster.rest(20)
+        assert running(cluster) == replaced
+
+    simulate(story, NODES)
+
+
+def test_a_member_that_was_not_replaced_starts_again_when_an_apiserver_answers() -> None:
+    async def story(cluster: SimCluster) -> None:
+        pod, node = await start(cluster, database())
+        for machine in ("server", node.metadata.name):
+            await cluster.power_off(machine)
+        await cluster.power_on(node.metadata.name)
+        await asyncio.sleep(20)
+        assert not running(cluster)
+        await cluster.power_on("server")
+        await cluster.rest(12)
+        assert running(cluster) == {pod.metadata.uid: node.metadata.name}
+
+    simulate(story, NODES)
+
+
+def test_a_pod_without_a_grace_period_ends_at_once_on_a_healthy_node() -> None:
+    async def story(cluster: SimCluster) -> None:
+        pod, _ = await start(cluster, database())
+        await cluster.admin.commit([operations.delete(pod)])
+        await asyncio.sleep(0.04)
+        assert not running(cluster)
+        await asyncio.sleep(0.2)
+        assert [each.metadata.uid != pod.metadata.uid for each in cluster.objects(Pod)] == [True]
+
+    simulate(story, NODES)
+
+
+def test_the_taint_out_of_service_forces_nothing_on_a_node_that_is_ready() -> None:
+    async def story(cluster: SimCluster) -> None:
+        _, node = await start(cluster, database(grace=30))
+        cluster.runtimes[node.metadata.name].stop_seconds = (10.0, 10.0)
+        await taint(cluster, node, OUT_OF_SERVICE)
+        await cluster.rest(12)
+        assert node.metadata.name not in running(cluster).values()
+
+    simulate(story, NODES)
+
+
+async def go_back(cluster: SimCluster, *_: object) -> None:
+    for image in ("app:2", "app:1"):
+        await cluster.edit(cluster.objects(Deployment)[0], with_image(image))
+        await asyncio.sleep(1)
+
+
+async def pause(cluster: SimCluster, *_: object) -> None:
+    for change in (with_image("app:2"), lambda stored: setattr(stored.spec, "paused", True)):
+        await cluster.edit(cluster.objects(Deployment)[0], change)
+        await asyncio.sleep(1)
+
+
+@pytest.mark.parametrize("way", [WAYS["delete"], WAYS["taint"], preempt, go_back, pause])
+def test_with_recreate_a_pod_is_replaced_when_it_has_ended(way) -> None:
+    async def story(cluster: SimCluster) -> None:
+        pod, node = await start(cluster, database("Deployment", grace=30))
+        cluster.runtimes[node.metadata.name].stop_seconds = (10.0, 10.0)
+        await write_failed(cluster, pod, node)
+        await way(cluster, pod, node)
+        await cluster.rest(12)
+        (uid,) = running(cluster)
+        assert uid != pod.metadata.uid
+
+    simulate(story, NODES)
+
+
+def test_recreate_waits_for_a_lost_node_only_with_a_new_revision() -> None:
+    async def story(cluster: SimCluster) -> None:
+        pod, node = await start(cluster, database("Deployment"))
+        cluster.cut(node.metadata.name)
+        await cluster.admin.commit([operations.delete(pod)])
+        await cluster.rest(12)
+        assert len(running(cluster)) == 2
+        await cluster.edit(cluster.objects(Deployment)[0], with_image("app:2"))
+        await cluster.rest(12)
+        assert list(running(cluster)) == [pod.metadata.uid]
+
+    simulate(story, NODES)
