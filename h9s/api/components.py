@@ -13,6 +13,12 @@ HOWBELET_RESTARTING = "HowbeletRestarting"
 HOWBELET_STOPPED = "HowbeletStopped"
 #: Its reason since the node's machine has begun to shut down, until its howbelet reports again.
 NODE_SHUTDOWN = "NodeShutdown"
+#: The node condition that tells whether its container runtime answers. Missing if it always has. It is also
+#: the declared feature of a howbelet that keeps it current.
+RUNTIME_READY = "ContainerRuntimeReady"
+#: Its reason if not. Also that of the condition Ready of a pod which has failed and cannot be restarted
+#: therefore, and of a node that has no other pods.
+RUNTIME_UNAVAILABLE = "ContainerRuntimeUnavailable"
 #: The node condition that tells whether its howbe-proxy reports. Missing if none has ever reported.
 SERVICE_PROXY_READY = "ServiceProxyReady"
 #: The same for its howbe-ingress. Missing if none has ever reported.

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Mapping
 from fractions import Fraction
 
 from h9s._pb import config_pb2, core_pb2, services_pb2, volumes_pb2
-from h9s.api import pods, resize, storage
+from h9s.api import conditions, pods, resize, storage
 from h9s.api.kinds import KINDS, ApiObject, Kind, is_custom_group, kind_of
 from h9s.api.pods import resource_limits, resource_requests
 from h9s.syntax import names, quantity
@@ -173,9 +173,14 @@ def _is_compute(resource: str) -> bool:
     return resource in _COMPUTE or resource.startswith("hugepages-")
 
 
+def _is_leaving(pod: core_pb2.Pod) -> bool:
+    """An eviction writes the condition before it deletes the pod."""
+    return not pods.is_active(pod) or conditions.is_true(pod.status.conditions, "DisruptionTarget")
+
+
 def _usage_of_pod(pod: core_pb2.Pod) -> ResourceList:
     # One that was evicted from a lost node stays until that is back, and its replacement needs its share.
-    if pods.is_terminal(pod) or pod.status.reason == pods.NODE_LOST:
+    if pods.is_terminal(pod) or (pod.status.reason == pods.NODE_LOST and _is_leaving(pod)):
         return {}
     used: ResourceList = {"pods": Fraction(1)}
     pod = resize.at_its_largest(pod)

@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import storage
+from h9s.api import pods, storage
 from h9s.api.objects import controller_of
+from h9s.placement.filters import passes_static_filters
+from h9s.placement.node import observed_node
 from h9s.placement.node_affinity import matches_any
+from h9s.placement.pod_requirements import requirements_of
 from h9s.placement.volume_matching import node_affinity_terms
 
 
@@ -19,14 +22,55 @@ def is_only_on(volume: volumes_pb2.PersistentVolume, node: str, nodes: Iterable[
     ]
 
 
+def can_move(
+    pod: core_pb2.Pod, volumes: Iterable[volumes_pb2.PersistentVolume], nodes: Iterable[core_pb2.Node]
+) -> bool:
+    """Whether a replacement of the pod could start on another node now, if that had room. Room can be made,
+    and a pod that waits shows the need. `volumes`: those of the pod's claims."""
+    owner = controller_of(pod)
+    if pods.is_pinned(pod) or (owner is not None and owner.kind == "DaemonSet"):
+        return False
+    requirements, kept = requirements_of(pod), _claim_names(pod)
+    # A new pod gets new ephemeral volumes.
+    needed = [node_affinity_terms(each) for each in volumes if each.spec.claim_ref.name in kept]
+    return any(
+        node.metadata.name != pod.spec.node_name
+        and all(
+            each is None or matches_any(each, node.metadata.name, node.metadata.labels) for each in needed
+        )
+        and passes_static_filters(requirements, observed_node(node))
+        for node in nodes
+    )
+
+
+def _claim_names(pod: core_pb2.Pod) -> set[str]:
+    return {volume.persistent_volume_claim.claim_name for volume in pod.spec.volumes}
+
+
+def why_it_stays(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]) -> str:
+    """For a pod that cannot move: that, and the ways out."""
+    return _held_by_volume(pod, node_volumes) or (
+        f"no other node could run the pod, so it stays. Start {pod.spec.node_name} again, or let it run "
+        "elsewhere: check its nodeName, nodeSelector and affinity, and the state and taints of other nodes"
+    )
+
+
 def obstacle(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]) -> str:
     """Why no replacement of the pod can run, and the ways out; "" if one can, or the pod has no owner.
     `node_volumes`: those that only its node can use."""
-    owner, node, namespace = controller_of(pod), pod.spec.node_name, pod.metadata.namespace
+    owner, node = controller_of(pod), pod.spec.node_name
     if owner is None:
         return ""
-    # A new pod gets new ephemeral volumes.
-    names = {volume.persistent_volume_claim.claim_name for volume in pod.spec.volumes}
+    if (held := _held_by_volume(pod, node_volumes)) or owner.kind != "StatefulSet":
+        return held
+    return (
+        "the pod may still run there, and a StatefulSet never runs a pod twice, so it is not replaced. "
+        f"Start {node} again, or make sure that it is off and run `howbectl delete node {node}`"
+    )
+
+
+def _held_by_volume(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]) -> str:
+    node, namespace, names = pod.spec.node_name, pod.metadata.namespace, _claim_names(pod)
     held = [
         volume
         for volume in node_volumes
@@ -43,11 +87,6 @@ def obstacle(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVol
             f"Start {node} again. If it is lost for good, "
             f"{restore if all(map(storage.is_local_path, held)) else ''}give up the data "
             f"(`howbectl delete node {node}`, then `howbectl delete pvc -n {namespace} {' '.join(claims)}`)"
-        )
-    if owner.kind == "StatefulSet":
-        return (
-            "the pod may still run there, and a StatefulSet never runs a pod twice, so it is not replaced. "
-            f"Start {node} again, or make sure that it is off and run `howbectl delete node {node}`"
         )
     return ""
 

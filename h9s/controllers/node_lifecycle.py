@@ -4,6 +4,9 @@ The apiserver decides whether a node is Ready; this controller waits and evicts.
 monotonic clock, from when it saw the node become not ready, and never from before it led. So clocks need not
 agree, and a failover of the controller manager or of an apiserver does not make a node look silent for longer
 than it was watched.
+
+A pod that no other node could run is not evicted for its node's state: that would only restart it when the
+node is back. A pod that its howbelet has given up, because the container runtime is away, is evicted alone.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, core_pb2, meta_pb2, placement_pb2, volumes_pb2
 from h9s.api import conditions, pods, replication, storage
-from h9s.api.components import HOWBELET_STOPPED, NODE_SHUTDOWN, READY
+from h9s.api.components import HOWBELET_STOPPED, NODE_SHUTDOWN, READY, RUNTIME_UNAVAILABLE
 from h9s.api.objects import controller_of, key_of
 from h9s.client import operations
 from h9s.clock import now_timestamp
@@ -25,6 +28,7 @@ from h9s.controllers import lost_pods
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote, first_batch
+from h9s.conventions.last_copies import can_do_without
 from h9s.placement import taints
 
 _NODE_NOT_READY = "NodeNotReady"
@@ -71,6 +75,12 @@ class ObservedNode:
     #: does. And those among them for which a ready peer says that it is still connected.
     with_primary: frozenset[str] = frozenset()
     connected: frozenset[str] = frozenset()
+    #: When each pod, by uid, was first seen given up by its howbelet.
+    given_up_since: Mapping[str, float] = field(default_factory=dict)
+    #: The uids of pods that no other node could run, if that matters; and of those that were told so since
+    #: the node became not ready.
+    staying: frozenset[str] = frozenset()
+    told: frozenset[str] = frozenset()
 
 
 class _Eviction(NamedTuple):
@@ -79,6 +89,8 @@ class _Eviction(NamedTuple):
     due: float
     reason: str
     message: str
+    #: False: the pod only gets the explanation.
+    deletes: bool = True
 
 
 def decide(observed: ObservedNode) -> Decision:
@@ -86,7 +98,7 @@ def decide(observed: ObservedNode) -> Decision:
     has changed, so no pod is evicted from a node that has just become ready."""
     if observed.node is None:
         return _delete_orphaned_pods(observed)
-    if is_ready(observed.node) and not observed.node.spec.taints:
+    if is_ready(observed.node) and not observed.node.spec.taints and not observed.given_up_since:
         return NOTHING_TO_DO
     if observed.not_ready_since is not None and observed.any_ready:
         unmarked = [
@@ -134,6 +146,8 @@ def _eviction(observed: ObservedNode, node: core_pb2.Node, pod: core_pb2.Pod) ->
     )
     if observed.not_ready_since is not None and observed.any_ready and not is_done:
         found.append(_not_ready_eviction(observed, node, observed.not_ready_since, pod))
+    if not is_deleted:
+        found.append(_given_up_eviction(observed, pod))
     return min((end for end in found if end is not None), default=None)
 
 
@@ -164,22 +178,44 @@ def _not_ready_eviction(
         return None
     if not is_shutdown and pod.metadata.uid in observed.with_primary:
         return None
+    stays = not is_shutdown and pod.metadata.uid in observed.staying
+    if stays and (pod.metadata.uid in observed.told or why_not_ready(node) == RUNTIME_UNAVAILABLE):
+        return None
     is_silent = ready is not None and ready.status == "Unknown"
-    key = taints.UNREACHABLE if is_silent else taints.NOT_READY
-    taint = taints.Taint(key, "", taints.NO_EXECUTE)
-    since = max(not_ready_since, observed.timeout_since)
-    seconds: float | None = observed.eviction_timeout_seconds
+    seconds = observed.eviction_timeout_seconds
     if ready is not None and ready.reason == HOWBELET_STOPPED:
         seconds = max(observed.eviction_timeout_seconds, _STOPPED_SECONDS)
     if is_shutdown and pods.is_critical(pod):
         seconds = max(observed.eviction_timeout_seconds, _SHUTDOWN_SECONDS)
-    if taints.untolerated(pod.spec.tolerations, (taint,)) is None:
-        seconds = taints.seconds_tolerated(pod.spec.tolerations, (taint,))
-        since = max(since, observed.bound_since.get(pod.metadata.uid, since))
-    if seconds is None:
+    due = _due(observed, pod, taints.UNREACHABLE if is_silent else taints.NOT_READY, not_ready_since, seconds)
+    if due is None:
         return None
-    message = f"node {observed.name} is not ready: {lost_pods.outlook(pod, observed.volumes)}"
-    return _Eviction(since + seconds, _NODE_NOT_READY, message)
+    outlook = (lost_pods.why_it_stays if stays else lost_pods.outlook)(pod, observed.volumes)
+    return _Eviction(due, _NODE_NOT_READY, f"node {observed.name} is not ready: {outlook}", deletes=not stays)
+
+
+def _given_up_eviction(observed: ObservedNode, pod: core_pb2.Pod) -> _Eviction | None:
+    since = observed.given_up_since.get(pod.metadata.uid)
+    if since is None or pod.metadata.uid in observed.staying:
+        return None
+    due = _due(observed, pod, taints.NOT_READY, since, observed.eviction_timeout_seconds)
+    message = f"the pod has failed, and the container runtime of node {observed.name} does not answer"
+    return None if due is None else _Eviction(due, RUNTIME_UNAVAILABLE, message)
+
+
+def _due(observed: ObservedNode, pod: core_pb2.Pod, key: str, since: float, seconds: float) -> float | None:
+    """The end of `seconds`, or of the pod's own toleration of the taint with this key; None: never."""
+    taint, since = taints.Taint(key, "", taints.NO_EXECUTE), max(since, observed.timeout_since)
+    if taints.untolerated(pod.spec.tolerations, (taint,)) is not None:
+        return since + seconds
+    tolerated = taints.seconds_tolerated(pod.spec.tolerations, (taint,))
+    since = max(since, observed.bound_since.get(pod.metadata.uid, since))
+    return None if tolerated is None else since + tolerated
+
+
+def _is_given_up(pod: core_pb2.Pod | None) -> bool:
+    ready = None if pod is None else conditions.get(pod.status.conditions, "Ready")
+    return ready is not None and ready.reason == RUNTIME_UNAVAILABLE
 
 
 def _waits_for_its_node(pod: core_pb2.Pod) -> bool:
@@ -231,9 +267,11 @@ def _evict(
         _with_condition(
             _explained(pod, eviction), "DisruptionTarget", "True", _BY_TAINT, eviction.message, observed.time
         )
+        if eviction.deletes
+        else operations.update_status(_explained(pod, eviction))
         for eviction, pod in due
     )
-    deletions = (operations.delete(pod) for _, pod in due if not pod.metadata.HasField("deletion_timestamp"))
+    deletions = (operations.delete(pod) for eviction, pod in due if eviction.deletes and pods.is_active(pod))
     return Decision((guard, *targets, *deletions), event_notes)
 
 
@@ -292,6 +330,12 @@ class NodeLifecycleController(Controller[str]):
         self._bound_since: dict[str, float] = {}
         #: For each node that is not ready, the uids of its pods that were marked not ready.
         self._marked: dict[str, set[str]] = {}
+        #: The same for those whose status says that they are on a lost node.
+        self._told: dict[str, set[str]] = {}
+        #: By node and uid.
+        self._given_up_since: dict[str, dict[str, float]] = {}
+        #: The nodes with pods that stay only until another node can run them.
+        self._keeping: set[str] = set()
         self._ready: set[str] = set()
         self._leading_since = 0.0
         self._some_ready_since = 0.0
@@ -303,7 +347,14 @@ class NodeLifecycleController(Controller[str]):
         return (
             Watch(self._cluster.nodes, self._keys_of_node),
             Watch(self._cluster.pods, _keys_of_pod),
-            Watch(self._cluster.replicated_volumes, lambda _old, _new: list(self._not_ready_since)),
+            Watch(
+                self._cluster.replicated_volumes,
+                lambda _old, _new: [*self._not_ready_since, *self._given_up_since],
+            ),
+            *(
+                Watch(each, lambda _old, _new: sorted(self._keeping))
+                for each in (self._cluster.nodes, self._cluster.volumes, self._cluster.claims)
+            ),
         )
 
     def initial_keys(self) -> Iterable[str]:
@@ -315,11 +366,16 @@ class NodeLifecycleController(Controller[str]):
     async def decide(self, key: str) -> Decision:
         announcement = self._announcements.pop(key, None)
         node = self._cluster.nodes.get("", key)
-        if announcement is None and node is not None and key in self._ready and not node.spec.taints:
+        is_troubled = key in self._not_ready_since or key in self._given_up_since
+        self._keeping.discard(key)
+        if announcement is None and node is not None and not is_troubled and not node.spec.taints:
             # Each new pod leads here, and must not cost a look at all the others.
             return NOTHING_TO_DO
         members = tuple(sorted(self._cluster.pods_by_node.get(key), key=eviction_order))
         led = self._led_from(key, members) if key in self._not_ready_since else {}
+        staying = self._staying(key, members) if is_troubled else frozenset()
+        if staying:
+            self._keeping.add(key)
         decision = decide(
             ObservedNode(
                 name=key,
@@ -341,11 +397,38 @@ class NodeLifecycleController(Controller[str]):
                 volumes=self._volumes_on(key, members) if key in self._not_ready_since else (),
                 with_primary=frozenset(led),
                 connected=frozenset(uid for uid, is_connected in led.items() if is_connected),
+                given_up_since=self._given_up_since.get(key, {}),
+                staying=staying,
+                told=frozenset(self._told.get(key, ())),
             )
         )
         if announcement is None:
             return decision
         return Decision(decision.operations, (announcement, *decision.event_notes), decision.requeue_after)
+
+    def _staying(self, node: str, members: Iterable[core_pb2.Pod]) -> frozenset[str]:
+        """The uids of the active pods that no other node could run."""
+        cluster, nodes = self._cluster, self._cluster.nodes.items()
+        active = list(filter(pods.is_active, members))
+        staying = {
+            pod.metadata.uid for pod in active if not lost_pods.can_move(pod, self._volumes_of([pod]), nodes)
+        }
+        # A howbelet that runs hands a volume over only to a current copy, and with all that belong to it.
+        kept = {
+            record.spec.group or record.metadata.name
+            for pod in active
+            for record in cluster.records_of(pod)
+            if record.status.primary == node
+            if pod.metadata.uid in staying
+            or not _is_given_up(pod)
+            or not can_do_without(record, node, self._ready)
+        }
+        staying.update(
+            pod.metadata.uid
+            for pod in active
+            if any((each.spec.group or each.metadata.name) in kept for each in cluster.records_of(pod))
+        )
+        return frozenset(staying)
 
     def _led_from(self, node: str, members: Iterable[core_pb2.Pod]) -> dict[str, bool]:
         """For the uid of each pod with a primary on this node, whether all of them are connected."""
@@ -359,15 +442,17 @@ class NodeLifecycleController(Controller[str]):
                 )
         return found
 
-    def _volumes_on(
-        self, node: str, members: Iterable[core_pb2.Pod]
-    ) -> tuple[volumes_pb2.PersistentVolume, ...]:
+    def _volumes_of(self, members: Iterable[core_pb2.Pod]) -> Iterable[volumes_pb2.PersistentVolume]:
         cluster = self._cluster
         keys = {(pod.metadata.namespace, name) for pod in members for name in storage.claim_names(pod)}
         claims = filter(None, (cluster.claims.get(*key) for key in sorted(keys)))
-        volumes = filter(None, (cluster.volumes.get("", claim.spec.volume_name) for claim in claims))
-        local = (one for one in volumes if not replication.is_replicated(one))
-        return tuple(one for one in local if lost_pods.is_only_on(one, node, cluster.nodes.items()))
+        return filter(None, (cluster.volumes.get("", claim.spec.volume_name) for claim in claims))
+
+    def _volumes_on(
+        self, node: str, members: Iterable[core_pb2.Pod]
+    ) -> tuple[volumes_pb2.PersistentVolume, ...]:
+        local = (one for one in self._volumes_of(members) if not replication.is_replicated(one))
+        return tuple(one for one in local if lost_pods.is_only_on(one, node, self._cluster.nodes.items()))
 
     def _observe(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> None:
         node = new if new is not None else old
@@ -376,6 +461,7 @@ class NodeLifecycleController(Controller[str]):
         self._observe_taints(name, new)
         if new is None or is_ready(new):
             self._marked.pop(name, None)
+            self._told.pop(name, None)
         if new is None:
             self._ready.discard(name)
             self._not_ready_since.pop(name, None)
@@ -397,6 +483,25 @@ class NodeLifecycleController(Controller[str]):
             self._bound_since.setdefault(new.metadata.uid, self._clock.monotonic())
         if new is not None and new.spec.node_name in self._not_ready_since and is_marked_not_ready(new):
             self._marked.setdefault(new.spec.node_name, set()).add(new.metadata.uid)
+        if (
+            new is not None
+            and new.spec.node_name in self._not_ready_since
+            and new.status.reason == pods.NODE_LOST
+        ):
+            self._told.setdefault(new.spec.node_name, set()).add(new.metadata.uid)
+        self._observe_giving_up(old, new)
+
+    def _observe_giving_up(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> None:
+        since = {}
+        if old is not None and old.metadata.uid in (
+            known := self._given_up_since.get(old.spec.node_name, {})
+        ):
+            since[old.metadata.uid] = known.pop(old.metadata.uid)
+            if not known:
+                del self._given_up_since[old.spec.node_name]
+        if new is not None and _is_given_up(new):
+            uid, now = new.metadata.uid, self._clock.monotonic()
+            self._given_up_since.setdefault(new.spec.node_name, {})[uid] = since.get(uid, now)
 
     def _observe_taints(self, name: str, node: core_pb2.Node | None) -> None:
         known = self._tainted_since.pop(name, {})
@@ -426,7 +531,7 @@ def _keys_of_pod(old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable
         return (new.spec.node_name,)
     going = new.metadata.HasField("deletion_timestamp") and not old.metadata.HasField("deletion_timestamp")
     is_told = new.status.reason == pods.NODE_LOST != old.status.reason
-    return (new.spec.node_name,) if going or is_told else ()
+    return (new.spec.node_name,) if going or is_told or _is_given_up(old) != _is_given_up(new) else ()
 
 
 def _taint_keys(node: core_pb2.Node) -> list[TaintKey]:

@@ -16,6 +16,11 @@ _DOCTOR = "run `h9s doctor` on {}"
 #: By the type and status of a ready node's condition: the label, the cause unless the message is, and the
 #: next step.
 FAULTS = {
+    (components.RUNTIME_READY, "False"): (
+        "No Docker",
+        "its container runtime does not answer, so no container starts there",
+        "start Docker on {0}, or run `h9s doctor` there",
+    ),
     ("NetworkUnavailable", "True"): ("No network", "its pods have no network", _DOCTOR),
     (components.MEMORY_PRESSURE, "True"): (
         "Low on memory",

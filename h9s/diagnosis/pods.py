@@ -140,6 +140,10 @@ def _judge(pod: Pod, snapshot: Snapshot) -> Verdict:
     if pods.is_on_lost_node(pod):
         return _node_lost(pod, snapshot, f"the node {pod.spec.node_name} is not ready")
     containers = list(_containers(pod))
+    reasons = [ready.reason if ready else "", *(each.status.state.waiting.reason for each in containers)]
+    if components.RUNTIME_UNAVAILABLE in reasons:
+        cause = f"it has failed, and the container runtime of the node {pod.spec.node_name} does not answer"
+        return _node_lost(pod, snapshot, cause)._replace(label="Cannot start")
     for each in containers:
         if obstacle := _obstacle(pod, each, snapshot):
             return obstacle

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from h9s._pb import core_pb2
 from h9s.api import conditions, replication, storage
+from h9s.api.components import RUNTIME_READY
 from h9s.api.pods import Resources, ignores_own_limits
 from h9s.errors import InvalidError
 from h9s.placement.pod_requirements import NO_RESOURCES, HostPort, PodRequirements
@@ -132,7 +133,13 @@ def _not_ready(node: core_pb2.Node) -> tuple[str, tuple[Taint, ...]]:
             return f"its pods have no network: {network.message}", (
                 Taint(NETWORK_UNAVAILABLE, "", NO_SCHEDULE),
             )
-        return "", ()
+        ready = conditions.get(node.status.conditions, RUNTIME_READY)
+        # A howbelet that went back to an earlier version leaves its last condition behind.
+        if ready is None or ready.status != "False" or RUNTIME_READY not in node.status.declared_features:
+            return "", ()
     reason = f" ({ready.reason})" if ready.reason else ""
     key = UNREACHABLE if ready.status == "Unknown" else NOT_READY
-    return f"Ready is {ready.status}{reason}", (Taint(key, "", NO_SCHEDULE), Taint(key, "", NO_EXECUTE))
+    return f"{ready.type} is {ready.status}{reason}", (
+        Taint(key, "", NO_SCHEDULE),
+        Taint(key, "", NO_EXECUTE),
+    )

@@ -15,6 +15,7 @@ from h9s._pb.core_pb2 import Pod
 from h9s.api import pods, storage
 from h9s.api.objects import controller_of, is_controlled_by
 from h9s.controllers.adoption import pod_for
+from h9s.controllers.lost_pods import can_move
 from h9s.controllers.node_lifecycle import eviction_order
 from h9s.errors import H9sError
 from h9s.placement import taints
@@ -44,7 +45,7 @@ class Shortcut:
     @contextmanager
     def settled(self, lost: Collection[str]) -> Iterator[None]:
         """As `Nodes.settle`, for the time of the block. The replicas are replaced only for the scheduler and
-        the workloads, not in the store. Raises NoShortcutError if pods might be preempted."""
+        the workloads, not in the store. Raises NoShortcutError if pods might be preempted, or would stay."""
         there = sorted(
             (pod for name in lost for pod in self._cluster.pods_by_node.get(name)), key=eviction_order
         )
@@ -63,6 +64,8 @@ class Shortcut:
             waiting = [pod for pod in waiting if not self._place(pod)]
             self._nodes.settle()
             if any(pod.spec.priority > self._lowest or self._place(pod) for pod in waiting):
+                raise NoShortcutError
+            if not all(can_move(pod, (), self._cluster.nodes.items()) for pod in waiting):
                 raise NoShortcutError
             for pod in waiting:
                 self._tell(None, pod)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, NamedTuple
@@ -265,8 +266,7 @@ class Workloads:
             if not pods.is_active(pod) or pods.is_ready(pod):
                 continue
             if pod.spec.node_name and pod.spec.node_name not in self._nodes.ready:
-                why = f"its pod is bound to {pod.spec.node_name}, which is not ready"
-                return _Cause("CannotStart", why, "Remove its nodeName, or its toleration of all taints.")
+                return _bound_to_lost_node(pod)
             if pod.spec.node_name:
                 if (found := self._nodes.obstacle(pod))[0]:
                     return _Cause("CannotStart", *found)
@@ -315,6 +315,8 @@ class Workloads:
         cluster = self._cluster
         for pod in there if workload.kind not in ("Pod", "DaemonSet") else ():
             node = pod.spec.node_name
+            if pods.is_active(pod) and pods.is_pinned(pod):
+                return _bound_to_lost_node(pod)
             if pods.is_terminal(pod) or pods.is_pinned(pod):
                 continue
             names = (each.persistent_volume_claim.claim_name for each in pod.spec.volumes)
@@ -327,6 +329,11 @@ class Workloads:
                     else volume and is_only_on(volume, node, cluster.nodes.items())
                 ):
                     return _Cause("NotReplaced", f"its claim {claim.metadata.name} is on {node}", "")
+            if pods.is_active(pod) and pod.status.reason == pods.NODE_LOST:
+                # It stays, because its replacement would fit nowhere.
+                replacement = copy.deepcopy(pod)
+                replacement.metadata.uid, replacement.spec.node_name = f"{pod.metadata.uid}/next", ""
+                return self.misfit(replacement)
             if pods.is_active(pod) and self._nodes.ready:
                 why = f"its pod tolerates that {node} is unreachable, and stays there"
                 return _Cause("NotReplaced", why, "Give that toleration a short tolerationSeconds.")
@@ -336,6 +343,11 @@ class Workloads:
                     "NotReplaced", why, "Give it a claim of the class replicated, or use a Deployment."
                 )
         return None
+
+
+def _bound_to_lost_node(pod: core_pb2.Pod) -> _Cause:
+    why = f"its pod is bound to {pod.spec.node_name}, which is not ready"
+    return _Cause("CannotStart", why, "Remove its nodeName, or its toleration of all taints.")
 
 
 def _not_replaced(workload: Workload, preempted: Collection[str]) -> _Cause:

@@ -116,7 +116,7 @@ def test_each_way_to_suffer_from_a_lost_machine():
         await cluster.power_off("n1")
         await cluster.rest(35)
         assert by_workload(serving(cluster)) == by_workload(expected_after(before, first))
-        assert sum(pod.metadata.labels["app"] == "pinned" for pod in cluster.objects(Pod)) == 2
+        assert sum(pod.metadata.labels["app"] == "pinned" for pod in cluster.objects(Pod)) == 1
 
 
 def test_the_majority_counts_servers_that_are_away_already():

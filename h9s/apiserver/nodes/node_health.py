@@ -13,12 +13,17 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from h9s.api.components import HOWBELET_READY, HOWBELET_RESTARTING, HOWBELET_STOPPED, NODE_SHUTDOWN
+from h9s.api.components import (
+    HOWBELET_READY,
+    HOWBELET_RESTARTING,
+    HOWBELET_STOPPED,
+    NODE_SHUTDOWN,
+    RUNTIME_UNAVAILABLE,
+)
 
 #: Reasons of the condition Ready.
 REASON_ALIVE = HOWBELET_READY
 REASON_SILENT = "NodeStatusUnknown"
-REASON_UNHEALTHY = "ContainerRuntimeUnavailable"
 _READY = ("True", REASON_ALIVE)
 
 #: How long a howbelet may be down while its machine is up: Kubernetes' grace period for a kubelet.
@@ -212,7 +217,7 @@ class NodeHealth:
             return ReadyCondition("Unknown", REASON_SILENT, message)
         if node.is_unhealthy:
             node.has_heartbeat = False
-            return ReadyCondition("False", REASON_UNHEALTHY, "its container runtime does not answer")
+            return ReadyCondition("False", RUNTIME_UNAVAILABLE, "its container runtime does not answer")
         if node.is_stopped:
             if now - node.last_heartbeat >= self._restart_period:
                 node.has_heartbeat = False

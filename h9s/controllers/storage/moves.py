@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from h9s._pb import core_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api import replication, snapshots, storage
+from h9s.api import pods, replication, snapshots, storage
 from h9s.api.objects import controller_of
 from h9s.client import operations
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
@@ -81,7 +81,7 @@ def _obstacle(state: RestoreState, pod: core_pb2.Pod, node: core_pb2.Node, claim
     owner = controller_of(pod)
     if owner is not None and owner.uid in state.pinned:
         return "its template has a nodeName"
-    if owner is None and pod.spec.node_name:
+    if owner is None and pod.spec.node_name and pod.status.reason != pods.NODE_LOST:
         return "it has no owner that would make a new one"
     for check in filters.STATIC_FILTERS:
         for reason in check(requirements_of(pod), observed_node(node)):

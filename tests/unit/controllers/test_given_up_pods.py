@@ -1,0 +1,73 @@
+"""A pod that has failed without its container runtime leaves only if its replicated volume can follow."""
+
+from __future__ import annotations
+
+import pytest
+
+from h9s._pb import meta_pb2, volumes_pb2
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api import replication
+from h9s.api.components import RUNTIME_READY, RUNTIME_UNAVAILABLE
+from tests.unit.controllers.test_node_lifecycle import Harness, make_node, make_pod
+
+
+def user(name, *, has_failed):
+    pod = make_pod(name)
+    pod.spec.volumes.add(name="data").persistent_volume_claim.claim_name = "data"
+    pod.status.conditions.add(
+        type="Ready", status=str(not has_failed), reason=RUNTIME_UNAVAILABLE * has_failed
+    )
+    return pod
+
+
+def record(peer_state):
+    found = ReplicatedVolume(metadata=meta_pb2.ObjectMeta(name="v"))
+    found.status.primary = "n1"
+    for node, state in (("n1", replication.CURRENT), ("n2", peer_state)):
+        found.status.copies.add(node_name=node, state=state, attachment=node).report.attachment = node
+    return found
+
+
+def peer_without_runtime():
+    node = make_node("n2")
+    node.status.declared_features.append(RUNTIME_READY)
+    node.status.conditions.add(type=RUNTIME_READY, status="False")
+    return node
+
+
+@pytest.fixture
+def harness():
+    made = Harness()
+    claim = volumes_pb2.PersistentVolumeClaim(metadata=meta_pb2.ObjectMeta(name="data", namespace="default"))
+    claim.spec.volume_name, claim.status.phase = "v", "Bound"
+    made.put(make_node(), make_node("n2"), claim, record(replication.CURRENT), user("db", has_failed=True))
+    return made
+
+
+async def test_it_is_evicted_after_the_usual_time_unless_it_recovers(harness):
+    harness.clock.now += 4.9
+    assert await harness.evicted() == []
+    harness.clock.now += 0.2
+    assert await harness.evicted() == ["db"]
+    harness.put(user("db", has_failed=False))
+    assert await harness.evicted() == []
+
+
+@pytest.mark.parametrize(
+    ("obstacle", "remedy"),
+    [
+        (record(replication.STALE), record(replication.CURRENT)),
+        (make_node("n2", ready="Unknown"), make_node("n2")),
+        (peer_without_runtime(), make_node("n2")),
+        (user("sharer", has_failed=False), user("sharer", has_failed=True)),
+    ],
+    ids=["stale copy", "lost peer", "peer without a runtime", "volume in use"],
+)
+async def test_it_stays_until_the_volume_can_follow(harness, obstacle, remedy):
+    harness.put(obstacle)
+    harness.clock.now += 100
+    assert await harness.evicted() == []
+    harness.woken.clear()
+    harness.put(remedy)
+    assert "n1" in harness.woken
+    assert await harness.evicted() == ["db"]
