@@ -8,7 +8,7 @@ never reports anything of another howbelet on the same machine.
 from __future__ import annotations
 
 import socket
-from collections.abc import AsyncGenerator, AsyncIterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterable, Collection, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -90,6 +90,8 @@ class RuntimeInfo:
     warning: str = ""
     #: A directory on the disk of the images and containers; "" if that is not on this machine.
     container_folder: str = ""
+    #: Why the runtime does not answer; "" if it does. The rest is then what an earlier howbelet has learned.
+    problem: str = ""
 
 
 @dataclass(frozen=True)
@@ -343,6 +345,25 @@ class ImageLoader(Protocol):
         ...
 
 
+class Engine(Protocol):
+    """The daemon behind a runtime. Containers may outlast it, so only `ping` needs it. Every method may raise
+    RuntimeFailureError."""
+
+    async def ping(self, *, thorough: bool = False) -> None:
+        """Return when it answers, however many operations wait. `thorough`: with all that running a command
+        in a container needs, which costs more."""
+        ...
+
+    async def ended(self, container_ids: Collection[str]) -> set[str] | None:
+        """Those of these containers that have no process any more; None if that cannot be seen."""
+        ...
+
+    async def stop(self, pod_uid: str, container_ids: Collection[str], *, kill: bool) -> bool:
+        """Send these and all other containers of the pod their stop signal, once, or SIGKILL. Returns whether
+        they had no process left. Only if `ended` can see them."""
+        ...
+
+
 class Runtime(Protocol):
     """A driver. Every method may raise RuntimeUnavailableError; those that take an id, GoneError.
 
@@ -358,6 +379,11 @@ class Runtime(Protocol):
     has_own_network: bool
     #: None if it has no images.
     image_loader: ImageLoader | None
+
+    @property
+    def engine(self) -> Engine | None:
+        """None if it needs no daemon."""
+        ...
 
     async def prepare(self) -> RuntimeInfo:
         """Connect to the runtime and prepare it for the first pod. Returns its properties."""

@@ -44,7 +44,7 @@ class HowbeletSettings:
 
     `resync_seconds`: how often everything is compared, even without an event. `away_seconds`: how long to
     wait for the apiservers at the start before using the state of the last run. `unhealthy_seconds`: how
-    long the runtime may be unavailable before heartbeats stop and the node's pods are replaced elsewhere.
+    long the runtime may be unavailable before pods that have failed are replaced elsewhere.
     `local_path_directory`: the absolute path for volumes of the built-in provisioner; "": none.
     """
 

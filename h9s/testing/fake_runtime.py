@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -83,6 +83,7 @@ class FakeRuntime:
         #: What `unsupported` says.
         self.warnings: list[str] = []
         self.available = True
+        self.engine = self
         #: Whether nobody is told of changes.
         self.is_mute = False
         #: Every operation that was done, in order, for assertions.
@@ -95,6 +96,22 @@ class FakeRuntime:
 
     async def close(self) -> None:
         pass
+
+    async def ping(self, *, thorough: bool = False) -> None:
+        del thorough
+        if not self.available:
+            raise RuntimeUnavailableError("the fake runtime is away")
+
+    async def ended(self, container_ids: Collection[str]) -> set[str] | None:
+        return set(container_ids) - {run.id for run in self.running()}
+
+    async def stop(self, pod_uid: str, container_ids: Collection[str], *, kill: bool) -> bool:
+        del container_ids
+        running = self._observe(pod_uid).running
+        for run in running:
+            if kill or run.name not in self.stubborn:
+                self._end(run.id, EXIT_KILLED if kill else _TERMINATED)
+        return not running
 
     def unsupported(self, sandbox: SandboxConfig, container: ContainerConfig) -> list[str]:
         del sandbox, container

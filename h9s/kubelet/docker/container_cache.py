@@ -15,12 +15,12 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from h9s.concurrency.time_limit import is_set_within
-from h9s.kubelet.docker import engine_answers, labels, legacy_sandboxes
+from h9s.kubelet.docker import engine_answers, health, labels, legacy_sandboxes
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.oom_events import OomEvents
 from h9s.kubelet.docker.request_coalescer import RequestCoalescer
 from h9s.kubelet.network.pod_network import PodNetwork, PodNetworkError
-from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod, ObservedSandbox, PodIdentity
+from h9s.kubelet.pods.observed import HEALTHY, ObservedContainer, ObservedPod, ObservedSandbox, PodIdentity
 from h9s.kubelet.runtime import GoneError
 
 logger = logging.getLogger(__name__)
@@ -53,6 +53,8 @@ class InspectedContainer:
     log_path: str = ""
     #: Whether its request or the engine's `default-ulimits` limit its open files.
     has_open_files_limit: bool = False
+    #: Its health is the last one that was known. No event will tell when the checks run again.
+    is_health_outdated: bool = False
 
     @property
     def is_running(self) -> bool:
@@ -78,6 +80,8 @@ class ContainerCache:
         self._oom_events = oom_events
         self._network = network
         self._known: dict[str, InspectedContainer] = {}
+        #: The last verdict of each health check, with its message.
+        self._health: dict[str, tuple[str, str]] = {}
         #: Containers that this howbelet has started, and whose start event has not arrived.
         self._starts: set[str] = set()
         #: Containers that are being started: the engine does not answer an inspection until they have
@@ -93,6 +97,10 @@ class ContainerCache:
     def get(self, container_id: str) -> InspectedContainer | None:
         """The cached inspection, if there is one."""
         return self._known.get(container_id)
+
+    def running(self) -> dict[str, InspectedContainer]:
+        """The cached inspections of what was running, by id."""
+        return {container_id: each for container_id, each in self._known.items() if each.is_running}
 
     def invalidate(self, container_id: str) -> None:
         """Drop the cached inspection: the container has changed."""
@@ -159,6 +167,7 @@ class ContainerCache:
         for stale in self._known.keys() - present:
             del self._known[stale]
         self._oom_events.forget(remembered - present)
+        self._health = {each: verdict for each, verdict in self._health.items() if each in present}
         return found
 
     async def inspect(self, container_id: str) -> InspectedContainer:
@@ -181,12 +190,12 @@ class ContainerCache:
         problem = await self._connect(inspected) if is_sandbox else ""
         if not is_sandbox:
             state["OOMKilled"] = await self._oom_events.is_oom_killed(inspected)
+        found = _sandbox(inspected, problem) if is_sandbox else engine_answers.observed_container(inspected)
         inspection = self._known[container_id] = InspectedContainer(
             status=str(state["Status"]),
             pod=pod,
-            found=_sandbox(inspected, problem)
-            if is_sandbox
-            else engine_answers.observed_container(inspected),
+            found=self._with_known_health(found) if isinstance(found, ObservedContainer) else found,
+            is_health_outdated=isinstance(found, ObservedContainer) and found.health == health.UNKNOWN,
             stop_signal=str(config.get("StopSignal") or "SIGTERM"),
             tty=bool(config.get("Tty")),
             is_legacy=is_legacy,
@@ -197,6 +206,12 @@ class ContainerCache:
             has_open_files_limit=engine_answers.has_open_files_limit(inspected),
         )
         return inspection
+
+    def _with_known_health(self, run: ObservedContainer) -> ObservedContainer:
+        if run.health != health.UNKNOWN:
+            self._health[run.id] = run.health, run.health_message
+        verdict, message = self._health.get(run.id, (HEALTHY, ""))
+        return replace(run, health=verdict, health_message=message)
 
     async def _connect(self, inspected: Mapping[str, Any]) -> str:
         """Connect a running sandbox to the pod network, if the howbelet does that. Returns why it failed,
@@ -268,7 +283,9 @@ class ContainerCache:
         if start is not None and not await is_set_within(start, timeout):
             return None
         known = self._known.get(entry["Id"])
-        if known is not None and (known.status == entry["State"] or known.number > number):
+        if known is not None and (
+            known.number > number or (known.status == entry["State"] and not known.is_health_outdated)
+        ):
             if known.is_legacy:
                 self._legacy[known.pod.uid].add(entry["Id"])
             return known

@@ -12,6 +12,7 @@ from typing import Any
 from h9s.concurrency.tasks import abandon
 from h9s.concurrency.time_limit import time_limit
 from h9s.kubelet.docker.client import DockerClient, Response, says_not_running
+from h9s.kubelet.docker.health import is_engine_failure
 from h9s.kubelet.pods.observed import EXIT_KILLED
 from h9s.kubelet.process.kill_session import kill_session
 from h9s.kubelet.runtime import (
@@ -47,6 +48,7 @@ class HijackedSession(ABC):
         self._tty = tty
         self._connection = connection
         self._response = response
+        self._last_output = b""
 
     @abstractmethod
     async def _wait_for_end(self) -> None:
@@ -58,6 +60,7 @@ class HijackedSession(ABC):
         try:
             async with aclosing(self._stream()) as pieces:
                 while (piece := await _next_before(end, pieces)) is not None:
+                    self._last_output = piece.data
                     yield piece
         finally:
             end.cancel()
@@ -246,6 +249,9 @@ class DockerExec(HijackedSession):
             raise RuntimeUnavailableError("the command has ended, but the Docker Engine missed its exit code")
         code = EXIT_KILLED if known is None else int(known)
         if code in _CODES_OF_ENDING:
+            said = self._last_output.decode(errors="replace").strip()
+            if inspected is not None and not inspected["Pid"] and is_engine_failure(said):
+                raise RuntimeUnavailableError(f"the Docker Engine cannot start commands: {said}")
             is_ending = await self._is_ending()
             if inspected is None and not is_ending:
                 raise RuntimeUnavailableError("the Docker Engine restarted while the command ran")

@@ -6,13 +6,15 @@ import asyncio
 import logging
 import os
 import socket
-from collections.abc import AsyncGenerator, Sequence
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from contextlib import aclosing, suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 from urllib.parse import urlsplit
 
 from h9s.clock import Clock
+from h9s.concurrency.time_limit import time_limit
 from h9s.kubelet import oom_scores
 from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.docker import cgroup_stats, engine_answers, engine_requests, labels, legacy_sandboxes
@@ -22,6 +24,7 @@ from h9s.kubelet.docker.client import DockerClient, says_not_running
 from h9s.kubelet.docker.container_cache import ContainerCache
 from h9s.kubelet.docker.container_creation import ContainerCreator
 from h9s.kubelet.docker.disk_use import disk_use
+from h9s.kubelet.docker.engine import DockerEngine, EngineMemory
 from h9s.kubelet.docker.exec_attach import DockerAttach, DockerExec
 from h9s.kubelet.docker.image_loader import DockerImageLoader
 from h9s.kubelet.docker.image_store import DockerImageStore, image_folder
@@ -62,6 +65,8 @@ logger = logging.getLogger(__name__)
 #: The relevant events; the engine also reports every exec. "died" and "remove" are Podman's names.
 _EVENTS = ("start", "die", "died", "oom", "destroy", "remove", "health_status")
 _RECONNECT_SECONDS = 0.5
+#: How long closing waits for the calls to an engine that has not answered its last ping.
+_CLOSE_SECONDS = 2.0
 
 
 def _is_local(address: str, root: str) -> bool:
@@ -84,10 +89,11 @@ class DockerRuntime:
         network: PodNetwork | None = None,
         allow_cached_images: bool = False,
         bounds_pods: bool = False,
+        memory_file: Path | None = None,
     ) -> None:
         """`network` connects the pods; None: the engine does. `allow_cached_images`: use the local image
         where its registry cannot be reached. `bounds_pods`: give all containers one parent cgroup, if this
-        process can set its limits."""
+        process can set its limits. `memory_file`: where to keep what `prepare_from` needs."""
         self._bounds_pods = bounds_pods
         #: Known after `prepare`.
         self.pods_cgroup: PodsCgroup | None = None
@@ -109,19 +115,45 @@ class DockerRuntime:
         )
         self._sandboxes = Sandboxes(engine, self._cache, owner=owner, network=network)
         self._creator = ContainerCreator(engine, self._cache, self._control_groups)
+        self.engine = DockerEngine(engine, self._cache, reconnect=self._reconnect, memory_file=memory_file)
+        self._is_open = False
         self._node_memory_bytes = 0
         self._may_protect = False
 
     async def prepare(self) -> RuntimeInfo:
         """Connect to the engine, and create the sandbox image if it is missing."""
         await self._engine.connect()
-        info = self._creator.info = await self._engine.call("info", "GET", "/info")
+        prepared = await self._configure(await self._engine.call("info", "GET", "/info"))
+        await self._open()
+        return prepared
+
+    async def prepare_from(self, memory: EngineMemory, problem: str) -> RuntimeInfo:
+        """In place of `prepare`, while the engine is away. The first ping that it answers does the rest."""
+        self.engine.has_answered, self.engine.sees_processes = False, memory.sees_processes
+        if self._network is not None:
+            self._network.hold()
+        return replace(await self._configure(memory.info), problem=problem)
+
+    async def _reconnect(self) -> None:
+        await self._engine.connect()
+        if not self._is_open:
+            await self._open()
+            if self._network is not None:
+                self._network.resume()
+
+    async def _open(self) -> None:
+        info = self._creator.info
+        await self._sandboxes.open(architecture=str(info["Architecture"]), may_protect=self._may_protect)
+        await self.engine.learn(info)
+        self._is_open = True
+
+    async def _configure(self, info: Mapping[str, Any]) -> RuntimeInfo:
+        self._creator.info = info
         self._node_memory_bytes = int(info["MemTotal"])
         is_local = _is_local(self._engine.address, info.get("DockerRootDir", ""))
         is_root = os.geteuid() == 0 and "name=rootless" not in (info.get("SecurityOptions") or ())
         # The engine then has the same privilege.
         self._may_protect = is_local and is_root and oom_scores.is_protected()
-        await self._sandboxes.open(architecture=str(info["Architecture"]), may_protect=self._may_protect)
         if is_local and is_root and info.get("CgroupDriver") in ("systemd", "cgroupfs"):
             self._adopt(PodsCgroup(info["CgroupDriver"]))
             self._pod_cgroups = await asyncio.to_thread(
@@ -147,7 +179,9 @@ class DockerRuntime:
     async def close(self) -> None:
         if self._network is not None:
             await self._network.close()
-        await self._engine.close()
+        with suppress(TimeoutError):
+            async with time_limit(None if self.engine.has_answered else _CLOSE_SECONDS):
+                await self._engine.close()
 
     async def ensure_image(
         self, image: str, pull_policy: str, *, has_command: bool, logins: Sequence[Login] = ()
@@ -210,6 +244,7 @@ class DockerRuntime:
 
     async def start_container(self, container_id: str) -> None:
         await self._cache.start(container_id, lambda: self._start(container_id))
+        await self.engine.learn(self._creator.info)
         if self.pods_cgroup is not None:
             # The first container has just created it.
             await asyncio.to_thread(self.pods_cgroup.enforce, must_exist=True)
@@ -263,6 +298,7 @@ class DockerRuntime:
         # Before the list: a pod that gets one meanwhile may not be in it.
         limited = self._unbounded.keys() | (self._pod_cgroups.uids if self._pod_cgroups else ())
         found = await self._cache.observe_all()
+        await self.engine.learn(self._creator.info)
         gone = limited - found.keys()
         self._unbounded = {uid: why for uid, why in self._unbounded.items() if uid not in gone}
         if self._pod_cgroups is not None:

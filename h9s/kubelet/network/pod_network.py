@@ -77,6 +77,7 @@ class PodNetwork:
         self._connecting = asyncio.Lock()
         self._wake = asyncio.Event()
         self._ready = asyncio.Event()
+        self._is_held = False
         #: Why pods cannot be connected now; "" when they can. `on_problem` is called when it changes.
         self.problem = "the node has no range of addresses for pods yet"
         self.on_problem: Callable[[], None] = lambda: None
@@ -106,6 +107,17 @@ class PodNetwork:
         await is_set_within(self._ready, seconds)
 
     # -- sandboxes
+
+    def hold(self) -> None:
+        """Leave the network as the last howbelet has, until `resume`: its sandboxes are not known yet, and
+        would lose their host ports and addresses."""
+        self._is_held = True
+        self._set_problem("")
+
+    def resume(self) -> None:
+        """All sandboxes that run have been connected."""
+        self._is_held = False
+        self._wake.set()
 
     async def reserve_address(self) -> IPv4Interface:
         """Reserve an address for a new sandbox; it becomes free again if no sandbox uses it. Waits a
@@ -275,7 +287,7 @@ class PodNetwork:
             del self._reserved[address]
 
     def _wanted(self) -> DesiredNetwork | None:
-        if self._own is None:
+        if self._own is None or self._is_held:
             return None
         return DesiredNetwork(self._own, self._peers, tuple(self._connected.values()))
 

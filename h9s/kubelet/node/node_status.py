@@ -15,7 +15,7 @@ from typing import NoReturn
 import h9s
 from h9s._pb import core_pb2, meta_pb2
 from h9s.api import backups, conditions, loaded_images, replication, snapshots, stacks, storage, token_volume
-from h9s.api.components import PRESSURE_FEATURE
+from h9s.api.components import PRESSURE_FEATURE, RUNTIME_READY
 from h9s.api.pods import OWN_RESOURCES_FEATURE
 from h9s.client.retry import is_retriable
 from h9s.concurrency.time_limit import is_set_within
@@ -78,6 +78,7 @@ def node_status(
             token_volume.NODE_FEATURE,
             loaded_images.NODE_FEATURE,
             PRESSURE_FEATURE,
+            RUNTIME_READY,
             stacks.NODE_FEATURE,
             replication.NODE_FEATURE,
             backups.NODE_FEATURE,
@@ -239,7 +240,9 @@ class NodeStatusManager:
             condition = network_condition(self._network.problem)
             conditions.set_condition(wanted.conditions, condition, timestamp(self._clock.wall()))
         for condition in (each for report in self.reporters for each in report()):
-            conditions.set_condition(wanted.conditions, condition, timestamp(self._clock.wall()))
+            is_known = conditions.get(wanted.conditions, condition.type) is not None
+            if is_known or (condition.type, condition.status) != (RUNTIME_READY, "True"):
+                conditions.set_condition(wanted.conditions, condition, timestamp(self._clock.wall()))
         if node.status != wanted:
             node.status.CopyFrom(wanted)
             await self._client.update_status(node)

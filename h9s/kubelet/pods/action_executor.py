@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Any, TypeAlias
 
 from h9s._pb import core_pb2
+from h9s.api import pods
 from h9s.api.stacks import STACK_LABEL
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.kubelet import metrics
@@ -202,6 +203,11 @@ class ActionExecutor:
                 return _unchanged
             policy = self._context.settings.runtime_retry
             container_id = action.container_id or await self._create_container(pod, container, action, image)
+            # After a long wait for the runtime, the pod's replacement may run already.
+            if (current := self._context.desired.get(pod.metadata.uid)) is None or not pods.is_active(
+                current
+            ):
+                return _unchanged
             await self._start_container(pod, action, container_id)
             if container.lifecycle.HasField("post_start"):
                 target = Target(container, container_id, action.sandbox.address)

@@ -210,7 +210,7 @@ def remember(
         newest = observed.newest_run(container.name)
         last = known.last
         if last is None and container.name in by_name:
-            last = _as_reported(by_name[container.name])
+            last = as_reported(by_name[container.name])
         if newest is not None and (last is None or newest.attempt >= last.attempt):
             last = newest
         elif last is not None and last.state is State.RUNNING:
@@ -306,7 +306,7 @@ def _vanished(container: ObservedContainer, now: float) -> ObservedContainer:
     )
 
 
-def _as_reported(status: core_pb2.ContainerStatus) -> ObservedContainer | None:
+def as_reported(status: core_pb2.ContainerStatus) -> ObservedContainer | None:
     """The last run that the API knows; None if there was none."""
     if status.state.HasField("terminated"):
         ended = status.state.terminated

@@ -37,6 +37,10 @@ _CHANNEL_OPTIONS = (("grpc.enable_http_proxy", 0),)
 _HEALTH_CHECK = "/grpc.health.v1.Health/Check"
 
 
+class ProbeTimeoutError(ProbeError):
+    """The probe's time has run out."""
+
+
 @dataclass(frozen=True)
 class Target:
     """A running container, and the address of its pod."""
@@ -58,7 +62,7 @@ async def run_probe(
             async with time_limit(timeout_seconds):
                 await _probe_once(target, probe)
     except TimeoutError:
-        raise ProbeError(f"no answer within {timeout_seconds:g}s") from None
+        raise ProbeTimeoutError(f"no answer within {timeout_seconds:g}s") from None
     except _NONSENSE as error:
         raise ProbeError(f"cannot run the probe: {error}") from error
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from types import TracebackType
@@ -11,10 +12,11 @@ from typing import Any, Self
 
 from h9s._pb import core_pb2, probes_pb2
 from h9s.clock import Clock
+from h9s.concurrency.time_limit import time_limit
 from h9s.kubelet.pods.observed import ObservedPod
 from h9s.kubelet.pods.sync_state import ContainerHealth, HookKind, HookState, ProbeResult
 from h9s.kubelet.probes.desired_probes import DesiredProbe, ProbeKey, health_from_status
-from h9s.kubelet.probes.handlers import Target, run_hook, run_probe
+from h9s.kubelet.probes.handlers import ProbeTimeoutError, Target, run_hook, run_probe
 from h9s.kubelet.probes.http import ProbeError
 from h9s.kubelet.probes.thresholds import (
     ProbeHistory,
@@ -29,6 +31,12 @@ from h9s.kubelet.settings import PodEventRecorder
 
 #: Between two attempts to run a hook while the runtime is unavailable.
 _HOOK_RETRY_SECONDS = 1.0
+#: How long a failed probe waits for the runtime to say whether the container has ended.
+_OBSERVE_SECONDS = 1.0
+#: A command's timeout counts only if the engine answers within this time afterwards.
+_ENGINE_SECONDS = 3.0
+#: A timer that is so late shows that the howbelet itself was not running, and may have missed the answer.
+_STALL_SECONDS = 1.0
 
 
 class ProbeManager:
@@ -119,14 +127,36 @@ class ProbeManager:
     async def _run_probe(
         self, pod: core_pb2.Pod, target: Target, probe: probes_pb2.Probe, timeout_seconds: float
     ) -> None:
-        """Run a probe once. Raises GoneError if it fails because the container has ended meanwhile."""
+        """Run a probe once. Raises GoneError if it fails because the container has ended meanwhile, and
+        RuntimeUnavailableError if it times out because the engine or the howbelet hangs."""
+        due = self._clock.monotonic() + timeout_seconds
         try:
             await run_probe(self._runtime, target, probe, timeout_seconds=timeout_seconds)
-        except ProbeError:
-            observed = await self._runtime.observe(pod.metadata.uid)
-            if all(run.id != target.container_id for run in observed.running):
+        except ProbeError as error:
+            if isinstance(error, ProbeTimeoutError):
+                if probe.HasField("exec"):
+                    await self._require_engine()
+                elif self._clock.monotonic() > due + _STALL_SECONDS:
+                    raise RuntimeUnavailableError("the howbelet was held up during the probe") from None
+            if await self._has_ended(pod, target):
                 raise GoneError(f"container {target.container_id} has ended") from None
             raise
+
+    async def _require_engine(self) -> None:
+        try:
+            if (engine := self._runtime.engine) is not None:
+                async with time_limit(_ENGINE_SECONDS):
+                    await engine.ping(thorough=True)
+        except TimeoutError:
+            raise RuntimeUnavailableError("the engine was held up during the probe") from None
+
+    async def _has_ended(self, pod: core_pb2.Pod, target: Target) -> bool:
+        """False if the runtime does not say: a probe that has run counts without it."""
+        with suppress(TimeoutError, RuntimeUnavailableError):
+            async with time_limit(_OBSERVE_SECONDS):
+                observed = await self._runtime.observe(pod.metadata.uid)
+            return all(run.id != target.container_id for run in observed.running)
+        return False
 
     def _take(self, pod: core_pb2.Pod, key: ProbeKey, history: ProbeHistory, message: str) -> None:
         if message and key.container_id not in self._stopping:

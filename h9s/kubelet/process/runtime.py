@@ -73,6 +73,7 @@ class ProcessRuntime:
     has_own_files = False
     has_own_network = False
     image_loader: ImageLoader | None = None
+    engine = None
 
     def __init__(self, root: Path, *, addresses: Path, clock: Clock) -> None:
         """`root`: this node's directory; `addresses`: the directory that all howbelets of the machine

@@ -138,6 +138,16 @@ def _conditions(
     yield meta_pb2.Condition(type="PodScheduled", status="True")
 
 
+def readiness_conditions(
+    pod: core_pb2.Pod, sync_state: PodSyncState, status: core_pb2.PodStatus
+) -> Iterable[meta_pb2.Condition]:
+    """Ready and ContainersReady, as they follow from the containers of this status."""
+    containers = _containers_ready(
+        pod, status.phase, status.init_container_statuses, status.container_statuses
+    )
+    return _ready(pod, sync_state, containers), containers
+
+
 def _resize_conditions(
     pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState
 ) -> Iterable[meta_pb2.Condition]:

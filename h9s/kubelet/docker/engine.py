@@ -1,0 +1,124 @@
+"""Implements `Engine` for Docker: whether it answers, and what runs while it does not."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from h9s.files.checkpoint import Checkpoint, json_checkpoint
+from h9s.kubelet.docker.cgroups import CgroupReader
+from h9s.kubelet.docker.client import DockerClient
+from h9s.kubelet.docker.container_cache import ContainerCache
+from h9s.kubelet.docker.processes import Process, find_processes
+from h9s.kubelet.runtime import RuntimeFailureError
+
+_BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+
+
+class EngineMemory(NamedTuple):
+    """What a howbelet needs to start while the engine is away. `info`: as the engine gave it."""
+
+    boot_id: str
+    info: Mapping[str, Any]
+    sees_processes: bool
+
+
+def recall(file: Path) -> EngineMemory | None:
+    """What an earlier howbelet has saved; None if the machine has restarted since, so that no pod runs."""
+    memory = _checkpoint(file).load()
+    return memory if memory is not None and memory.boot_id == _boot_id() else None
+
+
+def _checkpoint(file: Path) -> Checkpoint[EngineMemory]:
+    return json_checkpoint(file, lambda saved: EngineMemory(*saved))
+
+
+def _boot_id() -> str:
+    return _BOOT_ID.read_text(encoding="ascii").strip()
+
+
+class DockerEngine:
+    """Belongs to one event loop."""
+
+    def __init__(
+        self,
+        client: DockerClient,
+        cache: ContainerCache,
+        *,
+        reconnect: Callable[[], Awaitable[None]],
+        memory_file: Path | None,
+    ) -> None:
+        """`reconnect` takes the place of a ping after one has failed: the engine may have been upgraded."""
+        self._client, self._cache, self._reconnect, self._file = client, cache, reconnect, memory_file
+        self.has_answered = True
+        #: Only a process that was found proves that a missing one has ended: the engine may be on another
+        #: machine, or the howbelet in a container.
+        self.sees_processes = False
+        self._saved: EngineMemory | None = None
+        #: The stop signals of running containers, which outlast their inspections.
+        self._stop_signals: dict[str, str] = {}
+        self._told_to_stop: set[str] = set()
+
+    async def learn(self, info: Mapping[str, Any]) -> None:
+        """Note what is needed later from the containers that were inspected."""
+        running = self._cache.running()
+        self._stop_signals = {container_id: each.stop_signal for container_id, each in running.items()}
+        self._told_to_stop.intersection_update(running)
+        self.sees_processes = self.sees_processes or any(
+            CgroupReader().is_of(container_id, each.process_id) for container_id, each in running.items()
+        )
+        if self._file is not None and (self._saved is None or self._saved[1:] != (info, self.sees_processes)):
+            self._saved = EngineMemory(_boot_id(), info, self.sees_processes)
+            await asyncio.to_thread(_checkpoint(self._file).try_save, self._saved, "the engine's properties")
+
+    async def ping(self, *, thorough: bool = False) -> None:
+        # Unlike calls, neither request waits for its turn.
+        if thorough:
+            # For its version, the engine asks containerd.
+            await self._client.connect()
+            return
+        had_answered, self.has_answered = self.has_answered, False
+        if had_answered:
+            async with self._client.stream("GET", "/_ping") as response:
+                await response.read()
+        else:
+            await self._reconnect()
+        self.has_answered = True
+
+    async def ended(self, container_ids: Collection[str]) -> set[str] | None:
+        if not self.sees_processes:
+            return None
+        return set(container_ids) - {each.container_id for each in await _find(container_ids)}
+
+    async def stop(self, pod_uid: str, container_ids: Collection[str], *, kill: bool) -> bool:
+        found = await _find(container_ids, pod_uid)
+        pids = {each.pid for each in found}
+        for each in found:
+            if kill:
+                _send(each.pid, "SIGKILL")
+            elif each.parent not in pids and each.container_id not in self._told_to_stop:
+                _send(each.pid, self._stop_signals.get(each.container_id, "SIGTERM"))
+        self._told_to_stop.update(each.container_id for each in found)
+        return not found
+
+
+async def _find(container_ids: Collection[str], pod_uid: str = "") -> list[Process]:
+    try:
+        return await asyncio.to_thread(list, find_processes(container_ids, pod_uid=pod_uid))
+    except OSError as error:
+        raise RuntimeFailureError(f"cannot find the processes of containers: {error}") from error
+
+
+def _send(pid: int, name: str) -> None:
+    """`name`: as in an image's STOPSIGNAL, such as `SIGINT`, `int` or `2`."""
+    known = signal.Signals.__members__.get(f"SIG{name.upper().removeprefix('SIG')}", signal.SIGTERM)
+    try:
+        with suppress(ProcessLookupError):
+            os.kill(pid, int(name) if name.isdecimal() else known)
+    except OSError as error:
+        raise RuntimeFailureError(f"cannot send {name} to process {pid}: {error}") from error

@@ -1,0 +1,52 @@
+"""Finds the processes of containers in the kernel's files, without the engine. Blocks."""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+from collections.abc import Collection, Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+#: The last one in the path of a cgroup: the machine may be a container itself.
+_CONTAINER_ID = re.compile(r".*\b([0-9a-f]{64})\b")
+
+
+class Process(NamedTuple):
+    """A process that has not ended."""
+
+    pid: int
+    parent: int
+    container_id: str
+
+
+def find_processes(
+    container_ids: Collection[str], *, pod_uid: str = "", proc: Path = Path("/proc")
+) -> Iterator[Process]:
+    """The processes of these containers. With `pod_uid`, also those of its containers whose ids nobody has
+    learned: each has mounted a file for its termination message, which is named after the pod."""
+    for pid in filter(str.isdigit, os.listdir(proc)):
+        try:
+            groups = _read(proc, pid, "cgroup")
+            container_id = next((each for each in container_ids if each in groups), "")
+            if not container_id and pod_uid and (other := _CONTAINER_ID.search(groups)):
+                container_id = other[1] if f"/messages/{pod_uid}." in _read(proc, pid, "mountinfo") else ""
+            if not container_id:
+                continue
+            status = dict(re.findall(r"^(\w+):\t(.*)", _read(proc, pid, "status"), re.MULTILINE))
+        except (FileNotFoundError, ProcessLookupError):
+            continue
+        # A process whose first thread has ended looks like a zombie too.
+        if not status["State"].startswith(("Z", "X")) or int(status["Threads"]) > 1:
+            yield Process(int(pid), int(status["PPid"]), container_id)
+
+
+def _read(proc: Path, pid: str, name: str) -> str:
+    try:
+        return (proc / pid / name).read_text(errors="replace")
+    except OSError as error:
+        # The answer for the mounts of a process that is ending.
+        if error.errno == errno.EINVAL:
+            return ""
+        raise
