@@ -44,6 +44,7 @@ from h9s.kubelet.network.network_syncer import NetworkSyncer
 from h9s.kubelet.network.path_probe import PathProbe
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.node.cluster_network import ClusterNetworkWatch
+from h9s.kubelet.node.engine_watch import EngineWatch
 from h9s.kubelet.node.node_status import NodeStatusManager, allocatable
 from h9s.kubelet.node.usage import UsageMeter
 from h9s.kubelet.node.usage_history import UsageHistory
@@ -102,7 +103,6 @@ class Howbelet:
         #: Set from when workers may run.
         self._loaded = asyncio.Event()
         self._has_compared = False
-        self._last_answer = clock.monotonic()
 
         self._recorder = EventRecorder(
             client, "howbelet", host=settings.node_name, interval=_EVENTS_INTERVAL_SECONDS
@@ -129,12 +129,15 @@ class Howbelet:
     def _build_node(self, network: PodNetwork | None) -> None:
         """What the node says of itself, and what is measured on it."""
         context = self.context
-        self._devices = DeviceManager(
-            context, wake=self._on_reference_change, on_offer=self._on_devices_change
-        )
+        self._devices = DeviceManager(context, wake=self._on_reference_change, on_offer=self._on_node_change)
+        self._engine = EngineWatch(context, self._pods, on_change=self._on_node_change)
         self._node = NodeStatusManager(
-            context, is_healthy=self._is_healthy, network=network, extended_capacity=self._devices.capacity
+            context,
+            is_healthy=self._engine.is_healthy,
+            network=network,
+            extended_capacity=self._devices.capacity,
         )
+        self._node.reporters.append(self._engine.conditions)
         self._log_links = LogLinks(self._runtime, log_dir=self._settings.log_dir, data_dir=context.data_dir)
         self.usage = UsageMeter(
             self._runtime, self._observed, node_name=self._settings.node_name, clock=self._clock
@@ -289,6 +292,7 @@ class Howbelet:
         if info.warning:
             logger.warning("%s", info.warning)
             self._recorder.record(self.context.node, "Warning", "RuntimeSettings", info.warning)
+        self._engine.ping_problem = info.problem
         await self._replication.prepare()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._replication.run(), name="replicated volumes")
@@ -320,6 +324,7 @@ class Howbelet:
             group.create_task(self._run_options.run(), name="volumes")
             group.create_task(self._pods.follow_runtime(), name="runtime events")
             group.create_task(self._resync(group), name="resync")
+            group.create_task(self._engine.run(), name="engine")
             if self._probe is not None:
                 group.create_task(self._probe.run(), name="path probe")
             if self._snapshots is not None:
@@ -401,7 +406,7 @@ class Howbelet:
         if worker is not None:
             worker.references_changed()
 
-    def _on_devices_change(self) -> None:
+    def _on_node_change(self) -> None:
         self._node.refresh()
 
     def _on_image_loaded(self, name: str) -> None:
@@ -432,25 +437,21 @@ class Howbelet:
 
     async def _resync(self, group: asyncio.TaskGroup) -> NoReturn:
         """Compare everything periodically, in case an event was missed."""
-        is_available = True
         sweep: asyncio.Task[None] | None = None
         while True:
             pause = self._settings.resync_seconds
             try:
                 everything = await self._runtime.observe_all()
             except RuntimeFailureError as error:
-                if is_available:
-                    logger.warning("the container runtime does not answer: %s", error.message)
-                    is_available = False
+                self._engine.list_problem = error.message
                 pause = min(pause, self._settings.worker.retry_seconds)
             else:
-                is_available = True
-                self._last_answer = self._clock.monotonic()
+                self._engine.list_problem = ""
                 self._compare(everything)
                 if self.desired.complete:
                     wanted = self._workers.keys() | everything.keys() | self.desired.uids()
                     sweep_messages(self._pods.message_folder, wanted)
-                    # A task of its own: a slow disk must not make the node look dead.
+                    # A task of its own: a slow disk must not delay the next comparison.
                     if sweep is None or sweep.done():
                         sweep = group.create_task(self._run_options.sweep(wanted), name="sweep of volumes")
             await asyncio.sleep(pause)
@@ -479,7 +480,3 @@ class Howbelet:
             pod for pod in map(self.desired.get, self.desired.uids()) if pod and not pods.is_terminal(pod)
         )
         return {container.image for pod in unfinished for container in pods.all_containers(pod)}
-
-    def _is_healthy(self) -> bool:
-        silence = self._clock.monotonic() - self._last_answer
-        return silence < max(self._settings.unhealthy_seconds, 2 * self._settings.resync_seconds)

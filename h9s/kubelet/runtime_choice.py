@@ -6,12 +6,15 @@ import asyncio
 import logging
 import os
 import tempfile
+from collections.abc import Awaitable
 from dataclasses import dataclass
 from pathlib import Path
 
 from h9s.clock import Clock
+from h9s.concurrency.time_limit import time_limit
 from h9s.errors import UsageError
 from h9s.kubelet.docker.client import ADDRESS_SCHEMES, DockerClient
+from h9s.kubelet.docker.engine import recall
 from h9s.kubelet.docker.labels import Owner
 from h9s.kubelet.docker.runtime import DockerRuntime
 from h9s.kubelet.eviction.cgroups import PodsCgroup
@@ -26,6 +29,8 @@ logger = logging.getLogger(__name__)
 RUNTIMES = ("auto", "docker", "process")
 DEFAULT_ENGINE = "unix:///var/run/docker.sock"
 _ENGINE_LOOK_SECONDS = 0.2
+#: How long to wait for an engine whose pods may still run, before starting without it.
+_RESTART_SECONDS = 5.0
 
 
 @dataclass(frozen=True)
@@ -59,8 +64,8 @@ async def open_runtime(
     """Connect to the requested runtime. `auto`: the one that this node used before, since its pods are
     there; at first, Docker if an engine answers. `pod_network`: who connects the pods, as
     `--pod-network` says. `allow_cached_images`: see `Images`.
-    `engine_timeout_seconds`: how long to wait for an engine that has pods of this node. Raises UsageError
-    if what is needed is missing."""
+    `engine_timeout_seconds`: how long to wait for an engine that has pods of this node; with 0, it has to
+    answer. Raises UsageError if what is needed is missing."""
     address = engine_address or os.environ.get("DOCKER_HOST") or DEFAULT_ENGINE
     memory = data_dir / "runtime"
     before = memory.read_text(encoding="ascii").strip() if memory.exists() else ""
@@ -69,8 +74,11 @@ async def open_runtime(
     elif not address.startswith(ADDRESS_SCHEMES):
         raise UsageError(f"the Docker Engine's address {address!r} is neither unix:// nor tcp://")
     else:
-        if before == "docker":
-            await _await_engine(address, clock=clock, seconds=engine_timeout_seconds)
+        memory_file, known, problem = data_dir / "engine.json", None, ""
+        if before == "docker" and engine_timeout_seconds:
+            known = recall(memory_file)
+            seconds = engine_timeout_seconds if known is None else _RESTART_SECONDS
+            problem = await _await_engine(address, clock=clock, seconds=seconds)
         owner = Owner(cluster, node_name)
         hindered = unavailable_reason(address) if pod_network != "engine" else "as asked for"
         if hindered and pod_network == "cluster":
@@ -84,9 +92,14 @@ async def open_runtime(
                 allow_cached_images=allow_cached_images,
                 network=network,
                 bounds_pods=bounds_pods,
+                memory_file=memory_file,
             )
             reason = "as asked for" if wish == "docker" else f"a Docker Engine answers at {address}"
-            prepared = await _prepare_docker(runtime, network, reason)
+            if known is not None and problem:
+                reason, preparing = f"as before, but {problem}", runtime.prepare_from(known, problem)
+            else:
+                preparing = runtime.prepare()
+            prepared = await _prepare_docker(runtime, preparing, network, reason)
             if hindered:
                 logger.warning(
                     "the Docker Engine connects pods, so they only reach pods of this machine: %s", hindered
@@ -99,30 +112,32 @@ async def open_runtime(
     return prepared
 
 
-async def _await_engine(address: str, *, clock: Clock, seconds: float) -> None:
+async def _await_engine(address: str, *, clock: Clock, seconds: float) -> str:
     """Wait until the engine answers, for `seconds` at most: when the machine starts, the howbelet may be
-    earlier."""
-    deadline = clock.monotonic() + seconds
-    is_told = False
-    while True:
-        engine = DockerClient(address, clock=clock)
-        try:
-            await engine.connect()
-            return
-        except RuntimeUnavailableError as error:
-            if clock.monotonic() >= deadline:
-                return
-            if not is_told:
-                logger.warning("waiting for the engine that has this node's pods: %s", error.message)
-                is_told = True
-        finally:
-            await engine.close()
-        await asyncio.sleep(_ENGINE_LOOK_SECONDS)
-
-
-async def _prepare_docker(runtime: DockerRuntime, network: PodNetwork | None, reason: str) -> ChosenRuntime:
+    earlier. Returns why it does not answer; "" if it does."""
+    engine, problem = DockerClient(address, clock=clock), ""
     try:
-        info = await runtime.prepare()
+        async with time_limit(seconds):
+            while True:
+                try:
+                    await engine.connect()
+                    return ""
+                except RuntimeUnavailableError as error:
+                    if not problem:
+                        logger.warning("waiting for the engine that has this node's pods: %s", error.message)
+                    problem = error.message
+                await asyncio.sleep(_ENGINE_LOOK_SECONDS)
+    except TimeoutError:
+        return problem or f"the Docker Engine at {address} does not answer"
+    finally:
+        await engine.close()
+
+
+async def _prepare_docker(
+    runtime: DockerRuntime, preparing: Awaitable[RuntimeInfo], network: PodNetwork | None, reason: str
+) -> ChosenRuntime:
+    try:
+        info = await preparing
     except BaseException:
         await runtime.close()
         raise

@@ -24,6 +24,7 @@ from h9s.kubelet.pods.endpoint_withdrawal import LONGEST_SECONDS
 from h9s.kubelet.pods.next_actions import compute_pod_actions
 from h9s.kubelet.pods.node_shutdown import remaining_grace
 from h9s.kubelet.pods.observed import UNHEALTHY, ObservedPod, PodIdentity
+from h9s.kubelet.pods.outage import LastKnown, PodOutage
 from h9s.kubelet.pods.port_conflicts import PortConflicts
 from h9s.kubelet.pods.restart_policy import update_ending
 from h9s.kubelet.pods.stopping import teardown
@@ -82,6 +83,10 @@ class PodWorker:
         self._eviction: Eviction | None = None
         #: After `evict`: set when the pod's containers and volumes are gone.
         self.cleared = asyncio.Event()
+        self.outage = PodOutage(uid, context, probe_manager, messages, self._last_known)
+
+    def _last_known(self) -> LastKnown:
+        return LastKnown(self.observed, replace(self._sync_state, shutdown_at=self._shutdown_at))
 
     @property
     def is_evicted(self) -> bool:
@@ -170,7 +175,8 @@ class PodWorker:
     async def reconcile(self) -> SyncResult:
         """Observe the pod once, and execute the actions that it needs. Raises RuntimeFailureError where
         the runtime fails for a reason that is not the pod's configuration."""
-        self.observed = await self._context.runtime.observe(self.uid)
+        with self.outage.observing():
+            self.observed = await self._context.runtime.observe(self.uid)
         self._context.on_observed(self.observed)
         now = self._context.clock.wall()
         self._consider_resize()

@@ -1,0 +1,183 @@
+"""A howbelet whose container runtime is stopped, frozen or busy."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from h9s._pb import core_pb2
+from h9s.api import conditions, pods
+from h9s.api.components import RUNTIME_READY, RUNTIME_UNAVAILABLE
+from h9s.kubelet.docker import health
+from h9s.kubelet.docker.processes import find_processes
+from h9s.kubelet.probes import manager
+from h9s.kubelet.probes.handlers import ProbeTimeoutError
+from tests.unit.client.virtual import until, virtual
+from tests.unit.kubelet.virtual_node import Node
+from tests.unit.kubelet.world import make_pod
+
+
+class Probes:
+    """All probes time out while `are_failing`."""
+
+    def __init__(self, monkeypatch):
+        self.are_failing = False
+        monkeypatch.setattr(manager, "run_probe", self._run)
+
+    async def _run(self, *_, **__):
+        if self.are_failing:
+            raise ProbeTimeoutError("no answer")
+
+
+async def run_probed(node, field, *, by_command=False):
+    container = core_pb2.Container(name="main", image="app:1")
+    probe = getattr(container, field)
+    probe.period_seconds = probe.failure_threshold = 1
+    (probe.exec if by_command else probe.tcp_socket).SetInParent()
+    node.put(make_pod(container))
+    await until(lambda: pods.is_ready(node.pod("web")), seconds=3)
+
+
+def hinder(node, how):
+    """Returns a function that ends it. Only a busy runtime answers pings."""
+    runtime, over = node.runtime, asyncio.Event()
+
+    def late(operation):
+        async def call(*arguments, **options):
+            await over.wait()
+            return await operation(*arguments, **options)
+
+        return call
+
+    for name in {
+        "stopped": (),
+        "busy": ("observe", "observe_all"),
+        "frozen": ("observe", "observe_all", "ping"),
+    }[how]:
+        setattr(runtime, name, late(getattr(runtime, name)))
+    runtime.available = how != "stopped"
+
+    def end():
+        runtime.available = True
+        over.set()
+
+    return end
+
+
+def reason(node):
+    return conditions.get(node.pod("web").status.conditions, "Ready").reason
+
+
+@pytest.mark.parametrize("how", ["stopped", "frozen", "busy"])
+@virtual
+async def test_network_probes_decide_without_the_runtime(tmp_path, monkeypatch, how):
+    probes = Probes(monkeypatch)
+    async with Node(tmp_path) as node:
+        await run_probed(node, "readiness_probe")
+        end = hinder(node, how)
+        await asyncio.sleep(60)
+        assert (pods.is_ready(node.pod("web")), node.api.last_heartbeats) == (True, [])
+        told = conditions.get(node.node().status.conditions, RUNTIME_READY)
+        assert told is None if how == "busy" else told.status == "False"
+        probes.are_failing = True
+        await until(lambda: not pods.is_ready(node.pod("web")), seconds=6)
+        await until(lambda: reason(node) == RUNTIME_UNAVAILABLE, seconds=20)
+        probes.are_failing = False
+        await until(lambda: pods.is_ready(node.pod("web")), seconds=3)
+        end()
+        await asyncio.sleep(15)
+        assert node.running() == {"main-uid-1-0"}
+        assert all(each.status == "True" for each in node.node().status.conditions)
+
+
+@virtual
+async def test_a_busy_runtime_does_not_stop_the_heartbeats_of_an_empty_node(tmp_path):
+    async with Node(tmp_path) as node:
+        hinder(node, "busy")
+        await asyncio.sleep(100)
+        assert node.api.heartbeats
+        assert not node.api.last_heartbeats
+
+
+@pytest.mark.parametrize("how", ["stopped", "frozen"])
+@virtual
+async def test_a_command_that_times_out_with_the_engine_restarts_nothing(tmp_path, monkeypatch, how):
+    probes = Probes(monkeypatch)
+    async with Node(tmp_path) as node:
+        await run_probed(node, "liveness_probe", by_command=True)
+        end, probes.are_failing = hinder(node, how), True
+        await asyncio.sleep(30)
+        probes.are_failing = False
+        await asyncio.sleep(5)
+        end()
+        await asyncio.sleep(15)
+        assert node.running() == {"main-uid-1-0"}
+        probes.are_failing = True
+        await until(lambda: "main-uid-1-0" not in node.running(), seconds=3)
+
+
+@virtual
+async def test_a_howbelet_that_starts_without_the_runtime_probes_the_pods(tmp_path, monkeypatch):
+    probes = Probes(monkeypatch)
+    async with Node(tmp_path) as node:
+        await run_probed(node, "readiness_probe")
+        await node.stop()
+        await node.start()
+        hinder(node, "stopped")
+        await asyncio.sleep(60)
+        assert (pods.is_ready(node.pod("web")), node.api.last_heartbeats) == (True, [("n1", "stopping")])
+        probes.are_failing = True
+        await until(lambda: not pods.is_ready(node.pod("web")), seconds=3)
+
+
+@virtual
+async def test_a_deleted_pod_that_has_failed_is_confirmed_only_when_it_has_no_process(tmp_path, monkeypatch):
+    probes = Probes(monkeypatch)
+    async with Node(tmp_path) as node:
+        await run_probed(node, "liveness_probe")
+        node.runtime.stubborn.add("main")
+        hinder(node, "frozen")
+        probes.are_failing = True
+        await until(lambda: reason(node) == RUNTIME_UNAVAILABLE, seconds=21)
+        node.delete("web", grace=10)
+        await asyncio.sleep(9)
+        assert node.running()
+        assert node.pod("web") is not None
+        await until(lambda: node.pod("web") is None, seconds=4)
+        assert not node.running()
+
+
+@pytest.mark.parametrize(
+    ("output", "seconds", "verdict"),
+    [
+        ("Health check exceeded timeout (5s)", 5, "unhealthy"),
+        ("Health check exceeded timeout (5s)", 30, "unknown"),
+        ("timed out starting health check for container 1", 30, "unknown"),
+        ("connection error: dial unix:///run/containerd/containerd.sock: timeout: unavailable", 1, "unknown"),
+        ('OCI runtime exec failed: exec: "curl": executable file not found in $PATH', 0, "unhealthy"),
+    ],
+)
+def test_a_health_check_that_the_engine_could_not_run_has_not_failed(output, seconds, verdict):
+    times = {"Start": "2026-01-02T03:04:00.123456789+02:00", "End": f"2026-01-02T01:04:{seconds:02}.2Z"}
+    state = {"Status": "unhealthy", "FailingStreak": 1, "Log": [{"ExitCode": -1, "Output": output, **times}]}
+    config = {"Healthcheck": {"Retries": 1, "Timeout": 5 * 10**9}}
+    assert health.verdict({"State": {"Health": state}, "Config": config})[0] == verdict
+
+
+def test_processes_are_found_by_their_container_or_by_the_message_file_of_their_pod(tmp_path):
+    known, unknown, foreign = "a" * 64, "b" * 64, "c" * 64
+    for pid, group, state, threads, mount in (
+        (10, known, "S", 1, ""),
+        (11, known, "Z", 1, ""),
+        (12, known, "Z", 2, ""),
+        (13, unknown, "S", 1, "/var/lib/h9s/messages/uid-1.main.0//deleted"),
+        (14, foreign, "S", 1, "/var/lib/h9s/volumes/uid-1/data"),
+        (15, "h9s", "S", 1, "/var/lib/h9s/messages/uid-1.main.0"),
+    ):
+        (folder := tmp_path / str(pid)).mkdir()
+        (folder / "cgroup").write_text(f"0::/h9spods.slice/docker-{group}.scope\n")
+        (folder / "status").write_text(f"State:\t{state} (some)\nPPid:\t2\nThreads:\t{threads}\n")
+        (folder / "mountinfo").write_text(f"1 2 8:1 {mount} /mnt rw\n")
+    assert {each.pid for each in find_processes([known], proc=tmp_path)} == {10, 12}
+    assert {each.pid for each in find_processes([known], pod_uid="uid-1", proc=tmp_path)} == {10, 12, 13}
