@@ -24,6 +24,7 @@ from h9s.host.forking import fork, preload
 from h9s.host.layout import Layout
 from h9s.host.plan import MachineSpec, plan
 from h9s.host.settings import MachineSettings
+from h9s.machine import systemd
 from h9s.machine.adoption.adoption import Adoption
 from h9s.machine.adoption.local_cluster import LocalClusterAdoption
 from h9s.machine.adoption.machine import stop_old_processes
@@ -147,6 +148,10 @@ def run(request: StartRequest, *, on_set_up: Callable[[MachineIdentity], None]) 
         wanted = plan(machine).components.values()
         preload(wanted)
         stop_old_processes(layout)
+        try:
+            systemd.update()
+        except (OSError, UsageError) as error:
+            logger.warning("%s stays as an earlier version wrote it: %s", systemd.SHUTDOWN_SERVICE, error)
         supervisor = Supervisor(wanted, state_file=layout.supervisor_state, clock=SystemClock())
         starts_again = supervisor.run()
     if starts_again:

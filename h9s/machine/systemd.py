@@ -11,12 +11,21 @@ import shutil
 from pathlib import Path
 
 from h9s.errors import UsageError
+from h9s.files.durable import ORDINARY, replacing
 from h9s.host.layout import Layout
 from h9s.programs.processes import run_to_end
 
 UNIT_DIRECTORY = Path("/etc/systemd/system")
 SERVICE = "h9s.service"
 SHUTDOWN_SERVICE = "h9s-shutdown.service"
+
+#: What is started before the shutdown service is stopped after it.
+_FIRST_ORDER = "After=h9s.service docker.service drbd.service network-online.target\n"
+#: Hooks need containerd, D-Bus and NFS mounts. From version 9.26, drbd-utils takes all devices down itself.
+_FURTHER_ORDER = (
+    "After=containerd.service dbus.service remote-fs.target\n"
+    "After=drbd-graceful-shutdown.service drbd-graceful-down.service drbd-graceful-disconnect.service\n"
+)
 
 _SERVICE = """\
 [Unit]
@@ -48,8 +57,7 @@ WantedBy=multi-user.target
 _SHUTDOWN_SERVICE = """\
 [Unit]
 Description=End the pods of h9s before this machine shuts down
-After=h9s.service docker.service drbd.service network-online.target
-
+{order}
 [Service]
 Type=oneshot
 RemainAfterExit=yes
@@ -66,7 +74,7 @@ def units(*, program: Path, command: str) -> dict[str, str]:
     """Return the units by name. `command`: what the supervisor is started with, as in `h9s server`."""
     return {
         SERVICE: _SERVICE.format(program=program, command=command, environment=Layout().environment),
-        SHUTDOWN_SERVICE: _SHUTDOWN_SERVICE.format(program=program),
+        SHUTDOWN_SERVICE: _SHUTDOWN_SERVICE.format(program=program, order=_FIRST_ORDER + _FURTHER_ORDER),
     }
 
 
@@ -82,6 +90,17 @@ def install(*, program: Path, command: str, directory: Path = UNIT_DIRECTORY) ->
     systemctl("daemon-reload")
     systemctl("enable", SERVICE, SHUTDOWN_SERVICE)
     systemctl("start", SERVICE, SHUTDOWN_SERVICE)
+
+
+def update(directory: Path = UNIT_DIRECTORY) -> None:
+    """Add what the units of an earlier version lack, since an upgrade does not write them again. Restarts
+    nothing. Raises OSError, UsageError."""
+    path = directory / SHUTDOWN_SERVICE
+    text = path.read_text(encoding="utf-8") if path.exists() else ""
+    if _FIRST_ORDER in text and _FURTHER_ORDER not in text:
+        with replacing(path, sync="all", mode=ORDINARY) as file:
+            file.write(text.replace(_FIRST_ORDER, _FIRST_ORDER + _FURTHER_ORDER).encode())
+        systemctl("daemon-reload")
 
 
 def is_installed(directory: Path = UNIT_DIRECTORY) -> bool:

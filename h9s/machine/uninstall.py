@@ -32,6 +32,7 @@ from h9s.host.kubeconfigs.user_context import UserContext
 from h9s.host.layout import HOWBELET, PROXY, Layout
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.pause_image import IMAGE as PAUSE_IMAGE
+from h9s.kubelet.docker.slices import remove_drop_ins
 from h9s.kubelet.eviction.cgroups import remove_pods_cgroup
 from h9s.kubelet.runtime import RuntimeFailureError
 from h9s.kubelet.volumes.linux_mounts import unmount_nfs
@@ -103,6 +104,7 @@ class Uninstallation:
                 howbelet = ["h9s.kubelet.__main__", "--node-name", identity.node_name]
                 run_to_end([sys.executable, "-m", *howbelet, "--remove-pods", "--cleanup"])
                 remove_pods_cgroup()
+                remove_drop_ins()
                 step.result = asyncio.run(self._remove_pause_image())
         if firewalls := installed_firewalls():
             with self._progress.step("firewall") as step:

@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 
 from h9s.kubelet.child_process import Finished, run_program
+from h9s.kubelet.docker import slices
 from h9s.kubelet.docker.engine_requests import CPU_PERIOD_MICROSECONDS, cpu_quota, cpu_shares, memory_limit
 from h9s.kubelet.docker.labels import Owner
 from h9s.kubelet.eviction.cgroups import MOUNT, ONE_POD, PODS
@@ -23,6 +24,7 @@ from h9s.kubelet.runtime import Size
 logger = logging.getLogger(__name__)
 
 _SYSTEMD_SECONDS = 20.0
+_NO_ORDER = "at a shutdown, systemd may end pods without their preStop hooks: %s"
 _run_program = partial(run_program, seconds=_SYSTEMD_SECONDS)
 
 
@@ -36,11 +38,12 @@ class PodCgroups:
         *,
         below_all_pods: bool,
         mount: Path = MOUNT,
+        units: Path = slices.RUNTIME_UNITS,
         run: Callable[[Sequence[str]], Awaitable[Finished]] = _run_program,
     ) -> None:
         """`driver`: the engine's, systemd or cgroupfs. `below_all_pods`: new ones are in the cgroup of all
         pods. Blocks, to find those of the last run."""
-        self._mount, self._run = mount, run
+        self._mount, self._units, self._run = mount, units, run
         self._is_systemd, self._below_all_pods = driver == "systemd", below_all_pods
         self._is_version_2 = (mount / "cgroup.controllers").exists()
         # Several nodes may share a machine.
@@ -53,6 +56,21 @@ class PodCgroups:
             for folder in self._folders("*")
         }
 
+    async def outlast_shutdown(self) -> None:
+        """Keep systemd from stopping the slice of all pods at a shutdown, and those that single pods have
+        already. Logs it if that fails."""
+        if not self._is_systemd:
+            return
+        found = await asyncio.to_thread(self._folders, "*")
+        names = [f"{PODS}.slice", *sorted({folder.name for folder in found})]
+        try:
+            for name in names:
+                await asyncio.to_thread(slices.exempt, name, self._units)
+            if "yes" in await self._systemctl("show", "--value", "--property=DefaultDependencies", *names):
+                await self._systemctl("daemon-reload")
+        except OSError as error:
+            logger.warning(_NO_ORDER, str(error) or "systemd does not answer")
+
     async def limit(self, uid: str, size: Size) -> str:
         """Give the pod its cgroup, and return that as the engine wants it named. Raises OSError unless the
         kernel has the limits then."""
@@ -60,6 +78,10 @@ class PodCgroups:
         async with self._lock:
             self.uids.add(uid)
             if self._is_systemd:
+                try:
+                    await asyncio.to_thread(slices.exempt, path.name, self._units)
+                except OSError as error:
+                    logger.warning(_NO_ORDER, error)
                 await self._systemctl("set-property", "--runtime", path.name, *self._properties(size))
                 await self._systemctl("start", path.name)
             else:
@@ -142,10 +164,11 @@ class PodCgroups:
             if found != wanted and (name.startswith("memory") or found.startswith(("max", "-1"))):
                 raise OSError(f"{name} of {path} is {found}, not {wanted}")
 
-    async def _systemctl(self, *arguments: str) -> None:
+    async def _systemctl(self, *arguments: str) -> str:
         finished = await self._run(["systemctl", *arguments])
         if finished.code:
             raise OSError(f"systemctl {arguments[0]}: {finished.errors.strip()}")
+        return finished.output
 
 
 def _cpu_weight(size: Size) -> int:

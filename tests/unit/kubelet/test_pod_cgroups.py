@@ -3,6 +3,7 @@
 import pytest
 
 from h9s.kubelet.child_process import Finished
+from h9s.kubelet.docker import slices
 from h9s.kubelet.docker.labels import Owner
 from h9s.kubelet.docker.pod_cgroups import PodCgroups
 from h9s.kubelet.runtime import Size
@@ -41,7 +42,7 @@ async def test_systemd_sets_the_limits_and_the_kernel_is_asked(mount, memory, pr
                 (folder / name).unlink()
         return Finished(0, "", "")
 
-    groups = PodCgroups("systemd", OWNER, below_all_pods=True, mount=mount, run=systemctl)
+    groups = PodCgroups("systemd", OWNER, below_all_pods=True, mount=mount, units=mount, run=systemctl)
     if problem:
         with pytest.raises(OSError, match=problem):
             await groups.limit("a-b", SIZE)
@@ -51,3 +52,32 @@ async def test_systemd_sets_the_limits_and_the_kernel_is_asked(mount, memory, pr
     properties = f"CPUWeight=39 CPUQuota=150.0% MemoryMax={64 << 20} MemorySwapMax=0"
     assert commands == [f"set-property --runtime {properties}", "start", "stop", "revert --no-reload"]
     assert list((mount / "h9spods.slice").iterdir()) == []
+
+
+@pytest.mark.parametrize("below_all_pods", [True, False])
+@pytest.mark.parametrize(("loaded", "reloads"), [("no\n\nyes\n", 1), ("no\n\nno\n", 0)])
+async def test_slices_outlast_a_shutdown_also_those_of_an_earlier_version(
+    mount, below_all_pods, loaded, reloads
+):
+    verbs, units = [], mount / "units"
+    units.mkdir()
+
+    async def systemctl(command):
+        verbs.append(command[1])
+        return Finished(0, loaded, "")
+
+    def exempted():
+        files = units.glob("*.slice.d/*.conf")
+        return {file.parent.stem for file in files if "DefaultDependencies=no" in file.read_text()}
+
+    groups = PodCgroups(
+        "systemd", OWNER, below_all_pods=below_all_pods, mount=mount, units=units, run=systemctl
+    )
+    name = await groups.limit("a-b", Size(100, 0, 0))
+    assert exempted() == {name}
+    slices.remove_drop_ins(units)
+    (mount / ("h9spods.slice" if below_all_pods else "") / name).mkdir(parents=True)
+    await groups.outlast_shutdown()
+    assert (exempted(), verbs.count("daemon-reload")) == ({"h9spods.slice", name}, reloads)
+    slices.remove_drop_ins(units)
+    assert list(units.iterdir()) == []

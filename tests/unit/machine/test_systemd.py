@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from h9s.machine import systemd
 from h9s.machine.systemd import units
 from tests.waiting import TIMEOUT_SECONDS
 
@@ -37,3 +38,17 @@ def test_pods_survive_a_restart_and_end_before_a_shutdown():
     # What starts later stops earlier.
     assert "After=h9s.service docker.service" in made["h9s-shutdown.service"]
     assert "ExecStop=/usr/local/bin/h9s stop-pods\n" in made["h9s-shutdown.service"]
+
+
+def test_an_upgraded_machine_gets_the_order_of_a_new_one_and_keeps_its_own_lines(tmp_path, monkeypatch):
+    called = []
+    monkeypatch.setattr(systemd, "systemctl", lambda *words: called.append(words))
+    systemd.update(tmp_path)
+    new = units(program=Path("/usr/local/bin/h9s"), command="agent")["h9s-shutdown.service"] + "# mine\n"
+    assert "drbd-graceful-shutdown.service" in new
+    later = ("After=containerd", "After=drbd-graceful")
+    unit = tmp_path / "h9s-shutdown.service"
+    unit.write_text("".join(line for line in new.splitlines(keepends=True) if not line.startswith(later)))
+    for _ in range(2):
+        systemd.update(tmp_path)
+    assert (unit.read_text(), called) == (new, [("daemon-reload",)])
