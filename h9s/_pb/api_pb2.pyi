@@ -444,7 +444,7 @@ class Operation(_message.Message):
         CHECK: Operation._Verb.ValueType  # 5
         """Changes nothing; fails the transaction unless the preconditions hold."""
         EVICT: Operation._Verb.ValueType  # 6
-        """DELETE of a pod, refused where a PodDisruptionBudget is against it."""
+        """DELETE of a pod, refused where a PodDisruptionBudget or a replicated volume's last copy is against it."""
         UPDATE_OWNERS: Operation._Verb.ValueType  # 7
         """metadata.ownerReferences and metadata.finalizers only."""
 
@@ -459,7 +459,7 @@ class Operation(_message.Message):
     CHECK: Operation.Verb.ValueType  # 5
     """Changes nothing; fails the transaction unless the preconditions hold."""
     EVICT: Operation.Verb.ValueType  # 6
-    """DELETE of a pod, refused where a PodDisruptionBudget is against it."""
+    """DELETE of a pod, refused where a PodDisruptionBudget or a replicated volume's last copy is against it."""
     UPDATE_OWNERS: Operation.Verb.ValueType  # 7
     """metadata.ownerReferences and metadata.finalizers only."""
 
@@ -472,9 +472,10 @@ class Operation(_message.Message):
     WITH_METADATA_FIELD_NUMBER: _builtins.int
     PATCH_FIELD_NUMBER: _builtins.int
     SUBRESOURCE_FIELD_NUMBER: _builtins.int
+    ALLOW_LAST_COPY_FIELD_NUMBER: _builtins.int
     verb: Global___Operation.Verb.ValueType
     grace_period_seconds: _builtins.int
-    """DELETE or EVICT of a pod; unset: the pod's own, 0: at once and without asking the howbelet."""
+    """DELETE or EVICT of a pod; unset: the pod's own. A DELETE with 0 does not wait for the howbelet."""
     propagation_policy: _builtins.str
     """DELETE: Background (default), Foreground or Orphan."""
     with_metadata: _builtins.bool
@@ -485,6 +486,8 @@ class Operation(_message.Message):
     """UPDATE: it changes only what this subresource covers, such as `scale`, and needs the permission for that.
     UPDATE_STATUS: `approval`, for the decision about a CertificateSigningRequest.
     """
+    allow_last_copy: _builtins.bool
+    """EVICT: even if the pod's node has the last usable copy of a replicated volume."""
     @_builtins.property
     def object(self) -> _any_pb2.Any:
         """CREATE, UPDATE, UPDATE_STATUS, UPDATE_OWNERS."""
@@ -507,10 +510,11 @@ class Operation(_message.Message):
         with_metadata: _builtins.bool = ...,
         patch: _builtins.bool = ...,
         subresource: _builtins.str = ...,
+        allow_last_copy: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds", "grace_period_seconds", b"grace_period_seconds", "key", b"key", "object", b"object", "preconditions", b"preconditions"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds", "grace_period_seconds", b"grace_period_seconds", "key", b"key", "object", b"object", "patch", b"patch", "preconditions", b"preconditions", "propagation_policy", b"propagation_policy", "subresource", b"subresource", "verb", b"verb", "with_metadata", b"with_metadata"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds", "allow_last_copy", b"allow_last_copy", "grace_period_seconds", b"grace_period_seconds", "key", b"key", "object", b"object", "patch", b"patch", "preconditions", b"preconditions", "propagation_policy", b"propagation_policy", "subresource", b"subresource", "verb", b"verb", "with_metadata", b"with_metadata"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__grace_period_seconds: _TypeAlias = _typing.Literal["grace_period_seconds"]  # noqa: Y015
     _WhichOneofArgType__grace_period_seconds: _TypeAlias = _typing.Literal["_grace_period_seconds", b"_grace_period_seconds"]  # noqa: Y015

@@ -9,7 +9,7 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import conditions, replication
 from h9s.api.components import READY
 
-#: On a Node: "true" lets it be deleted although it may have the last current copy of a replicated volume.
+#: On a Node: "true" lets it be drained or deleted although it may have the last current copy of a volume.
 ALLOW_LAST_COPY = "h9s.io/allow-last-copy"
 
 
@@ -38,6 +38,14 @@ def can_do_without(record: ReplicatedVolume, node: str, usable: Collection[str])
         for each in record.status.copies
         if each.node_name != node and each.node_name in usable
     )
+
+
+def last_on(
+    records: Iterable[ReplicatedVolume], node: str, nodes: Iterable[core_pb2.Node]
+) -> list[ReplicatedVolume]:
+    """Those of the node's volumes whose pods could run nowhere if it were drained."""
+    usable = ready_names(each for each in nodes if not each.spec.unschedulable)
+    return [each for each in records if not can_do_without(each, node, usable)]
 
 
 def claims_of(records: Iterable[ReplicatedVolume]) -> str:

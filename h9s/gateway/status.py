@@ -145,6 +145,8 @@ def status_of(error: H9sError, resource: Resource | None = None, name: str = "")
         return StatusError(429, "TooManyRequests", message, {"retryAfterSeconds": 2})
     if isinstance(error, errors.TooManyDisruptionsError):
         refusal = "Cannot evict pod as it would violate the pod's disruption budget."
+        # kubectl prints only this text, so another reason than a budget has to be in it.
+        refusal = refusal if "PodDisruptionBudget" in message else message
         return StatusError(429, "TooManyRequests", refusal, _cause("DisruptionBudget", message))
     if isinstance(error, errors.AdmissionError):
         # kubectl shows the causes of an invalid object in place of the message.

@@ -8,7 +8,7 @@ from h9s.api.custom_resources import definitions
 from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_by, kind_of
 from h9s.api.objects import encode
 from h9s.apiserver import errors
-from h9s.apiserver.admission import replicated_volumes
+from h9s.apiserver.admission import drains, replicated_volumes
 from h9s.apiserver.commit import disruption_budgets, object_metadata
 from h9s.apiserver.commit.draft import Draft
 from h9s.apiserver.commit.extensions import Change
@@ -33,6 +33,10 @@ def add_delete(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
             draft.dynamic.mutate(change)
         draft.dynamic.validate(change)
     if operation.verb == _EVICT:
+        if not isinstance(target, core_pb2.Pod):
+            raise InvalidError("only pods can be evicted")
+        if not operation.allow_last_copy:
+            drains.check_eviction(target, draft.keys, context, index)
         _charge_disruption_budget(draft, target, index)
     replicated_volumes.check_deletion(target, draft.keys, index)
     object_metadata.request_deletion(
@@ -64,10 +68,8 @@ def add_check(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
     draft.results.append((kind, key))
 
 
-def _charge_disruption_budget(draft: Draft, target: ApiObject, index: int) -> None:
+def _charge_disruption_budget(draft: Draft, target: core_pb2.Pod, index: int) -> None:
     """Raises TooManyDisruptionsError."""
-    if not isinstance(target, core_pb2.Pod):
-        raise InvalidError("only pods can be evicted")
     namespace = target.metadata.namespace
     budgets = (
         policy_pb2.PodDisruptionBudget.FromString(value)

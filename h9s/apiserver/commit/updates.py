@@ -13,7 +13,7 @@ from h9s.api.objects import encode, from_any, object_key
 from h9s.api.rules.metadata import label_and_annotation_errors
 from h9s.api.rules.pod_resources import resize_errors
 from h9s.apiserver import errors
-from h9s.apiserver.admission import certificate_requests, pod_ends, replicated_volumes
+from h9s.apiserver.admission import certificate_requests, drains, pod_ends, replicated_volumes
 from h9s.apiserver.admission.security.admission import Security
 from h9s.apiserver.commit import ignored_fields, object_metadata
 from h9s.apiserver.commit.draft import Draft
@@ -86,6 +86,9 @@ def add_update(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
     object_metadata.drop_empty_parts(kind, new)
     if dynamic is not None:
         dynamic.validate(Change(index, operation, kind, new, old, key.revision))
+    if isinstance(new, core_pb2.Node) and isinstance(old, core_pb2.Node):
+        is_cordoned = new.spec.unschedulable and not old.spec.unschedulable
+        draft.warnings += drains.cordon(new, draft.keys, draft.context, index) if is_cordoned else []
     if operation.verb == _UPDATE_OWNERS:
         # Without a conversion: its webhook may be gone, and must not keep objects from being collected.
         key.value = None if gone else encode(new)

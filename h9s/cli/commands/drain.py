@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
+from itertools import filterfalse
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from h9s._pb import core_pb2
+from h9s._pb import api_pb2, core_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import pods, storage
 from h9s.api.kinds import is_unknown_kind, kind_of
@@ -37,7 +39,8 @@ from h9s.client.served_objects import get_object
 from h9s.client.updates import write_operation
 from h9s.concurrency.bounded import gather_bounded
 from h9s.concurrency.waiting import wait_until
-from h9s.conventions.last_copies import can_do_without, claims_of, kept_on, ready_names
+from h9s.conventions import drain_guards
+from h9s.conventions.last_copies import claims_of, kept_on, last_on
 from h9s.errors import (
     ConflictError,
     ForbiddenError,
@@ -156,8 +159,7 @@ async def _warn_of_problems(
             if verdict.errors:
                 # The drain ends there.
                 break
-            remove = operations.delete if draining.disable_eviction else operations.evict
-            changes += [write_operation(node, patch=True), *map(remove, verdict.pods_to_evict)]
+            changes += [write_operation(node, patch=True), *map(draining.removal, verdict.pods_to_evict)]
         if not changes:
             return False
         plan = await client.plan(changes, without_nodes=names)
@@ -227,8 +229,7 @@ async def _check_copies(
         if not is_unknown_kind(error):
             raise
         return [], []
-    usable = ready_names(node for node in nodes if not node.spec.unschedulable)
-    last = [each for each in records if not can_do_without(each, name, usable)]
+    last = last_on(records, name, nodes)
     if last and not draining.allow_last_copy:
         raise CommandError(
             f"cannot drain node {name!r}: no other node that is ready and not cordoned has a current copy of "
@@ -258,6 +259,10 @@ async def _switch_over(client: Client, name: str, draining: DrainOptions) -> Non
         async with waiting_for(lambda: what, draining.timeout):
             await wait_until(missing, what=what, timeout=math.inf, interval=_SWITCH_SECONDS, on_missing=tell)
     spared, last = await _check_copies(client, name, draining)
+    if not draining.dry_run:
+        # It does no harm if it stays until the node is uncordoned.
+        with suppress(NotFoundError, ForbiddenError):
+            await client.delete(core_pb2.Pod, drain_guards.name_for(name), drain_guards.NAMESPACE)
     for records, fate in ((spared, "have one copy"), (last, "cannot be used")):
         if records:
             print_warning(f"while {name} is off, these claims {fate}: {claims_of(records)}")
@@ -287,6 +292,13 @@ class DrainOptions:
     dry_run: bool = False
     retry_seconds: float = RETRY_SECONDS
 
+    def removal(self, pod: core_pb2.Pod) -> api_pb2.Operation:
+        """The operation that takes the pod off its node."""
+        make = operations.delete if self.disable_eviction else operations.evict
+        operation = make(pod, grace_period_seconds=self.grace_period)
+        operation.allow_last_copy = self.allow_last_copy
+        return operation
+
 
 @dataclass(frozen=True)
 class EvictionPlan:
@@ -303,13 +315,14 @@ def plan_eviction(members: Iterable[core_pb2.Pod], draining: DrainOptions) -> Ev
     """Choose the pods to evict, by kubectl's rules.
 
     Pods of DaemonSets stay. Pods without a controller, or with local data, are evicted only if the options
-    allow it. Pods that have ended are always deleted.
+    allow it. Pods that have ended are always deleted. The node's guard is left out: this command makes the
+    same checks itself, and need not wait for a retry.
     """
     pods_to_evict: list[core_pb2.Pod] = []
     daemons: list[str] = []
     unmanaged: list[str] = []
     data: list[str] = []
-    for pod in members:
+    for pod in filterfalse(drain_guards.is_guard, members):
         name = f"{pod.metadata.namespace}/{pod.metadata.name}"
         controller = controller_of(pod)
         ended = pods.is_terminal(pod)
@@ -374,10 +387,8 @@ async def _evict(
     client: Client, pod: core_pb2.Pod, draining: DrainOptions, on_delayed: Callable[[core_pb2.Pod, str], None]
 ) -> bool:
     """Return whether the pod is being deleted, or gone already."""
-    make = operations.delete if draining.disable_eviction else operations.evict
-    operation = make(pod, grace_period_seconds=draining.grace_period)
     try:
-        await commit(client, [operation], dry_run=draining.dry_run)
+        await commit(client, [draining.removal(pod)], dry_run=draining.dry_run)
     except TooManyDisruptionsError as error:
         on_delayed(pod, error.message)
         return False

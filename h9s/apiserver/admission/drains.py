@@ -1,0 +1,120 @@
+"""Keeps a drain from succeeding while replicated volumes need its node. Pure.
+
+`h9s.conventions.drain_guards` says why a cordoned node gets a pod for that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from h9s._pb import api_pb2
+from h9s._pb.core_pb2 import Namespace, Node, Pod
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api import pods, storage
+from h9s.api.kinds import kind_of
+from h9s.api.objects import controller_of, encode
+from h9s.apiserver.commit.context import Context
+from h9s.apiserver.commit.object_metadata import new_uid
+from h9s.apiserver.commit.read_write_set import ReadWriteSet
+from h9s.conventions import drain_guards
+from h9s.conventions.last_copies import ALLOW_LAST_COPY, claims_of, kept_on, last_on, ready_names
+from h9s.errors import TooManyDisruptionsError
+
+_NODE, _POD, _RECORD = kind_of(Node), kind_of(Pod), kind_of(ReplicatedVolume)
+#: A drain sends its evictions in any order. So long after the cordon, that of the guard waits for the others.
+_FIRST_SECONDS = 4
+
+
+def cordon(node: Node, keys: ReadWriteSet, context: Context, index: int) -> list[api_pb2.Warning]:
+    """Give a node with copies its guard, in the transaction that cordons it: a drain lists the pods next."""
+    name = node.metadata.name
+    if not (records := _kept_on(name, keys)):
+        return []
+    key = keys.read_object(_POD, drain_guards.NAMESPACE, drain_guards.name_for(name), index)
+    if key.value is None:
+        guard = drain_guards.new_guard(node)
+        guard.metadata.uid, guard.metadata.generation = new_uid(context.rng), 1
+        guard.metadata.creation_timestamp.CopyFrom(context.now)
+        key.value = encode(guard)
+    last = last_on(records, name, _nodes(keys))
+    return [api_pb2.Warning(operation=index, message=_has_last(name, claims_of(last)))] if last else []
+
+
+def check_eviction(pod: Pod, keys: ReadWriteSet, context: Context, index: int) -> None:
+    """Raise TooManyDisruptionsError if the pod's node has a last copy, and is cordoned or the pod uses that
+    copy. A guard also stays until the other pods have ended and the volumes have switched over."""
+    name, is_guard = pod.spec.node_name, drain_guards.is_guard(pod)
+    if not (is_guard or pods.is_active(pod)) or not (records := _kept_on(name, keys)):
+        return
+    nodes = _nodes(keys)
+    node = next((each for each in nodes if each.metadata.name == name), None)
+    if node is None or node.metadata.annotations.get(ALLOW_LAST_COPY) == "true":
+        return
+    if not node.spec.unschedulable:
+        records = [each for each in records if _uses(pod, each)]
+    for record in records:
+        # Guards: the peer may become stale, or be lost, at the same time.
+        keys.read_object(_RECORD, "", record.metadata.name, index)
+        for each in record.status.copies:
+            keys.read_object(_NODE, "", each.node_name, index)
+    if last := last_on(records, name, nodes):
+        # Whoever may evict a pod need not be allowed to know the claims of other namespaces.
+        known = [each for each in last if is_guard or each.spec.claim_namespace == pod.metadata.namespace]
+        why = _has_last(name, claims_of(known) or "of another namespace")
+    elif is_guard and records:
+        why = _unfinished(pod, records, keys, context.now.seconds, is_ready=name in ready_names(nodes))
+    else:
+        return
+    if why:
+        raise TooManyDisruptionsError(
+            f"cannot evict pod {pod.metadata.name!r}: {why}. To insist, drain with --disable-eviction"
+        )
+
+
+def _unfinished(
+    guard: Pod, records: Sequence[ReplicatedVolume], keys: ReadWriteSet, now: int, *, is_ready: bool
+) -> str:
+    """What the drain has yet to wait for, during which the other copy may be lost; "" if nothing."""
+    name = guard.spec.node_name
+    members = [pod for pod in _pods_on(name, keys) if not pods.is_terminal(pod)]
+    daemons = [pod for pod in members if (owner := controller_of(pod)) and owner.kind == "DaemonSet"]
+    led = [each for each in records if each.status.primary == name]
+    if leaving := [each for each in led if not any(_uses(pod, each) for pod in daemons)]:
+        return f"the volumes of the claims {claims_of(leaving)} have yet to switch over from node {name}"
+    is_early = now < guard.metadata.creation_timestamp.seconds + _FIRST_SECONDS
+    if is_ready and any(
+        pod.metadata.deletion_grace_period_seconds or (is_early and pod not in daemons) for pod in members
+    ):
+        return f"node {name} has copies of replicated volumes, which are checked when its pods have ended"
+    return ""
+
+
+def _has_last(node: str, claims: str) -> str:
+    return (
+        f"node {node} has the last usable copy of the claims {claims}: no other node that is ready and not "
+        "cordoned has a current one (see `howbectl volume ls -A`)"
+    )
+
+
+def _uses(pod: Pod, record: ReplicatedVolume) -> bool:
+    spec = record.spec
+    return spec.claim_namespace == pod.metadata.namespace and spec.claim_name in storage.claim_names(pod)
+
+
+def _kept_on(node: str, keys: ReadWriteSet) -> list[ReplicatedVolume]:
+    return kept_on(
+        (ReplicatedVolume.FromString(value) for _, value in keys.scan_unguarded(_RECORD, "")), node
+    )
+
+
+def _nodes(keys: ReadWriteSet) -> list[Node]:
+    return [Node.FromString(value) for _, value in keys.scan_unguarded(_NODE, "")]
+
+
+def _pods_on(node: str, keys: ReadWriteSet) -> Iterator[Pod]:
+    wanted = node.encode()
+    for key, _ in keys.scan_unguarded(kind_of(Namespace), ""):
+        for _, value in keys.scan_unguarded(_POD, key.rpartition("/")[2]):
+            # Searching the bytes spares most pods their decoding.
+            if wanted in value and (pod := Pod.FromString(value)).spec.node_name == node:
+                yield pod
