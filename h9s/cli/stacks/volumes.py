@@ -29,7 +29,8 @@ from h9s.conventions import stack_volumes
 from h9s.conventions.stack_volumes import ARCHIVE, CONTENT, IMAGE_VOLUMES, PENDING
 from h9s.errors import AlreadyExistsError, ConflictError, ForbiddenError, InvalidError, NotFoundError
 from h9s.stacks import data
-from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, service_of
+from h9s.stacks.deployed import deployed_of, read_deployed
+from h9s.stacks.members import Stack, Workload, read_members, service_of
 from h9s.stacks.writing import namespace_of
 
 if TYPE_CHECKING:
@@ -59,23 +60,13 @@ class StackVolumes:
 
     @classmethod
     async def read(cls, client: Client, stack: Stack, *, timeout: float, quiet: bool) -> StackVolumes:
-        """Who may not read them gets the refusal of the deploy itself, which has more to say."""
-        claims: dict[str, PersistentVolumeClaim] = {}
-        members: list[ApiObject] = []
-        with suppress(ForbiddenError):
-            listed = (await client.list(PersistentVolumeClaim, stack.namespace)).items
-            claims = {each.metadata.name: each for each in listed}
-            members = await read_members(client, stack, WORKLOAD_KINDS)
-        return cls(client, stack, claims, [w for w in members if isinstance(w, Workload)], timeout, quiet)
+        """From the cluster."""
+        return cls(client, stack, *await read_deployed(client, stack), timeout, quiet)
 
     @property
     def deployed(self) -> Deployed:
         """What the conversion has to know."""
-        paths = {each.host_path.path for w in self.workloads for each in w.spec.template.spec.volumes}
-        own = (
-            c for c in self.claims.values() if c.metadata.labels.get(STACK_LABEL) in (None, self.stack.name)
-        )
-        return Deployed({each.metadata.name: dict(each.metadata.annotations) for each in own}, paths)
+        return deployed_of(self.stack, self.claims, self.workloads)
 
     def to_push(self, conversion: Conversion) -> list[Folder]:
         """The folders whose claims no service has had yet."""

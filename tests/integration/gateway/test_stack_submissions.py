@@ -39,3 +39,15 @@ async def test_it_needs_the_users_own_rights(https, client, gateway):
     async with user_with("reader", https, client, gateway, rules=rules) as reader:
         (problem,) = await problems(reader, WEB.replace("shop", "default"))
         assert "cannot create" in problem
+
+
+async def test_an_unknown_volume_is_refused_unless_its_claim_exists(https):
+    plain = f"{WEB}    volumes: ['media:/media']\nvolumes:\n  media:\n"
+    share = plain + "    driver_opts: {type: cifs, device: //nas.invalid/media}\n"
+    (problem,) = await problems(https, share)
+    assert problem.startswith("Error 8 ")
+    assert "does not know the type 'cifs'" in problem
+    await verbs(https, plain)
+    (problem,) = await problems(https, share)
+    assert problem.startswith("Warning 8 ")
+    assert "services keep the volume" in problem

@@ -11,11 +11,12 @@ from h9s._pb import api_pb2
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.objects import from_object
-from h9s.compose import Conversion, Project, convert, read_pasted
+from h9s.compose import Project, convert, read_pasted
 from h9s.errors import InvalidError, UsageError
 from h9s.gateway.own_api.submissions.problems import ERROR, WARNING, Problem
 from h9s.gateway.own_api.submissions.transaction import REFUSALS
 from h9s.gateway.request import ApiRequest
+from h9s.stacks.deployed import deployed_of, read_deployed
 from h9s.stacks.members import Stack, plain_name
 from h9s.stacks.writing import StackWriter
 
@@ -41,7 +42,11 @@ async def deploy(
         return [from_object(each) for each in answer.objects if each.HasField("value")]
 
     try:
-        stack, project, conversion = await asyncio.to_thread(_converted, text, namespace)
+        stack, project = await asyncio.to_thread(_read, text, namespace)
+        deployed = deployed_of(stack, *await read_deployed(request.client, stack))
+        conversion = await asyncio.to_thread(
+            convert, project, stack=stack.name, namespace=stack.namespace, deployed=deployed
+        )
         problems += (_problem(WARNING, each) for each in conversion.warnings)
         writer = StackWriter(request.client, stack, commit, warn, project.inactive)
         await writer.require_upgraded_cluster()
@@ -57,14 +62,13 @@ async def deploy(
     return [_result(step) for step in plan.steps], list(dict.fromkeys(problems))
 
 
-def _converted(text: str, namespace: str) -> tuple[Stack, Project, Conversion]:
+def _read(text: str, namespace: str) -> tuple[Stack, Project]:
     """With the default namespace, a stack gets that of its name, as from the command."""
     chosen = "" if namespace == "default" else namespace
     project = read_pasted(text, default_name=chosen)
     if not project.name:
         raise InvalidError("this Compose file needs a name for its stack: add a line such as `name: shop`")
-    stack = Stack(project.name, chosen or plain_name(project.name))
-    return stack, project, convert(project, stack=stack.name, namespace=stack.namespace)
+    return Stack(project.name, chosen or plain_name(project.name)), project
 
 
 def _problem(severity: str, message: str) -> Problem:

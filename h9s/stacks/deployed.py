@@ -1,0 +1,39 @@
+"""What a deploy finds of a stack before it converts the file."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api.kinds import ApiObject
+from h9s.compose import Deployed
+from h9s.errors import ForbiddenError
+from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, stack_of
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+
+async def read_deployed(
+    client: Client, stack: Stack
+) -> tuple[dict[str, PersistentVolumeClaim], list[Workload]]:
+    """The claims of its namespace by name, and its workloads. Who may not read them gets the refusal of the
+    deploy itself, which has more to say."""
+    claims: dict[str, PersistentVolumeClaim] = {}
+    members: list[ApiObject] = []
+    with suppress(ForbiddenError):
+        listed = (await client.list(PersistentVolumeClaim, stack.namespace)).items
+        claims = {each.metadata.name: each for each in listed}
+        members = await read_members(client, stack, WORKLOAD_KINDS)
+    return claims, [each for each in members if isinstance(each, Workload)]
+
+
+def deployed_of(
+    stack: Stack, claims: Mapping[str, PersistentVolumeClaim], workloads: Sequence[Workload]
+) -> Deployed:
+    """What the conversion has to know of them."""
+    paths = {each.host_path.path for workload in workloads for each in workload.spec.template.spec.volumes}
+    own = (each for each in claims.values() if stack_of(each) in ("", stack.name))
+    return Deployed({each.metadata.name: dict(each.metadata.annotations) for each in own}, paths)
