@@ -98,6 +98,10 @@ def test_a_volume_that_is_more_than_half_full_is_restored_and_copied(
     cluster.shell(SERVER, "yes | head -c 40000000 >/tmp/moves/large")
     howbectl("volume push second /tmp/moves")
 
+    cluster.shell(SERVER, "rm /tmp/moves/large; echo pushed >/tmp/moves/log")
+    howbectl("volume push --replace data /tmp/moves")
+    await_output(cluster, "ls -A /data; cat /data/log", "log pushed start")
+
 
 def test_the_services_of_a_stack_fail_over_together(cluster: VolumeCluster, howbectl: Howbectl):
     default = "annotate --overwrite storageclass {} storageclass.kubernetes.io/is-default-class={}".format
