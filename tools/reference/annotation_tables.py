@@ -114,8 +114,8 @@ They change what a [backup](../operating.md#backups) takes, also as a Compose se
 |---|---|---|
 | `h9s.io/before-backup: pg_dumpall -U postgres -f $PGDATA/all.sql`, `h9s.io/after-backup` | pod | runs in \
 its first container; a failure makes the backup partial |
-| `h9s.io/backup-volumes: a,b` | pod | includes these NFS volumes, host paths or emptyDirs, read while the \
-pod runs |
+| `h9s.io/backup-volumes: /srv/notes,cache` | pod | includes these NFS volumes, host paths or emptyDirs, \
+read while the pod runs. Give each by its path on the host or in a container, or by its name in a manifest |
 | `h9s.io/backup: "true"` | claim | the same for a claim on NFS or a host path |
 | `h9s.io/backup: "false"`, `live` | claim | leaves it out; reads it without freezing or copying |
 
