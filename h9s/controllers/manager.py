@@ -19,6 +19,7 @@ from h9s.controllers.daemon_set.controller import DaemonSetController
 from h9s.controllers.depends_on import DependsOnController
 from h9s.controllers.deployment.controller import DeploymentController
 from h9s.controllers.disruption import DisruptionController
+from h9s.controllers.drain_guard import DrainGuardController
 from h9s.controllers.endpoint_slice.controller import (
     EndpointsController,
     EndpointSliceController,
@@ -120,6 +121,7 @@ def _controllers(cluster: Cluster, settings: Settings) -> Sequence[Controller[An
         GarbageCollector(cluster),
         NodeLifecycleController(cluster, eviction_timeout_seconds=settings.pod_eviction_timeout),
         NodePressureController(cluster),
+        DrainGuardController(cluster),
         NamespaceController(cluster),
         DefinitionController(cluster),
         ServiceAccountController(cluster),

@@ -96,7 +96,7 @@ class Planner:
             kind = kind_by(key.group, key.kind)
             if (found := self._copy.view.get(object_key(kind, key.namespace, key.name))) is None:
                 return None
-            self._copy.commit([_Op(verb=operation.verb, key=key)])
+            self._copy.commit([_Op(verb=operation.verb, key=key, allow_last_copy=operation.allow_last_copy)])
             return decode(kind, found.value, 0)
         obj = from_any(operation.object)
         obj.metadata.resource_version = ""

@@ -159,6 +159,7 @@ class DockerRuntime:
             self._pod_cgroups = await asyncio.to_thread(
                 PodCgroups, info["CgroupDriver"], self._owner, below_all_pods=self._bounds_pods
             )
+            await self._pod_cgroups.outlast_shutdown()
         elif self._bounds_pods:
             logger.warning(
                 "only eviction keeps pods out of the reserve: a limit for all of them takes root, and an"
