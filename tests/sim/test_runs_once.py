@@ -155,6 +155,24 @@ def test_the_taint_out_of_service_forces_nothing_on_a_node_that_is_ready() -> No
     simulate(story, NODES)
 
 
+@pytest.mark.parametrize(
+    ("rule", "story", "way"),
+    [
+        ("apiserver.commit.object_metadata.may_be_replaced", "cut off", "nothing"),
+        ("apiserver.commit.object_metadata.may_be_replaced", "cut off", "evict"),
+        ("kubelet.pods.pod_worker.runs_once", "forced", "delete node"),
+    ],
+)
+def test_without_its_rule_a_member_runs_twice(rule: str, story: str, way: str, monkeypatch) -> None:
+    stories = {
+        "cut off": test_a_member_that_is_cut_off_is_replaced_only_when_its_node_is_back,
+        "forced": test_a_person_can_force_it_and_the_machine_does_not_start_it_again_by_itself,
+    }
+    monkeypatch.setattr(f"h9s.{rule}", lambda _: False)
+    with pytest.raises(AssertionError, match="runs twice"):
+        stories[story](way)
+
+
 async def go_back(cluster: SimCluster, *_: object) -> None:
     for image in ("app:2", "app:1"):
         await cluster.edit(cluster.objects(Deployment)[0], with_image(image))

@@ -89,6 +89,8 @@ def generate_workload(
             claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
             spec["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": claim}]
             pod["containers"][0]["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
+    if kind == "Deployment" and rng.random() < 0.25:
+        spec["strategy"] = {"type": "Recreate"}
     yield _object("apps/v1", kind, name, namespace, spec=spec)
     if kind != "DaemonSet" and rng.random() < 0.5:
         limit = rng.choice(({"maxUnavailable": 1}, {"minAvailable": rng.randint(1, replicas)}))
@@ -101,6 +103,8 @@ def _pod_spec(rng: random.Random, selector: object, cpu_millis: int, *, spreads:
     requests = {"cpu": f"{cpu_millis}m", "memory": f"{cpu_millis * rng.choice((1, 1, 3))}Mi"}
     container: dict[str, Any] = {"name": "main", "image": "app:1", "resources": {"requests": requests}}
     pod: dict[str, Any] = {"containers": [container]}
+    if rng.random() < 0.6:
+        pod["terminationGracePeriodSeconds"] = rng.choice((-1, 0, 0, 0, 1, 5))
     term = {"labelSelector": selector, "topologyKey": rng.choice((ZONE, HOSTNAME))}
     if rng.random() < 0.1:
         container["ports"] = [{"containerPort": 80, "hostPort": rng.choice((8080, 8081))}]

@@ -107,7 +107,7 @@ async def _roll_out(cluster: SimCluster) -> None:
 
 async def _drain(cluster: SimCluster, rng: random.Random) -> None:
     """Somebody tries for a while to empty a node, whatever else goes on."""
-    grace = None
+    grace = rng.choice((None, None, 0, 1))
 
     async def evict(pod: Pod) -> None:
         with suppress(TooManyDisruptionsError, NotFoundError, ConflictError, TimeoutExpiredError):
@@ -200,7 +200,7 @@ def run_seed(seed: int) -> Result:
             await cluster.rest(4.0)
             cluster.trace(f"the scenario {scenario.__name__} begins")
             cluster.network.stalls = rng.choice((0.0, 0.01, 0.05))
-            acts = (scenario, *(act for act in (_drain, _deploy_important) if rng.random() < 0.6))
+            acts = (scenario, *(act for act in (_drain, _meddle, _deploy_important) if rng.random() < 0.6))
             await asyncio.gather(*(act(cluster, random.Random(rng.getrandbits(64))) for act in acts))
             for machine in cluster.machines:
                 await cluster.power_on(machine)
