@@ -293,6 +293,7 @@ SLOW_AREAS = (
     ),
     Step("volume-faults", "PostgreSQL under one fault at a time", (_volumes("faults"),), _GUESTS),
     Step("volume-chaos", "PostgreSQL under twenty faults in a row", (_volumes("random_faults"),), _GUESTS),
+    Step("reboots", "kubectl's drains, and pods that end in order", (_volumes("reboots"),), _GUESTS),
     Step("volume-operations", "what people do to replicated volumes", (_volumes("operations"),), _GUESTS),
     Step(
         "volume-moves", "moves, snapshots and replaced machines", (_volumes("snapshots machines"),), _GUESTS

@@ -9,13 +9,13 @@ from h9s.compose.conversion.context import Service, Stack, digest, metadata_of, 
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.placement import REQUIRED, on_machine_of
 from h9s.compose.project import Model, Places
+from h9s.conventions.single_pods import WRITER_LABEL
 from h9s.conventions.stack_volumes import FOLDER
 
 _CLAIM = "v1/PersistentVolumeClaim"
 #: A claim must name a size. Local volumes and NFS do not enforce it, and replicated ones grow beyond it.
 _SIZE = {"storage": "1Gi"}
 _GROUP_LABEL = "h9s.io/volume-group"
-_WRITER_LABEL = "writer.h9s.io/"
 #: Where the volumes of global services are, on each machine.
 _PER_MACHINE = "/var/lib/h9s-volumes"
 
@@ -122,7 +122,7 @@ def keep_writers_apart(services: Sequence[Service]) -> None:
                 )
             continue
         for data in sorted(service.written):
-            key = _WRITER_LABEL + (f"path-{digest(data)}" if data.startswith("/") else data)
+            key = WRITER_LABEL + (f"path-{digest(data)}" if data.startswith("/") else data)
             service.labels[key] = "only" if writers[data] == 1 else service.object_name
             labels = service.stack.selector() | {key: service.labels[key]}
             apart = service.pod.setdefault("affinity", {}).setdefault("podAntiAffinity", {})
