@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import cast
+
 from h9s._pb.apps_pb2 import Deployment, ReplicaSet
 from h9s._pb.core_pb2 import Node, Pod
 from h9s.api import pods
@@ -43,4 +45,4 @@ def _controller(obj: ApiObject | None, cls: type[M], keys: ReadWriteSet) -> M | 
     if obj is None or (owner := controller_of(obj)) is None or owner.kind != cls.__name__:
         return None
     value = keys.peek(kind_of(cls), obj.metadata.namespace, owner.name)
-    return None if value is None else cls.FromString(value)
+    return None if value is None else cast("M", cls.FromString(value))

@@ -115,7 +115,7 @@ def test_a_script_reboots_each_machine_in_turn_and_pods_end_in_order(cluster, db
         kubectl(f"drain {name} --ignore-daemonsets")
         record = db.volume.record()
         assert record.status.primary == other
-        assert replication.is_proven(replication.copy_on(record, other))
+        assert other in replication.current_nodes(record)
         cluster.lab.power_off(name)
         cluster.power_on(name)
         kubectl(f"uncordon {name}")

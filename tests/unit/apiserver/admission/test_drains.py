@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from h9s._pb.core_pb2 import Node, Pod
+from h9s._pb.core_pb2 import Node, NodeSpec, Pod
 from h9s.client.operations import create, delete, evict, update, update_status
 from h9s.controllers.drain_guard import DrainGuardController
 from h9s.conventions import volume_records as records
@@ -12,7 +12,7 @@ from h9s.conventions.drain_guards import NAMESPACE, name_for
 from h9s.conventions.last_copies import ALLOW_LAST_COPY
 from h9s.errors import TooManyDisruptionsError
 from h9s.gateway.status import status_of
-from tests.unit.apiserver.support import NODE_1, World, node, pod
+from tests.unit.apiserver.support import NODE_1, World, meta, node, pod
 from tests.unit.apiserver.test_replicated_volumes import NOW, RECORD, VOLUME, ready_node
 from tests.unit.controllers.watches import seen_cluster
 
@@ -20,7 +20,7 @@ DEGRADED = update_status(records.fenced(RECORD, NOW))
 LOSSES = [
     DEGRADED,
     update_status(node("n2")),
-    update(Node(metadata={"name": "n2"}, spec={"unschedulable": True})),
+    update(Node(metadata=meta("n2"), spec=NodeSpec(unschedulable=True))),
 ]
 
 
