@@ -13,11 +13,11 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from h9s._pb import api_pb2, cluster_pb2, config_pb2, log_pb2
 from h9s._pb.plans_pb2 import PlanRequest
 from h9s.api.kinds import KINDS, kind_of
+from h9s.apiserver.admission.pod_ends import PLANNER
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.commit.context import Context, Rejection
 from h9s.apiserver.commit.transactions import build_transaction
 from h9s.errors import TooLargeError
-from h9s.pki import ROLE_COMPONENT, Identity
 from h9s.store.model import KeyValue
 from h9s.store.protocol import View
 
@@ -30,7 +30,6 @@ COPIED_KINDS = tuple(
     not in ("Event", "Lease", "EndpointSlice", "Endpoints", "CustomResourceDefinition", "JoinToken")
 )
 _SECRET = kind_of(config_pb2.Secret)
-_CALLER = Identity("plan", ROLE_COMPONENT)
 
 
 class Snapshot(NamedTuple):
@@ -85,7 +84,7 @@ def make_plan(snapshot: Snapshot, request: bytes, share: slice) -> bytes:
         operations: Sequence[api_pb2.Operation], view: View, now: Timestamp
     ) -> Iterable[log_pb2.Mutation]:
         context = Context(
-            _CALLER, now, rng, rng.randbytes(8), authorizer, cluster_level=lambda: status.feature_level
+            PLANNER, now, rng, rng.randbytes(8), authorizer, cluster_level=lambda: status.feature_level
         )
         prepared = build_transaction(operations, view, context)
         if isinstance(prepared, Rejection):

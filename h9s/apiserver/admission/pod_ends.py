@@ -12,13 +12,17 @@ from h9s.api.objects import controller_of
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.conventions.single_pods import runs_once
 from h9s.errors import RefusedError
-from h9s.pki import ROLE_NODE, Identity
+from h9s.pki import ROLE_COMPONENT, ROLE_NODE, Identity
+
+#: Writes to the copy of the cluster on which a plan is made, and stands in for the nodes there.
+PLANNER = Identity("plan", ROLE_COMPONENT)
 
 
 def check_phase(caller: Identity, new: Pod, old: Pod, keys: ReadWriteSet) -> None:
     """Raise RefusedError if the new status would let the pod run beside its successor."""
     has_ended, name, node = pods.is_terminal(old), old.metadata.name, old.spec.node_name
-    if has_ended == pods.is_terminal(new) or (caller.role == ROLE_NODE and not has_ended):
+    is_node = caller.role == ROLE_NODE or caller is PLANNER
+    if has_ended == pods.is_terminal(new) or (is_node and not has_ended):
         return
     if not node or not (runs_once(old) or _is_recreated(old, keys)) or not _has_howbelet(node, keys):
         return
