@@ -28,6 +28,8 @@ from h9s._pb import (
     extensions_pb2_grpc,
     history_pb2,
     history_pb2_grpc,
+    host_folders_pb2,
+    host_folders_pb2_grpc,
     images_pb2,
     images_pb2_grpc,
     network_pb2,
@@ -60,6 +62,7 @@ from h9s.apiserver.rpc.calls import CallAuthenticator, CommonArguments
 from h9s.apiserver.rpc.cluster import ClusterService
 from h9s.apiserver.rpc.custom_resources import CustomResourcesService
 from h9s.apiserver.rpc.history import HistoryService
+from h9s.apiserver.rpc.host_folders import HostFoldersService
 from h9s.apiserver.rpc.images import ImagesService
 from h9s.apiserver.rpc.join import AnonymousAuthenticator, JoinService
 from h9s.apiserver.rpc.join_token_file import JoinTokenFile
@@ -128,6 +131,7 @@ SERVICES = (
     *(service.full_name for service in (*_API.values(), *_HISTORY.values(), *_NETWORK.values())),
     *(_CLUSTER[name].full_name for name in ("Cluster", "Members")),
     extensions_pb2.DESCRIPTOR.services_by_name["CustomResources"].full_name,
+    host_folders_pb2.DESCRIPTOR.services_by_name["HostFolders"].full_name,
     images_pb2.DESCRIPTOR.services_by_name["Images"].full_name,
     plans_pb2.DESCRIPTOR.services_by_name["Plans"].full_name,
 )
@@ -409,6 +413,10 @@ class ApiServer:
             (network_pb2_grpc.add_ProxiesServicer_to_server, ProxiesService(monitor=self.proxies, **common)),
             (extensions_pb2_grpc.add_CustomResourcesServicer_to_server, custom_resources),
             (plans_pb2_grpc.add_PlansServicer_to_server, PlansService(workers=self._planners, **common)),
+            (
+                host_folders_pb2_grpc.add_HostFoldersServicer_to_server,
+                HostFoldersService(committer=self._committer, channels=self._channels, **common),
+            ),
             (history_pb2_grpc.add_HistoryServicer_to_server, history),
             (cluster_pb2_grpc.add_ClusterServicer_to_server, cluster),
             (health_pb2_grpc.add_HealthServicer_to_server, self._health.servicer),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
@@ -14,7 +14,7 @@ from h9s._pb.core_pb2 import Namespace, Node, Pod, PodSpec
 from h9s._pb.images_pb2 import LoadedImage
 from h9s._pb.snapshots_pb2 import ClaimSnapshot
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, Volume
-from h9s.api import backups, conditions, loaded_images, pods, replication, storage
+from h9s.api import backups, conditions, host_folders, loaded_images, pods, replication, storage
 from h9s.api.objects import controller_of
 from h9s.api.stacks import STACK_LABEL
 from h9s.backups.state import SavedState
@@ -74,7 +74,11 @@ def uses(pod: Pod, part: BackupPart) -> bool:
     if pod.metadata.namespace != part.namespace:
         return False
     if not is_of_pod:
-        return part.name in storage.claim_names(pod)
+        # A pod that is older than its tie lacks the claim of its host folder.
+        is_near = part.source.HasField("host_path") and pod.spec.node_name == part.node_name
+        return part.name in storage.claim_names(pod) or (
+            is_near and part.name in host_folders.possible_claims(pod)
+        )
     is_near = part.source.HasField("nfs") or pod.spec.node_name == part.node_name
     is_shared = bool(part.source.ByteSize()) and is_near and part.source in map(_source_of, pod.spec.volumes)
     return is_shared or pod.metadata.name == owner
@@ -116,6 +120,7 @@ class Inventory:
         #: Those that cannot be taken have their problem already. `files`: as in the last backup.
         self.parts: list[BackupPart] = []
         self.warnings: list[str] = []
+        self._folder_claims = list(filter(host_folders.folder_of, state.of(PersistentVolumeClaim)))
         active = [pod for pod in state.of(Pod) if pods.is_active(pod) and not is_helper(pod)]
         left_out = [*self._claims(active), *self._pod_volumes(active), *self._leftovers(), *_NEVER_COVERED]
         self.not_covered = list(dict.fromkeys(left_out))
@@ -139,8 +144,12 @@ class Inventory:
         mounts: dict[tuple[str, str], list[tuple[Pod, str]]] = {}
         for pod in active:
             for each in pod.spec.volumes:
-                key = pod.metadata.namespace, each.persistent_volume_claim.claim_name
-                mounts.setdefault(key, []).append((pod, each.name))
+                name = each.persistent_volume_claim.claim_name
+                if each.HasField("host_path") and STACK_LABEL in pod.metadata.labels:
+                    name = host_folders.claim_name(host_folders.plain(each.host_path.path))
+                elif name in host_folders.possible_claims(pod):
+                    continue
+                mounts.setdefault((pod.metadata.namespace, name), []).append((pod, each.name))
         for claim in self._state.of(PersistentVolumeClaim):
             part = BackupPart(
                 type=backups.CLAIM, namespace=claim.metadata.namespace, name=claim.metadata.name
@@ -174,10 +183,17 @@ class Inventory:
             part.node_name = volume.metadata.labels.get(storage.HOSTNAME_LABEL, "")
         elif wish or any(name in _listed(pod, *backups.INCLUDED_VOLUMES) for pod, name in mounts):
             part.type = backups.FOLDER
-            part.source.CopyFrom(volume.spec)
-            part.node_name, part.problem = self._reader_of(
-                volume, {pod.spec.node_name for pod, _ in mounts} - {""}
-            )
+            if host_folders.is_folder(volume):
+                # Without its node affinity: a restore may tie it to another machine.
+                part.source.host_path.path, part.node_name = (
+                    volume.spec.host_path.path,
+                    host_folders.node_of(claim),
+                )
+                part.volume_name, part.live = volume.metadata.name, wish == backups.LIVE
+            else:
+                part.source.CopyFrom(volume.spec)
+                users = {pod.spec.node_name for pod, _ in mounts} - {""}
+                part.node_name, part.problem = self._reader_of(volume, users)
         else:
             return f"{_place(volume.spec)}; the claim's annotation {backups.INCLUDE}=true includes it"
         self.parts.append(part)
@@ -204,6 +220,11 @@ class Inventory:
                 is_folder = each.HasField("empty_dir") or each.HasField("nfs")
                 if not (is_folder or may_hold_data(path) or (path and each.name in wanted)):
                     continue
+                claim = self._claim_of(pod.metadata.namespace, pod.metadata.labels, path, pod.spec.node_name)
+                if claim and (
+                    each.name not in wanted or any(p.name == claim and uses(pod, p) for p in self.parts)
+                ):
+                    continue
                 source = _source_of(each)
                 if each.name not in wanted:
                     cure = (
@@ -215,6 +236,18 @@ class Inventory:
                     part.namespace, part.name = pod.metadata.namespace, f"{pod.metadata.name}/{each.name}"
                     part.problem = "" if part.node_name else "its pod has no node"
                     self.parts.append(part)
+
+    def _claim_of(self, namespace: str, labels: Mapping[str, str], path: str, node: str = "") -> str:
+        """The claim that speaks for a stack's host path on this node; "" if none does."""
+        for claim in self._folder_claims if path else ():
+            is_own = claim.metadata.namespace == namespace and host_folders.is_for(claim, labels)
+            if (
+                is_own
+                and node in ("", host_folders.node_of(claim))
+                and host_folders.is_inside(host_folders.plain(path), host_folders.folder_of(claim))
+            ):
+                return claim.metadata.name
+        return ""
 
     def _leftovers(self) -> Iterator[str]:
         """Also the folders of workloads that have no pod now."""
@@ -233,6 +266,8 @@ class Inventory:
         for owner in idle:
             title = f"{type(owner).__name__} {owner.metadata.namespace}/{owner.metadata.name}"
             for each in _pod_spec(owner).volumes:
+                if self._claim_of(owner.metadata.namespace, owner.metadata.labels, each.host_path.path):
+                    continue
                 if each.HasField("nfs") or may_hold_data(each.host_path.path):
                     yield f"volume {each.name} of {title}, while it has no pod: {_place(_source_of(each))}"
 

@@ -11,7 +11,7 @@ from h9s._pb import batch_pb2, config_pb2, core_pb2, networking_pb2, rbac_pb2, s
 from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s._pb.images_pb2 import LoadedImage
-from h9s.api import conditions, loaded_images, pods, storage
+from h9s.api import conditions, host_folders, loaded_images, pods, storage
 from h9s.api.kinds import ADMISSION_GROUP, ApiObject, M, is_custom_group, kind_of
 from h9s.api.objects import controller_of, object_name
 from h9s.api.patch.undo import new_from_old
@@ -138,7 +138,9 @@ def _references(obj: ApiObject) -> Iterator[tuple[str, str]]:
 def _is_needed(
     obj: ApiObject, spec: BackupRestoreSpec, names: set[tuple[str, str]], kinds: set[tuple[str, str]]
 ) -> bool:
-    if isinstance(obj, volumes_pb2.PersistentVolume) and (spec.copy_to or is_provisioned(obj)):
+    if isinstance(obj, volumes_pb2.PersistentVolume) and (
+        spec.copy_to or is_provisioned(obj) or host_folders.is_folder(obj)
+    ):
         return False
     if isinstance(obj, CustomResourceDefinition) and (obj.spec.group, obj.spec.names.kind) in kinds:
         return True

@@ -22,7 +22,7 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.services_pb2 import Endpoints, Service
 from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
-from h9s.api import backups, loaded_images, replication, storage, tokens
+from h9s.api import backups, host_folders, loaded_images, replication, storage, tokens
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.loaded_images import size_text
 from h9s.api.objects import controller_of, new_controller_ref, object_name
@@ -80,6 +80,17 @@ class Delivery:
         source = self.part.source
         return PurePosixPath(source.nfs.path or source.host_path.path or source.local.path)
 
+    def fills(self, claim: PersistentVolumeClaim) -> bool:
+        """Whether the claim's host folder gets files, so that its services must follow to this node."""
+        part, folder = self.part, host_folders.folder_of(claim)
+        if (
+            not (self.is_host_path and host_folders.is_tie(claim))
+            or claim.metadata.namespace != part.namespace
+        ):
+            return False
+        is_inside = self.path.is_relative_to(folder) and part.node_name == host_folders.node_of(claim)
+        return is_inside or part.name == claim.metadata.name
+
 
 def queues_of(deliveries: Iterable[Delivery]) -> list[list[Delivery]]:
     """One for each node and NFS server. A folder comes before those inside it, which would make it look
@@ -118,6 +129,8 @@ class Plan:
         self.images: dict[str, list[LoadedImage]] = {}
         self._deliveries: dict[tuple[str, str], Delivery] = {}
         self._homes: dict[str, str] = {}
+        #: The claims of host folders that are created, once it is known where their files go.
+        self._ties: list[PersistentVolumeClaim] = []
         before = {node.metadata.name for node in state.of(Node)}
         gone, new = sorted(before - present.nodes.keys()), sorted(present.nodes.keys() - before)
         #: Which node stands for which. Only if they pair up, so that no later attempt decides otherwise.
@@ -148,6 +161,7 @@ class Plan:
         groups.sort(key=lambda it: (not self._settled_on(it), it.parts[0].node_name not in present.nodes))
         #: Those of each belong to the same pods.
         self.groups = [placed for group in groups if (placed := self._place(group))]
+        self._create_ties()
         self.steps += [*self._warnings, *self._mixtures(pods)]
 
     def _isolate(self, chosen: Sequence[ApiObject]) -> None:
@@ -208,6 +222,15 @@ class Plan:
             self.writes.append([operations.update(freed)])
         elif new.metadata.namespace:
             self._replace(new, current)
+
+    def _create_ties(self) -> None:
+        """They come first, so that no pod starts without."""
+        for claim in self._ties:
+            for each in self._deliveries.values():
+                if each.node and each.fills(claim):
+                    claim.metadata.annotations[storage.SELECTED_NODE] = each.node
+            self.steps.append(f"create {object_name(claim)}")
+            self.writes.insert(0, [operations.create(claim)])
 
     def _create(self, new: ApiObject, saved: ApiObject, remark: str = "") -> None:
         if isinstance(new, Service) and any(
@@ -275,7 +298,8 @@ class Plan:
             self._state.find(PersistentVolume, "", saved.spec.volume_name),
         )
         volume = None if current is None else present.volumes.get(current.spec.volume_name)
-        if old is not None and not is_provisioned(old) and not self._spec.copy_to:
+        is_adopted = current is not None and host_folders.is_adopted(current)
+        if old is not None and not (is_provisioned(old) or self._spec.copy_to or is_adopted):
             if part is not None and part.snapshot:
                 self._deliveries[key] = Delivery(part)
             elif self._spec.namespace:
@@ -285,7 +309,13 @@ class Plan:
                 elif part is not None and current is None:
                     self._refuse_to_start_without(part)
                 self.steps.append(f"leave out {lack}")
-            if current is None:
+            if current is None and host_folders.is_tie(saved):
+                new.spec.volume_name, new.metadata.annotations[storage.SELECTED_NODE] = (
+                    "",
+                    host_folders.node_of(saved),
+                )
+                self._ties.append(new)
+            elif current is None:
                 self._create(new, saved)
             return
         new.spec.volume_name = ""
@@ -458,6 +488,9 @@ class Plan:
         if self._spec.node_name:
             return ""
         for part in () if self._spec.copy_to else group.parts:
+            tied = self._places.get((part.namespace, part.name)) if part.type == backups.FOLDER else None
+            if part.volume_name and tied in self._present.nodes and tied != name:
+                return f"the folder is on node {tied}; --node chooses another"
             terms = node_affinity_terms(PersistentVolume(spec=part.source))
             if terms is not None and not matches_any(terms, name, node.metadata.labels):
                 return "the volume's nodeAffinity excludes it"

@@ -33,7 +33,7 @@ from h9s._pb.networking_pb2 import NetworkPolicy
 from h9s._pb.services_pb2 import Endpoints, Service
 from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
-from h9s.api import backups, snapshots, storage
+from h9s.api import backups, host_folders, snapshots, storage
 from h9s.api.backups import GATE
 from h9s.api.kinds import ApiObject, M, is_unknown_kind, kind_of
 from h9s.api.loaded_images import size_text
@@ -414,7 +414,20 @@ class Restoration:
             await self._until(order, lambda it: it.status.phase != snapshots.UNPACKING)
         else:
             await self._note(has_changed=True)
+            await read_merge_write(self._client, partial(self._ties_to_move, delivery), self._move_ties)
         self._bytes_done[key] = part.size_bytes
+
+    async def _ties_to_move(self, delivery: Delivery) -> list[PersistentVolumeClaim]:
+        """The claims of host folders, changed to name the node that has their files now."""
+        claims = (await self._client.list(PersistentVolumeClaim, delivery.part.namespace)).items
+        found = [it for it in claims if delivery.fills(it) and host_folders.node_of(it) != delivery.node]
+        for claim in found:
+            claim.metadata.annotations[storage.SELECTED_NODE] = delivery.node
+        return found
+
+    async def _move_ties(self, claims: list[PersistentVolumeClaim]) -> None:
+        if claims:
+            await self._client.commit([operations.update(claim) for claim in claims])
 
     async def _load(self, digest: str, images: Sequence[LoadedImage]) -> None:
         """One node gets the archive, and the others fetch it from there."""

@@ -9,7 +9,16 @@ from contextlib import aclosing
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
-from h9s._pb import access_pb2, api_pb2, cluster_pb2, extensions_pb2, images_pb2, plans_pb2
+from h9s._pb import (
+    access_pb2,
+    api_pb2,
+    cluster_pb2,
+    core_pb2,
+    extensions_pb2,
+    host_folders_pb2,
+    images_pb2,
+    plans_pb2,
+)
 from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject, ClassOrKind, M, class_of, kind_of
 from h9s.client import operations as ops
 from h9s.client import transport as methods
@@ -41,6 +50,8 @@ PAGE_SIZE = 500
 _CONVERT_SECONDS = 40.0
 #: An apiserver gives up a plan before that.
 _PLAN_SECONDS = 90.0
+#: Nodes may need some time for a disk that sleeps.
+_FIND_SECONDS = 60.0
 
 
 class Client:
@@ -454,6 +465,15 @@ class Client:
             return await self._calls.call_leader(methods.PLAN, request, timeout=_PLAN_SECONDS, patient=True)
         except UnsupportedError as error:
             raise UnsupportedError("the cluster is too old for plans: upgrade all its servers") from error
+
+    async def find_folders(
+        self, namespace: str, pods: Iterable[core_pb2.Pod]
+    ) -> host_folders_pb2.FindFoldersResponse:
+        """What each node has at the hostPaths of these pods. Raises what creating them would raise."""
+        request = host_folders_pb2.FindFoldersRequest(namespace=namespace, pods=pods)
+        return await self._calls.call_leader(
+            methods.FIND_FOLDERS, request, timeout=_FIND_SECONDS, patient=True
+        )
 
     async def announce_gateway(
         self, address: str, *, stopping: bool = False, proxied: Iterable[str] = (), timeout: float

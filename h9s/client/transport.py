@@ -18,6 +18,7 @@ from h9s._pb import (
     cluster_pb2,
     extensions_pb2,
     history_pb2,
+    host_folders_pb2,
     images_pb2,
     network_pb2,
     plans_pb2,
@@ -77,6 +78,7 @@ RESOLVE = _rpc(history_pb2.ResolveRequest, history_pb2.ResolveResponse)
 REVISIONS = _rpc(history_pb2.RevisionsRequest, history_pb2.RevisionsResponse)
 DIFF = _rpc(history_pb2.DiffRequest, history_pb2.DiffResponse)
 PLAN = _rpc(plans_pb2.PlanRequest, plans_pb2.PlanResponse)
+FIND_FOLDERS = _rpc(host_folders_pb2.FindFoldersRequest, host_folders_pb2.FindFoldersResponse)
 STATUS = _rpc(cluster_pb2.ClusterStatusRequest, cluster_pb2.ClusterStatusResponse)
 CREATE_JOIN_TOKEN = _rpc(cluster_pb2.CreateJoinTokenRequest, cluster_pb2.CreateJoinTokenResponse)
 ADD_REPLICA = _rpc(cluster_pb2.AddReplicaRequest, cluster_pb2.MembersResponse)

@@ -46,6 +46,7 @@ from h9s.controllers.stateful_set.controller import StatefulSetController
 from h9s.controllers.storage.claims import ClaimController
 from h9s.controllers.storage.classes import StorageClassController
 from h9s.controllers.storage.ephemeral import EphemeralVolumeController
+from h9s.controllers.storage.host_folders import HostFolderController
 from h9s.controllers.storage.image_volumes import ImageVolumeController
 from h9s.controllers.storage.moved_claims import MovedClaimController
 from h9s.controllers.storage.restore_leftovers import RestoreLeftoverController
@@ -105,6 +106,7 @@ def _controllers(cluster: Cluster, settings: Settings) -> Sequence[Controller[An
         RestoreController(cluster),
         RestoreLeftoverController(cluster),
         MovedClaimController(cluster),
+        HostFolderController(cluster),
         DisruptionController(cluster),
         AutoscalerController(cluster, interval_seconds=settings.autoscaler_interval),
         DaemonSetController(cluster),

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
+from pathlib import PurePosixPath
 
 from h9s._pb.cluster_backups_pb2 import BackupPart
 from h9s._pb.core_pb2 import Pod
-from h9s.api import pods, storage
+from h9s.api import host_folders, pods, storage
 from h9s.conventions.stack_volumes import is_helper, may_hold_data
 
 
@@ -37,7 +38,10 @@ def data_of(pod: Pod) -> Iterator[str]:
         elif volume.HasField("nfs"):
             yield f"NFS {storage.nfs_export(volume.nfs)}"
         elif may_hold_data(volume.host_path.path):
-            yield f"host path {volume.host_path.path}"
+            path = PurePosixPath(host_folders.plain(volume.host_path.path))
+            ties = {host_folders.claim_name(str(each)) for each in (path, *path.parents)}
+            tie = min(ties.intersection(storage.claim_names(pod)), default="")
+            yield claim_place(tie) if tie else f"host path {volume.host_path.path}"
 
 
 def beside(namespace_pods: Iterable[Pod], restored: Collection[str]) -> set[str]:

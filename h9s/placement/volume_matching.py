@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from h9s._pb import volumes_pb2
-from h9s.api import storage
+from h9s.api import host_folders, storage
 from h9s.api.labels import Selector
 from h9s.errors import InvalidError
 from h9s.placement.node_affinity import Requirement, Term, Terms, read_terms
@@ -29,6 +29,7 @@ def is_candidate(volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.Persis
     """Whether the volume is free and the claim can be bound to it."""
     return (
         not volume.spec.HasField("claim_ref")
+        and host_folders.FOLDER not in claim.metadata.annotations
         and not volume.metadata.HasField("deletion_timestamp")
         and storage.class_of(volume) == (storage.class_of(claim) or "")
         and satisfies(volume, claim)

@@ -39,6 +39,7 @@ from h9s.controllers.replication.controller import ReplicatedVolumeController
 from h9s.controllers.stateful_set.controller import StatefulSetController
 from h9s.controllers.storage.claims import ClaimController
 from h9s.controllers.storage.ephemeral import EphemeralVolumeController
+from h9s.controllers.storage.host_folders import HostFolderController
 from h9s.controllers.storage.volumes import VolumeController
 from h9s.errors import ConflictError, H9sError
 from h9s.placement import state
@@ -311,6 +312,7 @@ def _controllers(cluster: Cluster, secrets: Informer[Secret]) -> Sequence[Contro
         JobController(cluster),
         GarbageCollector(cluster),
         EphemeralVolumeController(cluster),
+        HostFolderController(cluster),
         ClaimController(cluster),
         VolumeController(cluster),
         DependsOnController(cluster),

@@ -7,14 +7,16 @@ from typing import Any
 
 from h9s._pb import cluster_pb2, core_pb2, images_pb2, networking_pb2, services_pb2, snapshots_pb2
 from h9s._pb.plans_pb2 import PlanFinding
-from h9s.api import cluster_network, conditions, loaded_images, pods, snapshots, storage
+from h9s.api import cluster_network, conditions, host_folders, loaded_images, pods, snapshots, storage
 from h9s.api.components import INGRESS_CONTROLLER_READY, SERVICE_PROXY_READY
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import controller_of
 from h9s.api.services import load_balancer_address
+from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
 from h9s.client import operations
 from h9s.controllers.cluster import Cluster
 from h9s.conventions.last_copies import can_do_without, has_data, ready_names
+from h9s.conventions.untied_paths import has_one_pod
 from h9s.conventions.virtual_ips import EXCLUDED_LABEL
 from h9s.placement.node_affinity import matches_any
 from h9s.placement.volume_matching import node_affinity_terms
@@ -87,8 +89,10 @@ class Machines:
                 yield _finding(NOTICE, "OnlyCopy", volume, "has no claim, and its only copy there")
             elif (owner := controller_of(claim)) is None or owner.kind != "Pod":
                 move = f"Run `howbectl volume move -n {namespace} {name} --class replicated`."
-                advice = move if storage.is_local_path(volume) else "Use a claim of the class replicated."
-                yield _finding(OUTAGE, "OnlyCopy", claim, "has its only copy there", advice)
+                can_move = storage.is_local_path(volume) or host_folders.is_folder(volume)
+                advice = move if can_move else "Use a claim of the class replicated."
+                folder = f"({volume.spec.host_path.path}) " * host_folders.is_folder(volume)
+                yield _finding(OUTAGE, "OnlyCopy", claim, f"{folder}has its only copy there", advice)
         for record in filter(has_data, cluster.replicated_volumes.items()):
             namespace, name = record.spec.claim_namespace, record.spec.claim_name
             if record.status.primary in lost and not can_do_without(record, record.status.primary, left):
@@ -106,8 +110,39 @@ class Machines:
                 yield _finding(NOTICE, "OnlyCopy", snapshot, "has its only copy there")
         for pod in (pod for name in sorted(lost) for pod in cluster.pods_by_node.get(name)):
             if paths := _written_host_paths(pod):
-                message = f"may write to {', '.join(paths)} of that machine, which no other pod gets"
-                yield _finding(NOTICE, "OnlyCopy", pod, message, "Keep data in a claim.")
+                yield from self._folders(pod, paths)
+
+    def _folders(self, pod: core_pb2.Pod, paths: list[str]) -> Iterator[PlanFinding]:
+        """Of host paths that no claim speaks for."""
+        namespace, labels = pod.metadata.namespace, pod.metadata.labels
+        for claim in filter(
+            None, (self._cluster.claims.get(namespace, it) for it in host_folders.possible_claims(pod))
+        ):
+            if (
+                claim.spec.volume_name
+                and host_folders.is_tie(claim)
+                and host_folders.node_of(claim) == pod.spec.node_name
+            ):
+                paths = [it for it in paths if not host_folders.is_inside(it, host_folders.folder_of(claim))]
+        is_of_stack = STACK_LABEL in labels and SERVICE_LABEL in labels
+        owner = controller_of(pod) if is_of_stack else None
+        replica_set = owner and self._cluster.replica_sets.get(namespace, owner.name)
+        owner = controller_of(replica_set) if replica_set else None
+        service = self._cluster.deployments.get(namespace, owner.name) if owner else None
+        paths = [
+            it for it in paths if not (service and host_folders.is_shared(it, service.metadata.annotations))
+        ]
+        data = [it for it in paths if not host_folders.is_system_path(it)]
+        if service and has_one_pod(service) and data:
+            advice = (
+                "Deploy its stack again, and run `howbectl volume move --class replicated` for the folder."
+            )
+            yield _finding(
+                OUTAGE, "OnlyCopy", service, f"has its only copy of {', '.join(data)} there", advice
+            )
+        elif paths:
+            message = f"may write to {', '.join(paths)} of that machine, which no other pod gets"
+            yield _finding(NOTICE, "OnlyCopy", pod, message, "Keep data in a claim.")
 
     def _addresses(self, lost: set[str]) -> Iterator[PlanFinding]:
         cluster = self._cluster
@@ -161,7 +196,9 @@ def _written_host_paths(pod: core_pb2.Pod) -> list[str]:
     if not paths or not pods.is_active(pod) or ((owner := controller_of(pod)) and owner.kind == "DaemonSet"):
         return []
     mounts = (each for container in pod.spec.containers for each in container.volume_mounts)
-    return sorted({paths[each.name] for each in mounts if each.name in paths and not each.read_only})
+    return sorted(
+        {host_folders.plain(paths[each.name]) for each in mounts if each.name in paths and not each.read_only}
+    )
 
 
 def _serve(condition: str, nodes: Iterable[core_pb2.Node]) -> bool:

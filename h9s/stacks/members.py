@@ -13,6 +13,7 @@ from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.networking_pb2 import Ingress, NetworkPolicy
 from h9s._pb.services_pb2 import Service
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api import host_folders
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.ownership import DEFAULT_MANAGER, was_applied
 from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
@@ -70,7 +71,9 @@ def service_of(message: ApiObject) -> str:
 def was_deployed(message: ApiObject) -> bool:
     """Whether an object is from a deploy, or from applying what `--print` wrote. Others may have the label
     too: `howbectl expose` copies it."""
-    if isinstance(message, PersistentVolumeClaim) and UNNAMED in message.metadata.annotations:
+    if isinstance(message, PersistentVolumeClaim) and (
+        UNNAMED in message.metadata.annotations or host_folders.folder_of(message)
+    ):
         return True
     return was_applied(message, DEFAULT_MANAGER) or was_applied(message, "kubectl")
 

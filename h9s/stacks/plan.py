@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from h9s._pb import api_pb2
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, ReplicaSet
@@ -29,6 +29,7 @@ from h9s.conventions.pod_templates import own_replica_sets
 from h9s.conventions.stack_volumes import CONTENT, FOLDER, IS_COPY, PENDING
 from h9s.errors import RefusedError
 from h9s.stacks.members import Stack, Workload, service_of, stack_of
+from h9s.stacks.ties import Ties
 
 
 @dataclass(frozen=True)
@@ -42,6 +43,8 @@ class Plan:
     orphans: Sequence[str]
     #: The answer to its operations, once they are committed.
     stored: Sequence[ApiObject] = ()
+    #: About host folders. Their steps are among the others.
+    ties: Ties = field(default_factory=Ties)
 
     def operations(self) -> list[api_pb2.Operation]:
         """Return the operations. Deletions come first, so that their ports and quota are free."""

@@ -22,7 +22,8 @@ from h9s.client.updates import read_merge_write
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks import data
-from h9s.stacks.members import Stack, read_members
+from h9s.stacks.host_folders import HostFolders
+from h9s.stacks.members import Stack, read_members, service_of
 from h9s.stacks.new_images import with_new_images
 from h9s.stacks.plan import Plan, Present, plan_deploy, pods_in_use
 from h9s.stacks.ports import claims, port_conflict
@@ -100,6 +101,8 @@ class StackWriter:
 
         planned, stored = await read_merge_write(self.client, lambda: self._plan(manifests), commit)
         if dry_run:
+            for doubt in planned.ties.warnings:
+                self.warn(doubt)
             await self._check_ports(planned, stored)
             await self._check_ingresses(objects)
         return replace(planned, stored=stored)
@@ -119,14 +122,20 @@ class StackWriter:
                 raise RefusedError(
                     "its pods may have unnamed volumes, which only `howbectl stack deploy` carries over"
                 )
-        return plan_deploy(
+        staying = self.inactive if self.prune else set(map(service_of, members))
+        folders = HostFolders(self.stack, manifests, members, in_use, staying)
+        ties = await folders.tie(self.client, may_lose=self.unmounts)
+        planned = plan_deploy(
             self.stack,
-            manifests,
+            folders.manifests,
             Present(named, members, in_use),
             inactive=self.inactive,
             prune=self.prune,
             now=self.client.clock.wall(),
         )
+        # Admission must know the claims when it sees the workloads.
+        steps = sorted([*ties.steps, *planned.steps], key=lambda it: not isinstance(it.message, Namespace))
+        return replace(planned, steps=steps, ties=ties)
 
     async def _look_up(self, wanted: ApiObject) -> ApiObject | None:
         try:

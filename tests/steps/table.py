@@ -265,7 +265,11 @@ AREAS = (
     Step(
         "backups",
         "backups and volume snapshots",
-        (Tests(f"e2e/test_backups.py integration/backups {_SNAPSHOTS}", processes=2),),
+        (
+            Tests(
+                f"e2e/test_backups.py e2e/test_host_folders.py integration/backups {_SNAPSHOTS}", processes=2
+            ),
+        ),
         _BACKUPS,
     ),
     Step("web", "the web page in Chromium", (Tests("web"),), ("browser",)),
@@ -278,7 +282,7 @@ AREAS = (
     Step(
         "hosts",
         "one installed machine: pressure, and the programs around h9s",
-        (_machines("hosts pressure todays_programs"),),
+        (_machines("hosts host_folders pressure todays_programs"),),
         _HOSTS,
     ),
     Step("upgrade", "upgrades from released versions", (_machines("upgrade adoption"),), _HOSTS),

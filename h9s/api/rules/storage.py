@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 
 from h9s._pb import volumes_pb2
-from h9s.api import conditions, replication, rules
+from h9s.api import conditions, host_folders, replication, rules
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.pod_defaults import claim_spec_defaults
@@ -177,8 +177,10 @@ def volume_object_status_errors(volume: volumes_pb2.PersistentVolume) -> FieldEr
 def volume_object_update_errors(
     new: volumes_pb2.PersistentVolume, old: volumes_pb2.PersistentVolume
 ) -> FieldErrors:
-    """A volume's location is immutable, but the nodes of a replicated one follow its copies."""
-    has_fixed_nodes = old.spec.HasField("node_affinity") and not replication.is_replicated(old)
+    """A volume's location is immutable, but the nodes of a replicated one follow its copies, and that of a
+    host folder its claim."""
+    can_move = replication.is_replicated(old) or host_folders.is_folder(old)
+    has_fixed_nodes = old.spec.HasField("node_affinity") and not can_move
     fixed = [*_SOURCE, *(["node_affinity"] if has_fixed_nodes else [])]
     changed = [name for name in fixed if getattr(new.spec, name) != getattr(old.spec, name)]
     fields = new.spec.DESCRIPTOR.fields_by_name

@@ -25,6 +25,7 @@ from h9s.api.objects import controller_of, decode, encode
 from h9s.api.priorities import PRIORITY_LEVEL
 from h9s.api.quotas import count_resource, counted_custom_kinds, counted_kinds
 from h9s.apiserver.admission import (
+    host_folders,
     image_volumes,
     limit_ranges,
     pod_resources,
@@ -106,6 +107,7 @@ class Admission:
         if level >= PRIORITY_LEVEL:
             priority.set_priority(new, self._keys)
         image_volumes.add_claim(new, self._keys)
+        host_folders.tie(new, self._keys)
         ranges = self._limit_ranges(namespace, index)
         return bool(ranges) and limit_ranges.set_resource_defaults(new, ranges)
 

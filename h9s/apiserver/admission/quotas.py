@@ -24,6 +24,10 @@ _NOTHING = Fraction(0)
 _GROWING = (core_pb2.Pod, services_pb2.Service, volumes_pb2.PersistentVolumeClaim)
 
 
+class QuotaExceededError(ForbiddenError):
+    """All else has allowed the write."""
+
+
 def difference(
     quota: config_pb2.ResourceQuota, before: ApiObject | None, after: ApiObject | None
 ) -> ResourceList:
@@ -81,7 +85,7 @@ def require_not_exceeded(quota: config_pb2.ResourceQuota, change: ResourceList) 
         return
     spec, status = quota.spec, quota.status
     before = {name: quantity.parse(status.used[name]) - change[name] for name in over}
-    raise ForbiddenError(
+    raise QuotaExceededError(
         f'resource quota "{quota.metadata.name}" would be exceeded: '
         f"requested {_listed(over, quotas.texts(change))}; "
         f"used {_listed(over, quotas.texts(before))}; limited to {_listed(over, dict(spec.hard))}"

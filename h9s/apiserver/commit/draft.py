@@ -21,7 +21,7 @@ from h9s.api.manifests.unsupported_fields import IgnoredField
 from h9s.api.objects import encode
 from h9s.api.rules.check import RecentError
 from h9s.apiserver import errors
-from h9s.apiserver.admission import certificate_requests
+from h9s.apiserver.admission import certificate_requests, host_folders
 from h9s.apiserver.admission.chain import Admission
 from h9s.apiserver.admission.custom_resources import CustomResources
 from h9s.apiserver.admission.ingress_warnings import ingress_warnings
@@ -198,7 +198,7 @@ class Draft:
             isinstance(new, PersistentVolumeClaim)
             and old is None
             and (why := claim_warning(new, self.keys, self.context.cluster_level()))
-        ):
+        ) or (why := host_folders.warning(new, old, self.keys)):
             self.warnings.append(api_pb2.Warning(operation=index, message=why))
         unmet = self.admission.unmet_priority(new, known, index)
         self._report(kind, new, [*ignored_fields.found_in(new, known), *unmet], index)

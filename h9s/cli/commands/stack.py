@@ -13,6 +13,7 @@ import click
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.services_pb2 import Service
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api import host_folders
 from h9s.api.stacks import STACK_LABEL
 from h9s.cli.completion import complete_files
 from h9s.cli.errors import print_warning
@@ -158,6 +159,7 @@ def _deploy(
     from h9s.cli.stacks.deployment import StackDeployment
     from h9s.cli.stacks.volumes import StackVolumes
     from h9s.compose.files import is_empty, shown
+    from h9s.stacks.host_folders import written_paths
     from h9s.stacks.plan import verb_of
     from h9s.stacks.writing import namespace_of
 
@@ -176,6 +178,10 @@ def _deploy(
         if filled := [each for each in conversion.folders if not is_empty(each.path)]:
             pairs = ", ".join(f"{each.claim} {shown(each.path)}" for each in filled)
             print_warning(f"--print moves no files: first run `howbectl volume push` for {pairs}")
+        if paths := written_paths(conversion.objects):
+            print_warning(
+                f"--print ties no service to the machine that has {', '.join(paths)}: only a deploy does"
+            )
         for each in builds:
             print_warning(f"--print builds nothing: service {each.service} needs the image {each.image}")
         own = [] if session.explicit_namespace else [namespace_of(stack)]
@@ -203,6 +209,8 @@ def _deploy(
                 for s in done.steps
             ]
             print_reports(reports, dry_run="server" if dry_run else "none")
+            for note in done.ties.notes:
+                click.echo(printable(note), err=True)
         if done.orphans:
             print_warning(
                 f"services that the files do not have stay without --prune: {', '.join(done.orphans)}"
@@ -334,6 +342,9 @@ def _remove(session: Session, names: tuple[str, ...], volumes: bool, detach: boo
             removal = await remove_stack(client, stack, volumes=volumes, custom_kinds=custom_kinds)
             removals.append((stack, removal))
             print_reports([(each, "deleted") for each in removal.deleted])
+            for claim in (each for each in removal.deleted if isinstance(each, PersistentVolumeClaim)):
+                if folder := host_folders.folder_of(claim):
+                    click.echo(printable(f"The folder {folder} stays on its machine."), err=True)
             if removal.kept_volumes:
                 click.echo(
                     f"These volumes stay: {', '.join(removal.kept_volumes)}."

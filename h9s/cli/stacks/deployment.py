@@ -86,7 +86,7 @@ class StackDeployment:
     async def run(self) -> Plan:
         """Deploy the stack, and return what was done. If this raises, the stack is as it was, but
         for new claims, and as `StackVolumes.carry` says."""
-        await self.check()
+        checked = await self.check()
         built = [await build_image(each, self.stack, quiet=self.quiet) for each in self.builds]
         missing = await images.missing_images(self.client, self.stack, built) if built else []
         conversion = self.conversion(self._images_of_services(built))
@@ -98,7 +98,7 @@ class StackDeployment:
             await images.load_images(self.client, missing, quiet=self.quiet)
             for each in carried:
                 await self.volumes.carry(each)
-            await self.volumes.push(conversion)
+            await self.volumes.push(conversion, checked.ties.nodes)
             # This run has written claims by now, and the workloads whose volumes it carries.
             own = (PersistentVolumeClaim, Namespace, *(WORKLOAD_KINDS if carried else ()))
             done = await self._writer.write(

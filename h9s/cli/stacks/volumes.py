@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import posixpath
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -93,8 +93,9 @@ class StackVolumes:
             command = f"howbectl volume push -n {self.stack.namespace} {folder.claim} {shown}"
             print_warning(f"{fact}, and services do not see that: `{command}` sends it")
 
-    async def push(self, conversion: Conversion) -> None:
-        """Create and fill the claims of `to_push`. One that is not filled stays pending for the next time."""
+    async def push(self, conversion: Conversion, nodes: Mapping[str, str]) -> None:
+        """Create and fill the claims of `to_push`. One that is not filled stays pending for the next time.
+        `nodes`: of the claims that must be beside a host folder."""
         folders = self.to_push(conversion)
         if folders:
             with suppress(AlreadyExistsError, ForbiddenError):
@@ -103,6 +104,8 @@ class StackVolumes:
         pending = {folder.claim for folder in folders}
         for folder in folders:
             placement = self._placement(folder.claim, conversion.objects, manifests)
+            if folder.claim in nodes:
+                placement.node_selector[storage.HOSTNAME_LABEL] = nodes[folder.claim]
             for name in storage.claim_names(Pod(spec=placement)):
                 if name not in self.claims:
                     claim = self._applied(manifests[name])

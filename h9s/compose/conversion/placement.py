@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from h9s.api import host_folders
 from h9s.api.stacks import SERVER_LABEL
 from h9s.compose.conversion.context import Service
 from h9s.compose.conversion.keys import Keys
@@ -41,9 +42,12 @@ def convert_placement(service: Service) -> None:
         affinity["podAntiAffinity"] = {REQUIRED: [on_machine_of(service.stack.selector(service.name))]}
     elif most:
         keys.note("max_replicas_per_node", "only 1 is enforced; replicas are spread over the machines")
-    paths = sorted(data for data in service.written if data.startswith("/"))
+    paths = sorted(
+        data for data in service.written if data.startswith("/") and not host_folders.is_system_path(data)
+    )
     is_placed = "constraints" in keys or service.local_volumes or service.deploy.peek("mode") == "global"
-    if paths and not is_placed:
+    # A deploy ties a single pod to the machine that has its folders.
+    if paths and not is_placed and service.replicas > 1:
         text = "each machine has its own, and a new pod may start on any of them"
         service.keys.note("volumes", f"{text}: use a named volume, or a placement constraint", about=paths[0])
     if service.local_volumes:

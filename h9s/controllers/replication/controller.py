@@ -8,7 +8,7 @@ from typing import ClassVar
 
 from h9s._pb import config_pb2, core_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api import cluster_network, pods, replication, storage
+from h9s.api import cluster_network, host_folders, pods, replication, storage
 from h9s.client.informer import Index, Key, key_of
 from h9s.clock import now_timestamp
 from h9s.controllers.cluster import Cluster
@@ -111,7 +111,7 @@ class ReplicatedVolumeController(Controller[str]):
         claims = (self._cluster.claims.get(*key) for pod in users for key in _claims_in_use(pod))
         for claim in filter(None, claims):
             volume = self._cluster.volumes.get("", claim.spec.volume_name)
-            if volume is not None and storage.is_local_path(volume):
+            if volume is not None and (storage.is_local_path(volume) or host_folders.is_folder(volume)):
                 yield volume.metadata.labels.get(storage.HOSTNAME_LABEL, "")
 
     def _claim_of(self, name: str) -> volumes_pb2.PersistentVolumeClaim | None:

@@ -14,7 +14,7 @@ from typing import ClassVar
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import pods, replication, storage
+from h9s.api import host_folders, pods, replication, storage
 from h9s.client import operations
 from h9s.client.events import EventSeverity
 from h9s.client.informer import Index, Key, key_of
@@ -97,6 +97,9 @@ def _find(observed: ClaimState) -> Decision:
     choices = volume_matching.volumes_for_claim(observed.volumes.values(), claim)
     if choices and volume_matching.is_reserved_for(choices[0], claim):
         return _bind(observed, choices[0])
+    if folder := host_folders.folder_of(claim):
+        message = f"waiting for a pod that mounts {folder}"
+        return _unbound(claim, PENDING, "Normal", "WaitForFirstConsumer", message)
     name = storage.class_of(claim)
     if storage_class is not None and storage.waits_for_first_consumer(storage_class):
         is_refused = storage_class.provisioner == replication.PROVISIONER and replication.refusal(claim)

@@ -15,7 +15,7 @@ from h9s.api import pods, replication, snapshots, storage
 from h9s.api.objects import controller_of
 from h9s.client import operations
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
-from h9s.controllers.storage import new_volumes
+from h9s.controllers.storage import adoptions, new_volumes
 from h9s.controllers.storage.new_volumes import RestoreState
 from h9s.errors import RefusedError
 from h9s.placement import filters, volume_matching
@@ -36,6 +36,9 @@ def start(state: RestoreState) -> Decision:
     status.claim_uid = around.claim.metadata.uid
     state = replace(state, restore=started)
     keeps_class = spec.storage_class_name in ("", storage.class_of(around.claim))
+    if state.folder_claim is not None:
+        adoptions.require_adoptable(state.folder_claim, state.workloads)
+        keeps_class = not spec.storage_class_name
     if keeps_class and status.node_name == current:
         done = snapshots.with_phase(started, snapshots.SUCCEEDED, "it is there already: nothing was moved")
         return Decision((operations.update_status(done),))

@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 from h9s._pb import api_pb2, core_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
-from h9s.api import conditions, replication, snapshots, storage
+from h9s.api import conditions, host_folders, replication, snapshots, storage
+from h9s.api.kinds import ApiObject
 from h9s.client import operations
 from h9s.controllers.decision import Decision
 from h9s.controllers.replication import placement
@@ -39,6 +40,14 @@ class RestoreState:
     volumes: Mapping[str, volumes_pb2.PersistentVolume] = field(default_factory=dict)
     #: For a move: the uids of the workloads whose pods name their node themselves.
     pinned: Container[str] = ()
+    #: For a move of a host folder: the workloads and active pods of all namespaces.
+    workloads: Sequence[ApiObject] = ()
+
+    @property
+    def folder_claim(self) -> volumes_pb2.PersistentVolumeClaim | None:
+        """The restore's claim, if that stands for a folder of a machine."""
+        claim = self.around.claim
+        return claim if claim is not None and host_folders.is_tie(claim) else None
 
     @property
     def new_record(self) -> ReplicatedVolume | None:
@@ -184,7 +193,11 @@ def bind(state: RestoreState, node_name: str) -> Decision:
         further.append(operations.update(record))
         remark = _limit_size(claim, record) if done.spec.move and around.record is None else ""
         done.status.message = "; ".join(filter(None, (record.status.message, remark)))
-    if old is not None and left is not None and storage.refers_to(left, old):
+    if (tie := state.folder_claim) is not None:
+        folder, home = host_folders.folder_of(tie), host_folders.node_of(tie)
+        kept = f"the folder {folder} stays on node {home} as it is now, and the stack no longer uses it"
+        done.status.message = "; ".join(filter(None, (kept, done.status.message)))
+    elif old is not None and left is not None and storage.refers_to(left, old):
         # Somebody may have set Retain on the volume itself.
         volume.spec.persistent_volume_reclaim_policy = left.spec.persistent_volume_reclaim_policy
     elif policy := done.status.backup.reclaim_policy:

@@ -13,14 +13,15 @@ from typing import ClassVar
 
 from h9s._pb import api_pb2, meta_pb2, volumes_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
-from h9s.api import pods, snapshots, storage
+from h9s.api import host_folders, pods, snapshots, storage
 from h9s.api.objects import is_controlled_by, new_controller_ref
+from h9s.api.stacks import STACK_LABEL
 from h9s.client import operations
 from h9s.client.informer import Key
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch, watch_own
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
-from h9s.controllers.storage import moves, new_volumes
+from h9s.controllers.storage import adoptions, moves, new_volumes
 from h9s.controllers.storage.changes import LOST
 from h9s.controllers.storage.new_volumes import RestoreState
 from h9s.controllers.storage.snapshots import Surroundings, failure, unfinished
@@ -67,6 +68,12 @@ def _start(state: RestoreState) -> Decision:
     spec = restore.spec
     if around.claim is not None and spec.create_only:
         raise RefusedError(f"claim {spec.claim_name!r} exists already")
+    if state.folder_claim is not None:
+        folder = host_folders.folder_of(state.folder_claim)
+        raise RefusedError(
+            f"claim {spec.claim_name!r} is the folder {folder} of its machine, which h9s never replaces:"
+            " adopt it first with `howbectl volume move --class`"
+        )
     if spec.node_name:
         around.require_nodes(spec.node_name)
     if snapshot is None or snapshot.status.phase != snapshots.READY:
@@ -204,7 +211,11 @@ def _prepare(state: RestoreState) -> Decision:
     if not prepared.spec.move:
         return Decision((operations.update_status(prepared),))
     moves.require_pods_can_follow(state, node)
-    return new_volumes.close_old_volume(state, prepared)
+    closing = new_volumes.close_old_volume(state, prepared)
+    if (claim := state.folder_claim) is None:
+        return closing
+    adoptions.require_adoptable(claim, state.workloads)
+    return Decision((*closing.operations, *adoptions.without_earlier_pods(claim, state.pods)))
 
 
 def _read(state: RestoreState) -> Decision:
@@ -236,6 +247,8 @@ def _bind(state: RestoreState) -> Decision:
         stopped = copy.deepcopy(restore)
         stopped.status.backup.stopped = True
         return NOTHING_TO_DO if backup.stopped else Decision((operations.update_status(stopped),))
+    if state.folder_claim is not None:
+        adoptions.require_adoptable(state.folder_claim, state.workloads)
     moves.require_pods_can_follow(state, node)
     return new_volumes.bind(state, node)
 
@@ -294,4 +307,9 @@ class RestoreController(Controller[Key]):
                 pods=list(filter(pods.is_active, cluster.pods_by_namespace.get(namespace))),
                 volumes={name: volume for name, volume in volumes.items() if volume is not None},
             )
+        if restore.spec.move and state.folder_claim is not None:
+            kinds = (cluster.deployments, cluster.stateful_sets, cluster.daemon_sets, cluster.cron_jobs)
+            active = filter(pods.is_active, cluster.pods.items())
+            tasks = (each for each in cluster.jobs.items() if STACK_LABEL in each.metadata.labels)
+            state = replace(state, workloads=[*(w for each in kinds for w in each.items()), *tasks, *active])
         return decide(state)

@@ -12,7 +12,7 @@ from typing import Any, ClassVar
 from h9s._pb import core_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
-from h9s.api import conditions, replication, snapshots, storage
+from h9s.api import conditions, host_folders, replication, snapshots, storage
 from h9s.client import operations
 from h9s.client.informer import Collection, Key, key_of
 from h9s.controllers.cluster import Cluster
@@ -75,7 +75,16 @@ class Surroundings:
             raise RefusedError(f"claim {claim_name!r} is not bound to a volume")
         if self.record is not None and self.record.status.primary:
             return self.record.status.primary
-        if not (storage.is_local_path(volume) or replication.is_replicated(volume)):
+        if host_folders.is_folder(volume):
+            name = host_folders.node_of(claim)
+            if (
+                name in self.nodes
+                and host_folders.NODE_FEATURE not in self.nodes[name].status.declared_features
+            ):
+                raise RefusedError(
+                    f"node {name!r} runs a version of h9s that copies no host folders: upgrade it"
+                )
+        elif not (storage.is_local_path(volume) or replication.is_replicated(volume)):
             raise RefusedError(
                 f"volume {volume.metadata.name!r} of claim {claim_name!r} was not made by the local-path "
                 "provisioner, and is not replicated: only those have snapshots and can be moved"

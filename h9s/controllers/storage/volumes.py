@@ -13,7 +13,7 @@ from typing import ClassVar
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, core_pb2, volumes_pb2
-from h9s.api import replication, storage
+from h9s.api import host_folders, replication, storage
 from h9s.client import operations
 from h9s.client.informer import Index, Key, key_of
 from h9s.clock import now_timestamp
@@ -77,8 +77,11 @@ def _remove_finalizers(observed: VolumeState) -> Decision:
     return Decision((*_still_without_claim(observed), *changes)) if changes else Decision()
 
 
-def _is_provisioned(volume: volumes_pb2.PersistentVolume) -> bool:
-    return storage.is_local_path(volume) or replication.is_replicated(volume)
+def _ends_with_claim(volume: volumes_pb2.PersistentVolume) -> bool:
+    """That of a host folder only names it, and the files stay when it is deleted."""
+    is_provisioned = storage.is_local_path(volume) or replication.is_replicated(volume)
+    is_deleted = is_provisioned and volume.spec.persistent_volume_reclaim_policy == "Delete"
+    return is_deleted or host_folders.is_folder(volume)
 
 
 def _is_bound(observed: VolumeState) -> bool:
@@ -94,10 +97,10 @@ def _reclaim(observed: VolumeState) -> Decision:
     """The claim is deleted: apply the reclaim policy."""
     volume = observed.volume
     policy = volume.spec.persistent_volume_reclaim_policy or "Retain"
+    if _ends_with_claim(volume):
+        return Decision((*_still_without_claim(observed), operations.delete_unchanged(volume)))
     if policy == "Retain":
         return _phase(observed, RELEASED)
-    if policy == "Delete" and _is_provisioned(volume):
-        return Decision((*_still_without_claim(observed), operations.delete_unchanged(volume)))
     message = (
         "no provisioner in this cluster can delete this volume: delete it manually"
         if policy == "Delete"
@@ -116,7 +119,7 @@ def _unbind(observed: VolumeState) -> Decision:
     guard = (
         () if observed.claim is None else (operations.check(observed.claim, uid=observed.claim.metadata.uid),)
     )
-    if _is_provisioned(volume) and volume.spec.persistent_volume_reclaim_policy == "Delete":
+    if _ends_with_claim(volume):
         return Decision((*guard, operations.delete_unchanged(volume)))
     if observed.claim is not None and storage.RESTORED_VOLUME in observed.claim.metadata.annotations:
         return _phase(observed, RELEASED)

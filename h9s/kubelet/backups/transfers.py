@@ -94,7 +94,7 @@ class Transfers:
         if len(pods) < len(job.pod_uids):
             raise RefusedError("a pod with a command for backups was deleted meanwhile")
         hooks = partial(between_hooks, context.runtime, pods, self._warn) if pods else None
-        captured = [part for part in job.parts if part.type == backups.CLAIM and not part.live]
+        captured = [part for part in job.parts if await self._is_captured(part)]
         live = [part for part in job.parts if part not in captured]
         async with AsyncExitStack() as stack:
             if live and hooks:
@@ -121,6 +121,13 @@ class Transfers:
                     await self._store(job, [part], [capture.folders[part.volume_name]])
             for part in live:
                 await self._store_live(job, part)
+
+    async def _is_captured(self, part: BackupPart) -> bool:
+        """A stack's host folder is taken at one instant, as a claim is. A single file is only read."""
+        if part.type == backups.CLAIM or part.live or not part.volume_name:
+            return part.type == backups.CLAIM and not part.live
+        async with self._opened(part) as folder:
+            return await in_thread(folder.is_dir)
 
     async def _store_live(self, job: BackupJobRequest.Upload, part: BackupPart) -> None:
         """Files may vanish meanwhile, but not because the whole folder is being removed."""

@@ -14,7 +14,17 @@ from typing import NoReturn
 
 import h9s
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import backups, conditions, loaded_images, replication, snapshots, stacks, storage, token_volume
+from h9s.api import (
+    backups,
+    conditions,
+    host_folders,
+    loaded_images,
+    replication,
+    snapshots,
+    stacks,
+    storage,
+    token_volume,
+)
 from h9s.api.components import PRESSURE_FEATURE, RUNTIME_READY
 from h9s.api.pods import OWN_RESOURCES_FEATURE
 from h9s.client.retry import is_retriable
@@ -82,6 +92,7 @@ def node_status(
             stacks.NODE_FEATURE,
             replication.NODE_FEATURE,
             backups.NODE_FEATURE,
+            host_folders.NODE_FEATURE,
             OWN_RESOURCES_FEATURE,
         ],
         addresses=[

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import TypeAlias
 
 from h9s._pb import core_pb2
-from h9s.api import storage
+from h9s.api import host_folders, storage
 from h9s.conventions.stack_volumes import STOPPED, TRANSFER, is_helper
 
 #: (namespace, name).
@@ -26,7 +26,8 @@ def claims_of(pod: core_pb2.Pod) -> frozenset[ClaimKey]:
     """The claims that the pod uses. One that only carries files in or out is never held."""
     if is_helper(pod):
         return frozenset()
-    return frozenset((pod.metadata.namespace, name) for name in storage.claim_names(pod))
+    names = (*storage.claim_names(pod), *host_folders.possible_claims(pod))
+    return frozenset((pod.metadata.namespace, name) for name in names)
 
 
 def hold_on(

@@ -18,7 +18,7 @@ import grpc
 import grpc.aio
 from prometheus_client import generate_latest
 
-from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
+from h9s._pb import api_pb2, api_pb2_grpc, core_pb2, host_folders_pb2_grpc
 from h9s.api import pods, storage
 from h9s.api.stacks import IMAGE_ID_PATH
 from h9s.client.grpc_transport import SERVER_OPTIONS
@@ -46,6 +46,7 @@ from h9s.kubelet.runtime import (
     Runtime,
 )
 from h9s.kubelet.server.calls import Context, OwnGeneration, abort, require_apiserver
+from h9s.kubelet.server.folders import FoldersServer
 from h9s.kubelet.server.streaming import drain_requests, relay, relay_exec, whole_input
 from h9s.kubelet.stats.reports import NodeReports
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
@@ -405,6 +406,9 @@ async def serve(
     server = grpc.aio.server(options=SERVER_OPTIONS, interceptors=[OwnGeneration(config)])
     api_pb2_grpc.add_PodsServicer_to_server(service, server)
     api_pb2_grpc.add_MetricsServicer_to_server(metrics, server)
+    host_folders_pb2_grpc.add_LocalFoldersServicer_to_server(
+        FoldersServer(is_secure=bool(current.ca)), server
+    )
     for add_service in others:
         add_service(server)
     try:

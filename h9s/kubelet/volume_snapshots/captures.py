@@ -199,8 +199,7 @@ class Captures:
     async def _start(
         self, stack: AsyncExitStack, volume: PersistentVolume, home: Path, *, for_archive: bool
     ) -> Copier:
-        source = local_path.directory_of(volume, self._store.root)
-        await in_thread(local_path.ensure, volume)
+        source = await in_thread(local_path.directory_to_read, volume, self._store.root)
         reserve = await in_thread(self._reserve)
         process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-P", "-m", staging.__name__),

@@ -17,7 +17,7 @@ from typing import Protocol
 
 from h9s._pb import volumes_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
-from h9s.api import replication, snapshots, storage
+from h9s.api import host_folders, replication, snapshots, storage
 from h9s.api.snapshots import Order
 from h9s.client.object_watches import ObjectReader
 from h9s.client.retry import is_retriable
@@ -237,14 +237,20 @@ class Jobs:
     async def _measure(self, restore: ClaimRestore) -> ClaimRestore:
         """A local volume may hold any amount, whatever its claim requests."""
         self._users.require_restartable((restore.metadata.namespace, restore.spec.claim_name))
-        directory = await self._directory(await self._volume(restore, restore.status.old_volume_name))
-        needed = replication.volume_bytes(storage.room_for(*await in_thread(archives.measure, directory)))
+        async with self.opened(await self._volume(restore, restore.status.old_volume_name)) as directory:
+            needed = replication.volume_bytes(storage.room_for(*await in_thread(archives.measure, directory)))
         measured = snapshots.with_phase(restore, snapshots.PREPARING)
         measured.status.replicated_bytes = max(restore.status.replicated_bytes, needed)
         return measured
 
     async def _require_room_for_archive(self, restore: ClaimRestore, work: Path) -> None:
-        async with self.opened(await self._volume(restore, restore.status.old_volume_name)) as directory:
+        volume = await self._volume(restore, restore.status.old_volume_name)
+        async with self.opened(volume) as directory:
+            for mount in linux_mounts.mounts_below(directory) if host_folders.is_folder(volume) else ():
+                if mount != directory:
+                    raise RefusedError(
+                        f"{mount} is another file system, which a volume would replace with a copy"
+                    )
             size, _ = await in_thread(archives.measure, directory)
         try:
             archives.require_space(work, size)
@@ -307,7 +313,11 @@ class Jobs:
         if (
             (owner.namespace, owner.name) != (order.metadata.namespace, order.spec.claim_name)
             or volume.metadata.HasField("deletion_timestamp")
-            or not (storage.is_local_path(volume) or replication.is_replicated(volume))
+            or not (
+                storage.is_local_path(volume)
+                or replication.is_replicated(volume)
+                or host_folders.is_folder(volume)
+            )
         ):
             raise RefusedError(f"claim {order.spec.claim_name!r} does not have its volume any more")
         return volume
@@ -319,7 +329,7 @@ class Jobs:
             async with self._replicated.mounted(volume.metadata.name, seconds=_MOUNT_SECONDS) as directory:
                 yield directory
         else:
-            yield await self._directory(volume)
+            yield await in_thread(local_path.directory_to_read, volume, self._store.root)
 
     async def _directory(self, volume: volumes_pb2.PersistentVolume) -> Path:
         directory = local_path.directory_of(volume, self._store.root)

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Protocol
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import replication, snapshots, storage
+from h9s.api import host_folders, replication, snapshots, storage
 from h9s.api.kinds import M
 from h9s.api.objects import is_controlled_by
 from h9s.api.storage import nfs_export
@@ -33,6 +33,7 @@ class ClaimedPath:
     may_change_owner: bool
     export: Export | None = None
     is_provisioned: bool = False
+    read_only: bool = False
 
 
 class ReplicatedVolumes(Protocol):
@@ -83,7 +84,26 @@ async def claimed_path(
         read_only = found.spec.nfs.read_only or volume.persistent_volume_claim.read_only
         export = Export(nfs_export(found.spec.nfs), read_only, tuple(found.spec.mount_options))
         return ClaimedPath("", may_change_owner=False, export=export)
+    if host_folders.is_folder(found):
+        # Only a hostPath may write there, because admission judges that and not a claim.
+        return ClaimedPath(found.spec.host_path.path, may_change_owner=False, read_only=True)
     return await asyncio.to_thread(_path_of, found)
+
+
+async def require_open_folders(objects: ObjectReader, pod: core_pb2.Pod) -> None:
+    """Raises VolumeError if a host folder of the pod is being adopted, or has been. What the pod wrote there
+    would be lost."""
+    for name in sorted(host_folders.possible_claims(pod).intersection(storage.claim_names(pod))):
+        claim = await _find(objects, volumes_pb2.PersistentVolumeClaim, pod.metadata.namespace, name, pod)
+        if claim is None or not (host_folders.folder_of(claim) and claim.spec.volume_name):
+            continue
+        found = await _find(objects, volumes_pb2.PersistentVolume, "", claim.spec.volume_name, pod)
+        if (
+            host_folders.is_adopted(claim)
+            or found is None
+            or snapshots.CLOSED_BY in found.metadata.annotations
+        ):
+            raise VolumeError(f"a volume is taking the place of {host_folders.folder_of(claim)}")
 
 
 def _path_of(volume: volumes_pb2.PersistentVolume) -> ClaimedPath:
@@ -106,10 +126,16 @@ def _path_of(volume: volumes_pb2.PersistentVolume) -> ClaimedPath:
 
 
 async def _read(objects: ObjectReader, cls: type[M], namespace: str, name: str, pod: core_pb2.Pod) -> M:
-    try:
-        found = await objects.get(cls, namespace, name, user=pod.metadata.uid)
-    except H9sError as error:
-        raise VolumeError(error.message) from error
+    found = await _find(objects, cls, namespace, name, pod)
     if found is None:
         raise VolumeError(f"{cls.__name__.lower()} {name!r} not found")
     return found
+
+
+async def _find(
+    objects: ObjectReader, cls: type[M], namespace: str, name: str, pod: core_pb2.Pod
+) -> M | None:
+    try:
+        return await objects.get(cls, namespace, name, user=pod.metadata.uid)
+    except H9sError as error:
+        raise VolumeError(error.message) from error

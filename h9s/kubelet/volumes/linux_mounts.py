@@ -65,6 +65,11 @@ def mounts_of_device(major: int, minor: int) -> list[Path]:
     return [Path(_unescaped(fields[4])) for fields in _mount_table()[::-1] if fields[2] == f"{major}:{minor}"]
 
 
+def file_system_types() -> dict[str, str]:
+    """By mount point. Of several mounts at one point, the last hides the others."""
+    return {_unescaped(each[4]): each[5].partition(" - ")[2].partition(" ")[0] for each in _mount_table()}
+
+
 def _mount_table() -> list[list[str]]:
     table = Path("/proc/self/mountinfo").read_text(encoding="utf-8", errors="surrogateescape")
     return [line.split(" ", 5) for line in table.splitlines()]

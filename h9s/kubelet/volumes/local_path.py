@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from h9s._pb import volumes_pb2
-from h9s.api import storage
+from h9s.api import host_folders, storage
 from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.errors import ConflictError, H9sError, InvalidError, NotFoundError
@@ -47,6 +47,18 @@ def ensure(volume: volumes_pb2.PersistentVolume) -> None:
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o711)
     path.mkdir(exist_ok=True)
     os.chmod(path, _MODE)
+
+
+def directory_to_read(volume: volumes_pb2.PersistentVolume, root: Path) -> Path:
+    """The directory of a local volume, or a stack's host folder. Blocks; raises InvalidError, OSError."""
+    if not host_folders.is_folder(volume):
+        directory = directory_of(volume, root)
+        ensure(volume)
+        return directory
+    directory = Path(volume.spec.host_path.path).resolve()
+    if not directory.is_dir():
+        raise InvalidError(f"{volume.spec.host_path.path} is not a folder")
+    return directory
 
 
 class LocalPathProvisioner:

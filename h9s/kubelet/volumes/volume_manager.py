@@ -30,7 +30,7 @@ from h9s.kubelet.containers.run_options import ContainerConfigError, PodWarning,
 from h9s.kubelet.runtime import Mount
 from h9s.kubelet.volumes import linux_mounts, payload, sub_paths, unnamed
 from h9s.kubelet.volumes.atomic_writer import write_payload
-from h9s.kubelet.volumes.claims import ReplicatedVolumes, claimed_path
+from h9s.kubelet.volumes.claims import ReplicatedVolumes, claimed_path, require_open_folders
 from h9s.kubelet.volumes.empty_dirs import EmptyDirs
 from h9s.kubelet.volumes.fs_group import set_group_ownership
 from h9s.kubelet.volumes.host_paths import ensure_host_path
@@ -98,6 +98,7 @@ class VolumeManager:
     ) -> dict[str, VolumePath]:
         """Create or mount every volume that a container of the pod uses, with its current content. Returns
         their paths by name. Raises VolumeError."""
+        await require_open_folders(objects, pod)
         volume_paths = {}
         for volume in used_volumes(pod):
             if volume.HasField("ephemeral") or volume.HasField("persistent_volume_claim"):
@@ -271,7 +272,7 @@ class VolumeManager:
             raise VolumeError(f"volume {volume.name!r}: {error.message}") from error
         if found.export is not None:
             return self._nfs_path(pod, volume, found.export)
-        read_only = volume.persistent_volume_claim.read_only
+        read_only = found.read_only or volume.persistent_volume_claim.read_only
         return VolumePath(Path(found.path), read_only=read_only, is_provisioned=found.is_provisioned)
 
     def _nfs_path(self, pod: core_pb2.Pod, volume: volumes_pb2.Volume, export: Export) -> VolumePath:

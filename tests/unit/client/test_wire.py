@@ -10,6 +10,7 @@ from h9s._pb import (
     core_pb2,
     extensions_pb2,
     history_pb2,
+    host_folders_pb2,
     images_pb2,
     meta_pb2,
     network_pb2,
@@ -39,13 +40,14 @@ def test_every_method_matches_the_proto_files():
             extensions_pb2.DESCRIPTOR,
             cluster_pb2.DESCRIPTOR,
             history_pb2.DESCRIPTOR,
+            host_folders_pb2.DESCRIPTOR,
             images_pb2.DESCRIPTOR,
             network_pb2.DESCRIPTOR,
             plans_pb2.DESCRIPTOR,
         )
         for service in file.services_by_name.values()
-        # Howbelets call this one on each other, without the client.
-        if service.name != "ImageArchives"
+        # Howbelets serve these, and are called without the client.
+        if service.name not in ("ImageArchives", "LocalFolders")
         for method in service.methods
     }
     ours = {method.path: (method.request.DESCRIPTOR, method.response.DESCRIPTOR) for method in METHODS}

@@ -80,6 +80,7 @@ _PERMISSIONS = {
     **dict.fromkeys(
         ("Usage", "UsageHistory"), Attributes("list", METRICS_GROUP, "pods", namespace=NAMESPACE)
     ),
+    "FindFolders": _POD._replace(name=""),
     "Plan": Attributes("list", "", "nodes"),
     "Convert": Attributes.of_kind("get", kind_of_definition(cluster.definition()), NAMESPACE, NAME),
     "IssueCertificate": certificate_attributes(access_pb2.IssueCertificateRequest(user=NAME)),

@@ -133,6 +133,9 @@ def move_claim(session: Session, claim: str, storage_class: str, node: str, quie
     """Move a claim's volume to another class or node. Its pods stop while the files are copied.
 
     Manifests need no change. After a failure or Ctrl-C, the pods go on with the old volume.
+
+    CLAIM can also be a folder of a machine that a stack mounts, such as /srv/app. The stack then gets a
+    volume with a copy of its files, and the folder stays as it is.
     """
     from h9s.cli.commands.volume.move import move_volume
 

@@ -8,7 +8,7 @@ import click
 
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec
-from h9s.api import snapshots
+from h9s.api import host_folders, snapshots
 from h9s.cli.commands.volume.orders import carry_out
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.printers.tables import printable
@@ -27,6 +27,8 @@ _STEPS = {
 
 def move_volume(session: Session, spec: ClaimRestoreSpec, *, quiet: bool) -> None:
     """Return when the volume has moved. Raises CommandError."""
+    if spec.claim_name.startswith("/"):
+        spec.claim_name = host_folders.claim_name(host_folders.plain(spec.claim_name))
     order = ClaimRestore(metadata=ObjectMeta(generate_name="move-", namespace=session.namespace), spec=spec)
 
     def show(now: ClaimRestore) -> None:

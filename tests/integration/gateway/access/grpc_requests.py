@@ -64,6 +64,7 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "Join, with a wrong token": {**_JOIN, "token_secret": "wrong"},
     "JoinServer": {"token": JOIN_TOKENS.server, "name": "new"},
     "JoinServer, with a wrong token": {"token": JOIN_TOKENS.worker, "name": "new"},
+    "FindFolders": {"namespace": NAMESPACE},
     "Logs": _POD,
     "Plan": {"without_nodes": [NAME]},
     "PortForward": {"start": {**_POD, "port": 80}},

@@ -1,0 +1,105 @@
+"""Ties a stack's new pod to the node of its host folders, and warns of workloads that nothing ties."""
+
+from __future__ import annotations
+
+from h9s._pb.apps_pb2 import DaemonSet
+from h9s._pb.core_pb2 import Node, Pod, PodSpec
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim, StorageClass
+from h9s.api import host_folders, storage
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.objects import controller_of
+from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
+from h9s.apiserver.commit.read_write_set import ReadWriteSet
+from h9s.conventions.pod_templates import template_of
+from h9s.conventions.stack_volumes import volume_of_claim
+from h9s.conventions.untied_paths import has_one_pod, untied_paths
+from h9s.placement import node_affinity
+
+_CLAIM, _CLASS, _NODE = kind_of(PersistentVolumeClaim), kind_of(StorageClass), kind_of(Node)
+_LOST = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
+#: A cluster of one machine matches these too, but says nothing about the next machine.
+_PLATFORM = {"kubernetes.io/os", "kubernetes.io/arch"}
+
+
+def tie(pod: Pod, keys: ReadWriteSet) -> None:
+    """Change a stack's pod in place. Nothing is guarded: a pod that just misses an adoption is replaced."""
+    labels, spec = pod.metadata.labels, pod.spec
+    if STACK_LABEL not in labels or SERVICE_LABEL not in labels or not spec.volumes:
+        return
+    service = labels[SERVICE_LABEL]
+    for claim in _folder_claims(pod.metadata.namespace, keys):
+        if not host_folders.is_for(claim, labels):
+            continue
+        apart = host_folders.services_apart(claim)
+        if not host_folders.mounts(spec, host_folders.folder_of(claim)):
+            is_placed_with = service in claim.metadata.annotations.get(host_folders.PLACED_WITH, "").split(
+                ","
+            )
+            if is_placed_with and _gets_new_volume(pod, keys):
+                _add(spec, claim)
+            continue
+        if host_folders.is_adopted(claim):
+            host_folders.mount_adopted(spec, claim)
+        elif service not in apart:
+            _add(spec, claim)
+        elif apart[service]:
+            spec.node_selector[storage.HOSTNAME_LABEL] = apart[service]
+        else:
+            continue
+        # As with a named volume, it waits for a lost machine.
+        for key in sorted(set(_LOST) - {each.key for each in spec.tolerations}):
+            spec.tolerations.add(key=key, operator="Exists", effect="NoExecute")
+
+
+def _folder_claims(namespace: str, keys: ReadWriteSet) -> list[PersistentVolumeClaim]:
+    mark = host_folders.FOLDER.encode()
+    stored = sorted(each for each in keys.scan_unguarded(_CLAIM, namespace) if mark in each[1])
+    return [PersistentVolumeClaim.FromString(value) for _, value in stored]
+
+
+def _gets_new_volume(pod: Pod, keys: ReadWriteSet) -> bool:
+    stored = (keys.peek(_CLAIM, pod.metadata.namespace, name) for name in storage.claim_names(pod))
+    return any(not PersistentVolumeClaim.FromString(each or b"").spec.volume_name for each in stored)
+
+
+def _add(spec: PodSpec, claim: PersistentVolumeClaim) -> None:
+    """No container mounts it, so a howbelet of any version runs the pod."""
+    name = claim.metadata.name
+    if not volume_of_claim(spec, name):
+        spec.volumes.add(name=name).persistent_volume_claim.claim_name = name
+
+
+def warning(new: ApiObject, old: ApiObject | None, keys: ReadWriteSet) -> str:
+    """About data that the object's next pod may not find, unless `old` had the same; "" if there is none."""
+    paths = _untied(new, keys)
+    if not paths or (old is not None and paths <= _untied(old, keys)):
+        return ""
+    cure = (
+        "`howbectl stack deploy` ties it to the machine that has the folder"
+        if STACK_LABEL in new.metadata.labels
+        else f"use a claim, or choose the machine with a nodeSelector for {storage.HOSTNAME_LABEL}"
+    )
+    return (
+        f"hostPath {min(paths)[:200]}: each machine has its own, and a new pod may start on another machine,"
+        f" on an empty folder: {cure}"
+    )
+
+
+def _untied(obj: ApiObject, keys: ReadWriteSet) -> set[str]:
+    pod = obj if isinstance(obj, Pod) else template_of(obj)
+    if pod is None or not pod.spec.volumes or isinstance(obj, DaemonSet) or controller_of(obj) is not None:
+        return set()
+    if not (has_one_pod(obj) and any(host_folders.data_paths(pod.spec).values())):
+        return set()
+    setting = StorageClass.FromString(keys.peek(_CLASS, "", storage.LOCAL_PATH_CLASS) or b"")
+    found = untied_paths(obj, pod, _folder_claims(obj.metadata.namespace, keys))
+    paths = {path for path in found if not host_folders.is_shared(path, setting.metadata.annotations)}
+    return set() if paths and _selects_one_node(pod.spec, keys) else paths
+
+
+def _selects_one_node(spec: PodSpec, keys: ReadWriteSet) -> bool:
+    """As a label does that only the machine with the disk has."""
+    if node_affinity.required_terms(spec) is None and _PLATFORM.issuperset(spec.node_selector):
+        return False
+    nodes = (Node.FromString(value) for _, value in keys.scan_unguarded(_NODE, ""))
+    return sum(node_affinity.matches(spec, node) for node in nodes) == 1

@@ -1,0 +1,40 @@
+"""Services of a stack that run, but may not have the data of their host folders."""
+
+from __future__ import annotations
+
+from h9s._pb.apps_pb2 import Deployment
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api import host_folders
+from h9s.api.kinds import ApiObject
+from h9s.api.stacks import SERVICE_LABEL
+from h9s.conventions.untied_paths import has_one_pod, names_its_node, untied_paths
+from h9s.diagnosis.snapshot import Query, Snapshot
+from h9s.diagnosis.verdict import Verdict, listed
+
+
+def folder_problem(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
+    """A warning about a service that nothing ties to its folder, or that is apart from the others."""
+    if not (isinstance(obj, Deployment) and SERVICE_LABEL in obj.metadata.labels and has_one_pod(obj)):
+        return None
+    template, namespace = obj.spec.template, obj.metadata.namespace
+    if not host_folders.data_paths(template.spec) or not snapshot.sees(
+        Query(PersistentVolumeClaim, namespace)
+    ):
+        return None
+    claims = snapshot.find(PersistentVolumeClaim, namespace)
+    if paths := untied_paths(obj, template, claims):
+        cause = f"it writes to {listed(paths)} of its machine, and a new pod may start on another"
+        return Verdict(
+            "warning", "Not tied", cause, "deploy the stack again, which ties the service to where it runs"
+        )
+    for claim in () if names_its_node(template.spec) else filter(host_folders.is_tie, claims):
+        node = host_folders.services_apart(claim).get(obj.metadata.labels[SERVICE_LABEL])
+        if node and host_folders.is_for(claim, template.metadata.labels):
+            folder, home = host_folders.folder_of(claim), host_folders.node_of(claim)
+            return Verdict(
+                "warning",
+                "Apart",
+                f"it has the {folder} of node {node}, while other services of the stack have that of {home}",
+                f"choose its machine in the Compose file, as with the constraint `node.hostname == {home}`",
+            ).through(claim)
+    return None

@@ -1,0 +1,109 @@
+"""Tells an apiserver whether paths of this machine have files. It changes nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import os
+import socket
+import stat
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from h9s._pb import host_folders_pb2_grpc
+from h9s._pb.host_folders_pb2 import HostFolder, LookAtFoldersRequest, NodeFolders
+from h9s.api import host_folders
+from h9s.errors import H9sError
+from h9s.kubelet.server.calls import Context, abort, require_apiserver
+from h9s.kubelet.volumes import linux_mounts
+
+#: As the kernel names them. autofs stands for one that is not mounted yet. Other file systems of FUSE, such
+#: as mergerfs and NTFS, are local.
+_ON_NETWORK = frozenset(
+    {
+        *("nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "gfs2", "ocfs2", "lustre", "beegfs", "gpfs"),
+        *("afs", "pvfs2", "autofs"),
+        *(
+            f"fuse.{name}"
+            for name in ("ceph", "ceph-fuse", "glusterfs", "sshfs", "s3fs", "rclone", "gcsfuse")
+        ),
+        *(f"fuse.{name}" for name in ("juicefs", "mfs", "moosefs", "lizardfs", "seaweedfs", "goofys")),
+    }
+)
+#: A tree of more folders than this was not left by Docker, which creates those that are missing.
+_MOST_EMPTY_FOLDERS = 200
+
+
+class FoldersServer(host_folders_pb2_grpc.LocalFoldersServicer):
+    """The LocalFolders service of one node."""
+
+    def __init__(self, *, is_secure: bool) -> None:
+        self._is_secure = is_secure
+        #: A disk that hangs keeps one thread, and not one for each deploy.
+        self._turn = asyncio.Lock()
+
+    async def LookAtFolders(self, request: LookAtFoldersRequest, context: Context) -> NodeFolders:
+        """The state of each path."""
+        try:
+            if self._is_secure:
+                require_apiserver(context, "look at folders")
+        except H9sError as error:
+            await abort(context, error)
+        await self._turn.acquire()
+        looking = asyncio.ensure_future(asyncio.to_thread(_look_at_all, list(request.paths)))
+        looking.add_done_callback(lambda _: self._turn.release())
+        return await asyncio.shield(looking)
+
+
+def _look_at_all(paths: list[str]) -> NodeFolders:
+    types = linux_mounts.file_system_types()
+    return NodeFolders(folders={path: look_at(path, types) for path in paths})
+
+
+def look_at(path: str, types: Mapping[str, str]) -> HostFolder:
+    """`types`: of the file systems, by their mount points. Empty folders in a folder are no content."""
+    try:
+        # The first test touches no file, so a server that is away does not hold it up.
+        if _is_on_network(path, types) or _is_on_network(os.path.realpath(path), types):
+            return HostFolder(state=host_folders.ON_NETWORK)
+        status = os.stat(path)
+        is_filled = not stat.S_ISDIR(status.st_mode) or _has_files(path)
+    except (FileNotFoundError, NotADirectoryError):
+        return HostFolder(state=host_folders.MISSING)
+    except (OSError, ValueError) as error:
+        cause = error.strerror if isinstance(error, OSError) else error
+        return HostFolder(state=host_folders.UNKNOWN, problem=f"cannot read it ({cause})")
+    identity = hashlib.sha256(f"{_kernel()} {status.st_dev} {status.st_ino}".encode()).hexdigest()[:16]
+    return HostFolder(state=host_folders.FILLED if is_filled else host_folders.EMPTY, identity=identity)
+
+
+def _is_on_network(path: str, types: Mapping[str, str]) -> bool:
+    point = max((each for each in types if host_folders.is_inside(path, each)), key=len, default="")
+    return types.get(point) in _ON_NETWORK
+
+
+def _has_files(folder: str) -> bool:
+    waiting, seen = [folder], 0
+    while waiting:
+        inner = waiting.pop()
+        try:
+            with os.scandir(inner) as entries:
+                for entry in (each for each in entries if each.name != "lost+found"):
+                    seen += 1
+                    if seen > _MOST_EMPTY_FOLDERS or not entry.is_dir(follow_symlinks=False):
+                        return True
+                    waiting.append(entry.path)
+        except PermissionError:
+            # Without root: a container has made it its own, as databases do.
+            return True
+        except FileNotFoundError:
+            continue
+    return False
+
+
+def _kernel() -> str:
+    """Numbers of devices and inodes can be compared only on one kernel."""
+    with suppress(OSError):
+        return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii")
+    return socket.gethostname()

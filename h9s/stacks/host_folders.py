@@ -1,0 +1,206 @@
+"""The part of a deploy that asks the cluster for the stack's host folders. `ties.py` decides."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Collection, Iterable, Sequence
+from typing import TYPE_CHECKING
+
+from h9s._pb.apps_pb2 import DaemonSet
+from h9s._pb.core_pb2 import Pod
+from h9s._pb.host_folders_pb2 import FindFoldersResponse
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api import host_folders, pods, storage
+from h9s.api.kinds import ApiObject
+from h9s.api.managed_fields.steps import Action, Step
+from h9s.conventions.stack_volumes import IMAGE_VOLUMES
+from h9s.conventions.untied_paths import has_one_pod
+from h9s.errors import AdmissionError, ForbiddenError, RefusedError
+from h9s.stacks import ties
+from h9s.stacks.members import Stack, Workload, service_of, stack_of
+from h9s.stacks.ties import Ties
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+
+class HostFolders:
+    """Of one attempt at a deploy. `staying`: the services that stay although the manifests lack them."""
+
+    def __init__(
+        self,
+        stack: Stack,
+        manifests: Sequence[ApiObject],
+        members: Sequence[ApiObject],
+        running: Sequence[Pod],
+        staying: Collection[str],
+    ) -> None:
+        self._stack, self._running = stack, running
+        #: They get the annotation `host_folders.SHARED`.
+        self.manifests = [copy.deepcopy(each) if isinstance(each, Workload) else each for each in manifests]
+        self._deployed = {service_of(each): each for each in members if isinstance(each, Workload)}
+        self._wanted = {service_of(each): each for each in self.manifests if isinstance(each, Workload)}
+        self._workloads = {name: it for name, it in self._deployed.items() if name in staying} | self._wanted
+        self._claims: list[PersistentVolumeClaim] = []
+
+    async def tie(self, client: Client, *, may_lose: bool) -> Ties:
+        """What the deploy has to write and to say. Raises RefusedError, and what reading raises."""
+        if not any(host_folders.data_paths(it.spec.template.spec) for it in self._workloads.values()):
+            return Ties()
+        if (await client.cluster_status()).feature_level < host_folders.LEVEL:
+            return self._untied("the servers are not all upgraded yet")
+        present = (await client.list(PersistentVolumeClaim, self._stack.namespace)).items
+        self._read_claims(present)
+        asked = {name: self._pod(each) for name, each in self._workloads.items()}
+        asked = {name: pod for name, pod in asked.items() if host_folders.data_paths(pod.spec)}
+        try:
+            found = await client.find_folders(self._stack.namespace, asked.values())
+        except (ForbiddenError, AdmissionError) as error:
+            if new := self._untied_paths(only_new=True):
+                error.message = (
+                    f"to find the machine that has {new[0]}, you must be allowed to mount it: {error.message}"
+                )
+                raise
+            return self._untied(f"you may not look for it ({error.message})")
+        paths = {path for pod in asked.values() for path in host_folders.data_paths(pod.spec)}
+        shared = ties.shared_paths(found, paths, [it for it in paths if self._was_shared(it)])
+        # A node that is away may be the one with the local folder.
+        shared = {it for it in shared if it in found.shared_paths or not self._claim_for(it)}
+        self._mark(shared)
+        tied = [each for each in self._claims if host_folders.is_tie(each)]
+        freed = [each for each in tied if _is_freed(each, paths, shared)]
+        services = [self._service(name, asked.get(name), shared) for name in sorted(self._workloads)]
+        kept = [each for each in tied if each not in freed]
+        planned = ties.Planner(self._stack, services, kept, found, may_lose=may_lose).plan()
+        self._require_free_names(planned, present)
+        planned.steps += [Step(Action.PRUNE, each, before=each) for each in freed]
+        planned.notes += [
+            f"{host_folders.folder_of(each)} is shared now: new pods may start on any node" for each in freed
+        ]
+        planned.warnings += _doubts(found, shared)
+        return planned
+
+    def _read_claims(self, present: Sequence[PersistentVolumeClaim]) -> None:
+        for claim in present:
+            is_deleted = claim.metadata.HasField("deletion_timestamp")
+            if host_folders.folder_of(claim) and stack_of(claim) == self._stack.name and not is_deleted:
+                self._claims.append(claim)
+
+    def _pod(self, workload: Workload) -> Pod:
+        """As admission will make it, but for the ties."""
+        pod = Pod(metadata=workload.spec.template.metadata, spec=workload.spec.template.spec)
+        for claim in filter(host_folders.is_adopted, self._claims):
+            folder = host_folders.folder_of(claim)
+            for path in host_folders.data_paths(pod.spec):
+                is_lost = isinstance(workload, DaemonSet) or not host_folders.is_inside(path, folder)
+                if is_lost and host_folders.overlaps(path, folder):
+                    cure = (
+                        "a global service cannot have it"
+                        if isinstance(workload, DaemonSet)
+                        else "mount that alone"
+                    )
+                    raise RefusedError(
+                        f"service {service_of(workload)} would see old files in {path}: the volume"
+                        f" {claim.metadata.name} has taken the place of {folder}, and {cure}"
+                    )
+            host_folders.mount_adopted(pod.spec, claim)
+        unnamed = workload.metadata.annotations.get(IMAGE_VOLUMES)
+        if unnamed and unnamed not in storage.claim_names(pod):
+            pod.spec.volumes.add(name="unnamed").persistent_volume_claim.claim_name = unnamed
+        return pod
+
+    def _service(self, name: str, asked: Pod | None, shared: Collection[str]) -> ties.Service:
+        workload, before = self._workloads[name], self._deployed.get(name)
+        pod = asked or self._pod(workload)
+        # Those with a volume in their manifest are on NFS.
+        local = {
+            c.metadata.name
+            for c in self.manifests
+            if isinstance(c, PersistentVolumeClaim) and not c.spec.volume_name
+        }
+        local |= {each.metadata.name for each in self._claims}
+        own = [
+            each
+            for each in self._running
+            if (stack_of(each), service_of(each)) == (self._stack.name, name)
+            if each.spec.node_name and not pods.is_terminal(each)
+        ]
+        nodes = {each.spec.node_name for each in list(filter(pods.is_active, own)) or own}
+        return ties.Service(
+            name,
+            {
+                path: writes
+                for path, writes in host_folders.data_paths(pod.spec).items()
+                if path not in shared
+            },
+            has_one_pod(workload),
+            frozenset(local.intersection(storage.claim_names(pod))),
+            earlier=host_folders.data_paths(before.spec.template.spec) if before else (),
+            node=nodes.pop() if len(nodes) == 1 else "",
+        )
+
+    def _claim_for(self, path: str) -> bool:
+        return any(host_folders.is_inside(path, host_folders.folder_of(each)) for each in self._claims)
+
+    def _was_shared(self, path: str) -> bool:
+        return any(host_folders.is_shared(path, it.metadata.annotations) for it in self._deployed.values())
+
+    def _mark(self, shared: Collection[str]) -> None:
+        """From this, `why` and admission know that the workload needs no tie."""
+        for workload in self._wanted.values():
+            own = sorted(it for it in host_folders.data_paths(workload.spec.template.spec) if it in shared)
+            if own:
+                workload.metadata.annotations[host_folders.SHARED] = ",".join(own)
+
+    def _untied_paths(self, *, only_new: bool = False) -> list[str]:
+        earlier = written_paths(self._deployed.values()) if only_new else ()
+        wanted = written_paths(self._wanted.values())
+        return [it for it in wanted if not (self._claim_for(it) or self._was_shared(it) or it in earlier)]
+
+    def _untied(self, cause: str) -> Ties:
+        """Leave all as it is."""
+        paths = (host_folders.data_paths(each.spec.template.spec) for each in self._wanted.values())
+        self._mark({path for own in paths for path in own if self._was_shared(path)})
+        text = "each machine has its own, and a new pod may start on any of them, because"
+        return Ties(warnings=[f"{path}: {text} {cause}" for path in self._untied_paths()])
+
+    def _require_free_names(self, planned: Ties, present: Sequence[PersistentVolumeClaim]) -> None:
+        named = (each for each in (*self.manifests, *present) if isinstance(each, PersistentVolumeClaim))
+        others = {each.metadata.name: each for each in named}
+        for step in (each for each in planned.steps if each.action is Action.CREATE):
+            if (other := others.get(step.message.metadata.name)) is not None:
+                cause = (
+                    "is being deleted: stop the pods that use it, and deploy again"
+                    if other.metadata.HasField("deletion_timestamp")
+                    else "is another volume: rename or delete that, or choose another namespace with -n"
+                )
+                path = step.message.metadata.annotations[host_folders.FOLDER]
+                raise RefusedError(f"{path} needs the claim {other.metadata.name}, which {cause}")
+
+
+def written_paths(objects: Iterable[ApiObject]) -> list[str]:
+    """The folders of machines that services with one pod write to."""
+    specs = (each.spec.template.spec for each in objects if isinstance(each, Workload) and has_one_pod(each))
+    return sorted(
+        {path for spec in specs for path, writes in host_folders.data_paths(spec).items() if writes}
+    )
+
+
+def _is_freed(claim: PersistentVolumeClaim, paths: Collection[str], shared: Collection[str]) -> bool:
+    own = [path for path in paths if host_folders.is_inside(path, host_folders.folder_of(claim))]
+    return bool(own) and all(path in shared for path in own)
+
+
+def _doubts(found: FindFoldersResponse, shared: Collection[str]) -> list[str]:
+    nodes, doubts = ties.Nodes(found), []
+    for path in sorted(set(shared) - set(found.shared_paths)):
+        if lacking := nodes.having(host_folders.MISSING, [path]) | nodes.having(host_folders.EMPTY, [path]):
+            names = ", ".join(sorted(lacking))
+            doubts.append(
+                f"{path} is on a network file system, but not on {names}: mount it there too, or a pod may"
+                " start on an empty folder"
+            )
+    return doubts + [
+        f"another stack has moved files of {path} into a volume: this one sees them as they were before"
+        for path in found.adopted_paths
+    ]

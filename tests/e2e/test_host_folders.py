@@ -1,0 +1,129 @@
+"""A stack's host folder is backed up, restored and adopted, in a cluster of plain processes. Its nodes see
+the same files; `tests/lab/machines/test_host_folders.py` has machines with disks of their own."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+
+import pytest
+
+from h9s.api import host_folders
+from h9s.local.layout import Layout
+from h9s.local.manager import take_down
+from tests.backup_programs import system_program
+from tests.backup_targets import PASSWORD, quick_target
+from tests.e2e.conftest import start
+from tests.e2e.test_backups import Site
+from tests.waiting import block_until
+
+pytestmark = pytest.mark.skipif(
+    os.geteuid() != 0, reason="pods of plain processes mount volumes only as root"
+)
+
+
+def compose(**volumes):
+    keys = {"image": "busybox", "restart": "always", "stop_grace_period": "0s", "command": ["sleep", "1000"]}
+    return json.dumps({"services": {name: keys | {"volumes": [each]} for name, each in volumes.items()}})
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    system_program("restic")
+    folder = tmp_path_factory.mktemp("folders")
+    try:
+        site = Site(start(folder / "state", runtime="process").cluster)
+        (folder / "pw").write_text(PASSWORD)
+        target = quick_target(folder / "target")
+        site.ok(
+            f"backup target add away {target} --password-file {folder}/pw --trial-days 0 --schedule never"
+        )
+        yield site
+        site.coordinator.terminate()
+        site.coordinator.wait()
+    finally:
+        take_down(Layout(folder / "state"))
+
+
+@pytest.fixture
+def folder(tmp_path):
+    (tmp_path / "data/part").mkdir(parents=True)
+    (tmp_path / "data/part/note").write_text("monday")
+    return tmp_path / "data"
+
+
+def running_pods(site):
+    pods = [each for each in site.get("pods")["items"] if "deletionTimestamp" not in each["metadata"]]
+    return pods if all(each["status"].get("phase") == "Running" for each in pods) else []
+
+
+def nodes(site):
+    return {each["spec"]["nodeName"] for each in running_pods(site)}
+
+
+def test_a_restore_fills_only_an_empty_folder_and_the_services_follow_it(site, folder):
+    site.namespace = "notes"
+    text = compose(writer=f"{folder}:/mnt", saver=f"{folder}/part:/mnt:ro")
+    site.ok("stack deploy -c - notes", stdin=text)
+    (home,) = nodes(site)
+    (other,) = {"n1", "n2"} - {home}
+    claim = host_folders.claim_name(str(folder))
+    block_until(lambda: site.get(f"pvc {claim}")["status"].get("phase") == "Bound")
+    assert f"({folder}) has its only copy there" in " ".join(
+        site.run(f"plan --without-node {home}").output.split()
+    )
+
+    site.ok("backup create monday")
+    status = site.get("clusterbackup monday")["status"]
+    assert [part["name"] for part in status["parts"] if part.get("namespace") == "notes"] == [claim]
+    assert str(folder) not in " ".join(status["notCovered"])
+    (folder / "part/note").write_text("tuesday")
+    assert "has files, and was left as it is" in site.ok("backup restore monday --keep-existing")
+    assert (folder / "part/note").read_text() == "tuesday"
+
+    shutil.rmtree(folder)
+    site.ok(f"backup restore monday --keep-existing --node {other}")
+    assert (folder / "part/note").read_text() == "monday"
+    block_until(lambda: nodes(site) == {other})
+
+    assert f"The folder {folder} stays" in site.ok("stack rm --volumes notes")
+    assert (folder / "part/note").read_text() == "monday"
+    block_until(lambda: not any(str(folder) in json.dumps(each) for each in site.get("pv")["items"]))
+    shutil.rmtree(folder)
+    site.ok(f"backup restore monday --node {home}")
+    block_until(lambda: nodes(site) == {home})
+    assert site.ok("exec deployment/saver -- cat /mnt/note") == "monday"
+
+
+def test_a_move_adopts_the_folder_and_leaves_it_as_it_was(site, folder):
+    site.namespace = "shop"
+    text = compose(writer=f"{folder}/:/mnt", saver=f"{folder}/other/../part:/mnt:ro")
+    site.ok("stack deploy -c - shop", stdin=text)
+    (home,) = nodes(site)
+    (other,) = {"n1", "n2"} - {home}
+    site.ok("backup create before")
+
+    site.namespace = "spy"
+    site.ok("stack deploy -c - spy", stdin=compose(reader=f"{folder}/part:/mnt"))
+    site.namespace = "shop"
+    assert "stack spy in namespace spy mounts" in site.fails(f"volume move {folder} --node {other}")
+    site.namespace = "spy"
+    site.ok("stack rm --volumes spy")
+
+    site.namespace = "shop"
+    site.ok(f"volume snapshot {host_folders.claim_name(str(folder))} early")
+    assert "never replaces" in site.fails("volume restore early")
+    assert f"the folder {folder} stays on node {home}" in site.ok(f"volume move {folder} --node {other}")
+    block_until(lambda: nodes(site) == {other} and len(running_pods(site)) == 2)
+    site.ok("exec deployment/writer -- sh -c", "echo -n , tuesday >>/mnt/part/note")
+    assert site.ok("exec deployment/saver -- cat /mnt/note") == "monday, tuesday"
+
+    site.ok("stack rm shop")
+    site.ok("stack deploy -c - shop", stdin=text)
+    assert site.ok("exec deployment/saver -- cat /mnt/note") == "monday, tuesday"
+    assert (folder / "part/note").read_text() == "monday"
+    assert "Up" in site.ok("why stack/shop")
+
+    site.ok("backup restore before --replace")
+    block_until(lambda: site.run("exec deployment/saver -- cat /mnt/note").output == "monday")

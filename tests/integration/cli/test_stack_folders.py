@@ -1,0 +1,132 @@
+"""Host folders against an apiserver: who may look, what admission does to pods, and what it warns of."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+import yaml
+
+NOTES = "services: {notes: {image: a, volumes: ['/srv/notes:/data', '/srv/notes/logs/:/logs:ro']}}"
+QUOTA = "{apiVersion: v1, kind: ResourceQuota, metadata: {name: full}, spec: {hard: {pods: '0'}}}"
+BASELINE = "pod-security.kubernetes.io/enforce=baseline"
+
+
+def workload(kind="Deployment", path="/srv/app", *, mount="", pod="", spec="", annotations=""):
+    return f"""
+    apiVersion: apps/v1
+    kind: {kind}
+    metadata: {{name: app, annotations: {{{annotations}}}}}
+    spec:
+      {spec}
+      selector: {{matchLabels: {{app: a}}}}
+      template:
+        metadata: {{labels: {{app: a}}}}
+        spec:
+          {pod}
+          containers: [{{name: a, image: a, volumeMounts: [{{name: v, mountPath: /v, {mount}}}]}}]
+          volumes: [{{name: v, hostPath: {{path: {path}}}}}]
+    """
+
+
+def new_pod(run, stack):
+    """The spec that a pod of the service would get."""
+    template = json.loads(run(f"get -n {stack} deployment/notes -o json"))["spec"]["template"]
+    template["metadata"]["name"] = "new"
+    pod = json.dumps({"apiVersion": "v1", "kind": "Pod", **template})
+    return json.loads(run(f"create -n {stack} -f - --dry-run=server -o json", stdin=pod))["spec"]
+
+
+def test_a_deploy_ties_pods_without_changing_their_template(howbectl, run):
+    printed = howbectl("stack deploy --print -c - tied", stdin=NOTES)
+    assert "--print ties no service to the machine that has /srv/notes" in printed.stderr
+    assert "`howbectl stack deploy` ties it" in howbectl("apply -f -", stdin=printed.stdout).stderr
+    assert "host-srv-notes created (server dry run)" in run("stack deploy --dry-run -c - tied", stdin=NOTES)
+    assert not run("get pvc -n tied -o name")
+
+    deployed = howbectl("stack deploy -d -c - tied", stdin=NOTES)
+    changed = [line for line in deployed.lines if not line.endswith("unchanged")]
+    assert changed == ["persistentvolumeclaim/host-srv-notes created"]
+    assert "backups leave it out, unless" in deployed.stderr
+    assert all(
+        line.endswith("unchanged") for line in run("stack deploy -d -c - tied", stdin=NOTES).splitlines()
+    )
+    spec = new_pod(run, "tied")
+    assert [each.get("hostPath", {}).get("path") for each in spec["volumes"]] == [
+        "/srv/notes",
+        "/srv/notes/logs",
+        None,
+    ]
+    assert spec["volumes"][2]["persistentVolumeClaim"] == {"claimName": "host-srv-notes"}
+    assert not any("tolerationSeconds" in each for each in spec["tolerations"])
+
+
+def test_an_adopted_folder_stays_so_even_if_printed_manifests_are_applied(howbectl, run):
+    assert "Warning" not in howbectl("stack deploy -d -c - adopted", stdin=NOTES).stderr
+    run("patch -n adopted pvc/host-srv-notes -p", '{"spec": {"volumeName": "pvc-new"}}')
+    run("apply -f -", stdin=run("stack deploy --print -c - adopted", stdin=NOTES))
+    run("stack deploy -d -c - adopted", stdin=NOTES)
+    spec = new_pod(run, "adopted")
+    assert [each["persistentVolumeClaim"] for each in spec["volumes"]] == [{"claimName": "host-srv-notes"}]
+    assert [each.get("subPath") for each in spec["containers"][0]["volumeMounts"]] == [None, "logs"]
+
+    around = yaml.safe_load(NOTES)
+    around["services"]["saver"] = {"image": "a", "volumes": ["/srv:/source:ro"]}
+    assert (
+        "would see old files in /srv"
+        in howbectl("stack deploy -d -c - adopted", stdin=json.dumps(around)).stderr
+    )
+    assert "another stack has moved files" in howbectl("stack deploy -d -c - second", stdin=NOTES).stderr
+
+
+def test_looking_needs_the_right_to_mount_but_no_room_in_a_quota(howbectl, run):
+    run("create namespace strict")
+    run("apply -n strict -f -", stdin=QUOTA)
+    run(f"label namespace strict {BASELINE}")
+    refused = howbectl("stack deploy -d -c - strict", stdin=NOTES)
+    assert refused.exit_code
+    assert "you must be allowed to mount it" in refused.stderr
+    assert "hostPath volumes" in refused.stderr
+    assert not run("get pvc,deployments -n strict -o name")
+    run("label namespace strict pod-security.kubernetes.io/enforce-")
+    run("stack deploy -d -c - strict", stdin=NOTES)
+    # A folder that is tied already needs no look.
+    run(f"label namespace strict {BASELINE}")
+    run("stack deploy -d -c - strict", stdin=NOTES)
+
+
+def test_a_shared_prefix_ties_nothing_and_frees_what_was_tied(howbectl, run):
+    text = NOTES.replace("/srv", "/pool")
+    run("stack deploy -d -c - pool", stdin=text)
+    setting = """{apiVersion: storage.k8s.io/v1, kind: StorageClass, provisioner: h9s.io/local-path,
+      volumeBindingMode: WaitForFirstConsumer,
+      metadata: {name: local-path, annotations: {h9s.io/shared-paths: "/other, /pool/"}}}"""
+    run("apply -f -", stdin=setting)
+    freed = howbectl("stack deploy -d -c - pool", stdin=text)
+    assert "persistentvolumeclaim/host-pool-notes pruned" in freed.lines
+    assert "Warning" not in freed.stderr
+    assert all("hostPath" in each for each in new_pod(run, "pool")["volumes"])
+    assert "hostPath" not in howbectl("apply --dry-run=server -f -", stdin=workload(path="/pool/a")).stderr
+    assert "hostPath" in howbectl("apply --dry-run=server -f -", stdin=workload(path="/pools")).stderr
+
+
+@pytest.mark.parametrize(
+    ("manifest", "is_warned"),
+    [
+        (workload(), True),
+        (workload("StatefulSet"), True),
+        (workload(pod="nodeSelector: {kubernetes.io/os: linux}"), True),
+        (workload("DaemonSet"), False),
+        (workload(spec="replicas: 3"), False),
+        (workload(path="/var/log"), False),
+        (workload(mount="readOnly: true"), False),
+        (workload(pod="nodeName: n1"), False),
+        (workload(pod="nodeSelector: {kubernetes.io/hostname: n1}"), False),
+        (workload(annotations="h9s.io/shared-paths: /srv"), False),
+    ],
+    ids=range(10),
+)
+def test_a_manifest_with_an_untied_folder_gets_a_warning(howbectl, manifest, is_warned):
+    done = howbectl("apply --dry-run=server -f -", stdin=manifest)
+    assert done.exit_code == 0, done.stderr
+    assert ("each machine has its own" in done.stderr) == is_warned
