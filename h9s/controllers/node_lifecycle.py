@@ -20,7 +20,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, core_pb2, meta_pb2, placement_pb2, volumes_pb2
 from h9s.api import conditions, pods, replication, storage
-from h9s.api.components import HOWBELET_STOPPED, NODE_SHUTDOWN, READY, RUNTIME_UNAVAILABLE
+from h9s.api.components import HOWBELET_STOPPED, NODE_SHUTDOWN, READY, RUNTIME_READY, RUNTIME_UNAVAILABLE
 from h9s.api.objects import controller_of, key_of
 from h9s.client import operations
 from h9s.clock import now_timestamp
@@ -179,7 +179,7 @@ def _not_ready_eviction(
     if not is_shutdown and pod.metadata.uid in observed.with_primary:
         return None
     stays = not is_shutdown and pod.metadata.uid in observed.staying
-    if stays and (pod.metadata.uid in observed.told or why_not_ready(node) == RUNTIME_UNAVAILABLE):
+    if stays and (pod.metadata.uid in observed.told or not _takes_explanations(node)):
         return None
     is_silent = ready is not None and ready.status == "Unknown"
     seconds = observed.eviction_timeout_seconds
@@ -192,6 +192,13 @@ def _not_ready_eviction(
         return None
     outlook = (lost_pods.why_it_stays if stays else lost_pods.outlook)(pod, observed.volumes)
     return _Eviction(due, _NODE_NOT_READY, f"node {observed.name} is not ready: {outlook}", deletes=not stays)
+
+
+def _takes_explanations(node: core_pb2.Node) -> bool:
+    """Whether a pod that stays on the node may say so in its status. A howbelet that runs says it better, and
+    one of an earlier version would not take it out again."""
+    is_older = node.status.node_info.kubelet_version and RUNTIME_READY not in node.status.declared_features
+    return not is_older and why_not_ready(node) != RUNTIME_UNAVAILABLE
 
 
 def _given_up_eviction(observed: ObservedNode, pod: core_pb2.Pod) -> _Eviction | None:

@@ -84,7 +84,7 @@ def _obstacle(state: RestoreState, pod: core_pb2.Pod, node: core_pb2.Node, claim
     owner = controller_of(pod)
     if owner is not None and owner.uid in state.pinned:
         return "its template has a nodeName"
-    if owner is None and pod.spec.node_name and pod.status.reason != pods.NODE_LOST:
+    if owner is None and pod.spec.node_name and not pods.is_on_lost_node(pod):
         return "it has no owner that would make a new one"
     for check in filters.STATIC_FILTERS:
         for reason in check(requirements_of(pod), observed_node(node)):

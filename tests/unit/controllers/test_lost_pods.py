@@ -4,6 +4,7 @@ import pytest
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api import pods, storage
+from h9s.api.components import RUNTIME_READY
 from h9s.api.objects import from_any
 from h9s.controllers import lost_pods
 from h9s.controllers.node_lifecycle import decide
@@ -56,6 +57,16 @@ def test_status_and_event_say_what_follows(pod, volume, said, unsaid):
     assert [note.message for note in decision.event_notes] == [changed.status.message]
     assert said in changed.status.message
     assert unsaid not in changed.status.message
+
+
+@pytest.mark.parametrize(("features", "reasons"), [([RUNTIME_READY], ["NodeLost"]), ([], [])])
+def test_a_pod_that_stays_is_told_only_if_its_howbelet_will_take_that_back(features, reasons):
+    node, pod = make_node(ready="Unknown"), owned("ReplicaSet")
+    node.status.node_info.kubelet_version = "v0.3.0"
+    node.status.declared_features.extend(features)
+    decision = decide(make_observed(node=node, pods=(pod,), staying=frozenset({pod.metadata.uid})))
+    assert not deleted(decision)
+    assert [from_any(each.object).status.reason for each in decision.operations[1:]] == reasons
 
 
 def test_a_pod_that_was_deleted_before_is_told_once():
