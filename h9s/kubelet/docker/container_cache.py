@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from h9s.clock import Clock
 from h9s.concurrency.time_limit import is_set_within
 from h9s.kubelet.docker import engine_answers, health, labels, legacy_sandboxes
 from h9s.kubelet.docker.client import DockerClient
@@ -70,12 +71,14 @@ class ContainerCache:
         engine: DockerClient,
         *,
         owner: labels.Owner,
+        clock: Clock,
         remove: Callable[[str], Awaitable[None]],
         oom_events: OomEvents,
         network: PodNetwork | None = None,
     ) -> None:
         self._engine = engine
         self._owner = owner
+        self._clock = clock
         self._remove = remove
         self._oom_events = oom_events
         self._network = network
@@ -190,7 +193,11 @@ class ContainerCache:
         problem = await self._connect(inspected) if is_sandbox else ""
         if not is_sandbox:
             state["OOMKilled"] = await self._oom_events.is_oom_killed(inspected)
-        found = _sandbox(inspected, problem) if is_sandbox else engine_answers.observed_container(inspected)
+        found = (
+            _sandbox(inspected, problem)
+            if is_sandbox
+            else engine_answers.observed_container(inspected, now=self._clock.wall())
+        )
         inspection = self._known[container_id] = InspectedContainer(
             status=str(state["Status"]),
             pod=pod,

@@ -91,8 +91,8 @@ def has_open_files_limit(inspected: Mapping[str, Any]) -> bool:
     return any(limit["Name"] == "nofile" for limit in inspected["HostConfig"].get("Ulimits") or ())
 
 
-def observed_container(inspected: Mapping[str, Any]) -> ObservedContainer:
-    """An inspected container."""
+def observed_container(inspected: Mapping[str, Any], *, now: float = 0.0) -> ObservedContainer:
+    """A container that was inspected at this time, in seconds since 1970."""
     known, state = inspected["Config"]["Labels"], inspected["State"]
     created_at = seconds(inspected["Created"]) or 0.0
     where = _state(state)
@@ -111,7 +111,7 @@ def observed_container(inspected: Mapping[str, Any]) -> ObservedContainer:
     if where is State.EXITED:
         common.update(_end(state, created_at))
     else:
-        common["health"], common["health_message"] = health.verdict(inspected)
+        common["health"], common["health_message"] = health.verdict(inspected, now=now)
     started_at = seconds(state["StartedAt"])
     return ObservedContainer(**common, started_at=started_at)
 

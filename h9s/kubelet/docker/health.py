@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import datetime
+from itertools import zip_longest
 from typing import Any
 
 from h9s.kubelet.pods.observed import HEALTHY, STARTING, UNHEALTHY
@@ -14,9 +15,9 @@ UNKNOWN = "unknown"
 
 _DURATIONS = {"interval": "Interval", "timeout": "Timeout", "start_period": "StartPeriod"}
 _DEFAULT_RETRIES = 3
-_DEFAULT_TIMEOUT_SECONDS = 30
-#: A check that is stopped for its timeout has ended so much later, unless the engine hangs.
-_KILL_SECONDS = 11
+_DEFAULT_SECONDS = 30
+#: A check that is stopped for its timeout has ended so much later, unless the engine is held up.
+_LATE_SECONDS = 2
 #: What the engine says in place of a command's output if it does not reach containerd, or not in time.
 _ENGINE_FAILURE = re.compile(
     r"timed out starting health check|containerd\.sock|transport is closing|error reading from server"
@@ -37,9 +38,10 @@ def request(settings: Mapping[str, int] | None) -> dict[str, Any]:
     return {**durations, "Retries": settings.get("retries", 0)}
 
 
-def verdict(inspected: Mapping[str, Any]) -> tuple[str, str]:
+def verdict(inspected: Mapping[str, Any], *, now: float = 0.0) -> tuple[str, str]:
     """The health of a running container, "" if it has no check, and why it is unhealthy. The engine's own
-    status would not do: a pause makes it unhealthy, whatever the checks have said."""
+    status would not do: a pause makes it unhealthy, whatever the checks have said. `now`: the time of the
+    inspection, in seconds since 1970."""
     health = inspected["State"].get("Health")
     if not health:
         return "", ""
@@ -47,18 +49,31 @@ def verdict(inspected: Mapping[str, Any]) -> tuple[str, str]:
     settings = inspected["Config"].get("Healthcheck") or {}
     retries = settings.get("Retries") or _DEFAULT_RETRIES
     if log and health["FailingStreak"] >= retries:
-        timeout = settings.get("Timeout", 0) / 10**9 or _DEFAULT_TIMEOUT_SECONDS
-        if any(_could_not_run(each, timeout) for each in log[-retries:]):
+        have_run = _have_run(log, settings, now)
+        # The last check may only seem late, because it has ended a while ago.
+        were_enough_before = health["FailingStreak"] > retries and all(have_run[:-1][-retries:])
+        if not (all(have_run[-retries:]) or were_enough_before):
             return UNKNOWN, ""
         return UNHEALTHY, f"exit code {log[-1]['ExitCode']}: {log[-1]['Output'].strip()}".removesuffix(": ")
     has_succeeded = health["Status"] == HEALTHY or any(each["ExitCode"] == 0 for each in log)
     return HEALTHY if has_succeeded else STARTING, ""
 
 
-def _could_not_run(check: Mapping[str, Any], timeout: float) -> bool:
-    if check["ExitCode"] != -1:
-        return False
-    if not check["Output"].startswith("Health check exceeded timeout"):
-        return is_engine_failure(check["Output"])
-    took = datetime.fromisoformat(check["End"]) - datetime.fromisoformat(check["Start"])
-    return took.total_seconds() > timeout + _KILL_SECONDS
+def _have_run(log: Sequence[Mapping[str, Any]], settings: Mapping[str, Any], now: float) -> list[bool]:
+    """For each check, whether its result is the container's doing. The engine may count the time that it
+    needs to start a check towards the timeout. It is then also late in ending it."""
+    timeout, interval = (settings.get(key, 0) / 10**9 or _DEFAULT_SECONDS for key in ("Timeout", "Interval"))
+    found = []
+    for check, following in zip_longest(log, log[1:]):
+        if check["ExitCode"] != -1:
+            found.append(True)
+        elif check["Output"].startswith("Health check exceeded timeout"):
+            ended_by = now if following is None else _start(following) - interval
+            found.append(ended_by < _start(check) + timeout + _LATE_SECONDS)
+        else:
+            found.append(not is_engine_failure(check["Output"]))
+    return found
+
+
+def _start(check: Mapping[str, Any]) -> float:
+    return datetime.fromisoformat(check["Start"]).timestamp()

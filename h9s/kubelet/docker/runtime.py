@@ -111,7 +111,12 @@ class DockerRuntime:
         self._oom_events = OomEvents()
         self._filler = VolumeFiller(engine)
         self._cache = ContainerCache(
-            engine, owner=owner, remove=self.remove_container, oom_events=self._oom_events, network=network
+            engine,
+            owner=owner,
+            clock=clock,
+            remove=self.remove_container,
+            oom_events=self._oom_events,
+            network=network,
         )
         self._sandboxes = Sandboxes(engine, self._cache, owner=owner, network=network)
         self._creator = ContainerCreator(engine, self._cache, self._control_groups)

@@ -148,21 +148,29 @@ async def test_a_deleted_pod_that_has_failed_is_confirmed_only_when_it_has_no_pr
         assert not node.running()
 
 
+TIMEOUT = "Health check exceeded timeout (5s)"
+
+
 @pytest.mark.parametrize(
-    ("output", "seconds", "verdict"),
+    ("output", "starts", "now", "verdict"),
     [
-        ("Health check exceeded timeout (5s)", 5, "unhealthy"),
-        ("Health check exceeded timeout (5s)", 30, "unknown"),
-        ("timed out starting health check for container 1", 30, "unknown"),
-        ("connection error: dial unix:///run/containerd/containerd.sock: timeout: unavailable", 1, "unknown"),
-        ('OCI runtime exec failed: exec: "curl": executable file not found in $PATH', 0, "unhealthy"),
+        (TIMEOUT, [0, 6], 11, "unhealthy"),
+        pytest.param(TIMEOUT, [0, 6], 30, "unknown", id="frozen"),
+        pytest.param(TIMEOUT, [0, 10, 20], 25, "unknown", id="busy"),
+        pytest.param(TIMEOUT, [0, 6, 12], 30, "unhealthy", id="inspected late"),
+        ("timed out starting health check for container 1", [0, 1], 1, "unknown"),
+        ("connection error: dial unix:///run/containerd/containerd.sock: timeout", [0, 1], 1, "unknown"),
+        ('OCI runtime exec failed: exec: "curl": executable file not found in $PATH', [0, 1], 1, "unhealthy"),
     ],
 )
-def test_a_health_check_that_the_engine_could_not_run_has_not_failed(output, seconds, verdict):
-    times = {"Start": "2026-01-02T03:04:00.123456789+02:00", "End": f"2026-01-02T01:04:{seconds:02}.2Z"}
-    state = {"Status": "unhealthy", "FailingStreak": 1, "Log": [{"ExitCode": -1, "Output": output, **times}]}
-    config = {"Healthcheck": {"Retries": 1, "Timeout": 5 * 10**9}}
-    assert health.verdict({"State": {"Health": state}, "Config": config})[0] == verdict
+def test_a_health_check_that_the_engine_could_not_run_has_not_failed(output, starts, now, verdict):
+    log = [
+        {"ExitCode": -1, "Output": output, "Start": f"1970-01-01T02:00:{start:02}.123456789+02:00"}
+        for start in starts
+    ]
+    state = {"Health": {"Status": "unhealthy", "FailingStreak": len(log), "Log": log}}
+    config = {"Healthcheck": {"Retries": 2, "Timeout": 5 * 10**9, "Interval": 10**9}}
+    assert health.verdict({"State": state, "Config": config}, now=now)[0] == verdict
 
 
 def test_processes_are_found_by_their_container_or_by_the_message_file_of_their_pod(tmp_path):
