@@ -80,7 +80,12 @@ async def open_runtime(
             seconds = engine_timeout_seconds if known is None else _RESTART_SECONDS
             problem = await _await_engine(address, clock=clock, seconds=seconds)
         owner = Owner(cluster, node_name)
-        hindered = unavailable_reason(address) if pod_network != "engine" else "as asked for"
+        if pod_network == "engine":
+            hindered = "as asked for"
+        elif known is not None and problem and known.connects_pods:
+            hindered = ""
+        else:
+            hindered = unavailable_reason(address)
         if hindered and pod_network == "cluster":
             raise UsageError(f"pods of this node could not reach other nodes: {hindered}")
         network = None if hindered else PodNetwork(cluster=cluster, node=node_name, clock=clock)

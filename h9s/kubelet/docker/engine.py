@@ -21,11 +21,13 @@ _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 class EngineMemory(NamedTuple):
-    """What a howbelet needs to start while the engine is away. `info`: as the engine gave it."""
+    """What a howbelet needs to start while the engine is away. `info`: as the engine gave it.
+    `connects_pods`: the howbelet does, not the engine."""
 
     boot_id: str
     info: Mapping[str, Any]
     sees_processes: bool
+    connects_pods: bool
 
 
 def recall(file: Path) -> EngineMemory | None:
@@ -52,9 +54,11 @@ class DockerEngine:
         *,
         reconnect: Callable[[], Awaitable[None]],
         memory_file: Path | None,
+        connects_pods: bool,
     ) -> None:
         """`reconnect` takes the place of a ping after one has failed: the engine may have been upgraded."""
         self._client, self._cache, self._reconnect, self._file = client, cache, reconnect, memory_file
+        self._connects_pods = connects_pods
         self.has_answered = True
         #: Only a process that was found proves that a missing one has ended: the engine may be on another
         #: machine, or the howbelet in a container.
@@ -72,8 +76,10 @@ class DockerEngine:
         self.sees_processes = self.sees_processes or any(
             CgroupReader().is_of(container_id, each.process_id) for container_id, each in running.items()
         )
-        if self._file is not None and (self._saved is None or self._saved[1:] != (info, self.sees_processes)):
-            self._saved = EngineMemory(_boot_id(), info, self.sees_processes)
+        if self._file is not None and (
+            self._saved is None or self._saved[1:3] != (info, self.sees_processes)
+        ):
+            self._saved = EngineMemory(_boot_id(), info, self.sees_processes, self._connects_pods)
             await asyncio.to_thread(_checkpoint(self._file).try_save, self._saved, "the engine's properties")
 
     async def ping(self, *, thorough: bool = False) -> None:

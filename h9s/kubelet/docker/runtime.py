@@ -120,7 +120,13 @@ class DockerRuntime:
         )
         self._sandboxes = Sandboxes(engine, self._cache, owner=owner, network=network)
         self._creator = ContainerCreator(engine, self._cache, self._control_groups)
-        self.engine = DockerEngine(engine, self._cache, reconnect=self._reconnect, memory_file=memory_file)
+        self.engine = DockerEngine(
+            engine,
+            self._cache,
+            reconnect=self._reconnect,
+            memory_file=memory_file,
+            connects_pods=network is not None,
+        )
         self._is_open = False
         self._node_memory_bytes = 0
         self._may_protect = False

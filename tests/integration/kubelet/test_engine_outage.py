@@ -60,7 +60,7 @@ def frozen(pid_file: Path) -> Iterator[None]:
 async def test_pods_that_work_outlast_the_engine_and_those_that_do_not_are_given_up(tmp_path):
     async with (
         own_engine(live_restore=True) as engine,
-        living("docker", tmp_path, engine=engine.address) as live,
+        living("docker", tmp_path, engine=engine.address, options=("--pod-network", "cluster")) as live,
     ):
         folder = Path(engine.address.removeprefix("unix://")).parent
         await asyncio.to_thread(engine.provide_image)
