@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import pods, storage
+from h9s.api import host_folders, pods, storage
 from h9s.api.objects import controller_of
+from h9s.api.stacks import SERVICE_LABEL
+from h9s.client.informer import Collection
 from h9s.placement.filters import passes_static_filters
 from h9s.placement.node import observed_node
 from h9s.placement.node_affinity import matches_any
@@ -41,6 +43,18 @@ def can_move(
         and passes_static_filters(requirements, observed_node(node))
         for node in nodes
     )
+
+
+def tied_folder(pod: core_pb2.Pod, claims: Collection[volumes_pb2.PersistentVolumeClaim]) -> str:
+    """The host folder that would tie a replacement of the pod to its node; "" if there is none. The pod
+    may be older than the tie, and show nothing of it."""
+    labels, names = pod.metadata.labels, sorted(host_folders.possible_claims(pod))
+    for claim in filter(None, (claims.get(pod.metadata.namespace, name) for name in names)):
+        if host_folders.is_tie(claim) and host_folders.is_for(claim, labels):
+            node = host_folders.services_apart(claim).get(labels[SERVICE_LABEL], host_folders.node_of(claim))
+            if node == pod.spec.node_name:
+                return host_folders.folder_of(claim)
+    return ""
 
 
 def _claim_names(pod: core_pb2.Pod) -> set[str]:

@@ -418,7 +418,10 @@ class NodeLifecycleController(Controller[str]):
         cluster, nodes = self._cluster, self._cluster.nodes.items()
         active = list(filter(pods.is_active, members))
         staying = {
-            pod.metadata.uid for pod in active if not lost_pods.can_move(pod, self._volumes_of([pod]), nodes)
+            pod.metadata.uid
+            for pod in active
+            if lost_pods.tied_folder(pod, cluster.claims)
+            or not lost_pods.can_move(pod, self._volumes_of([pod]), nodes)
         }
         # A howbelet that runs hands a volume over only to a current copy, and with all that belong to it.
         kept = {

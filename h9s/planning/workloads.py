@@ -12,7 +12,7 @@ from h9s._pb.plans_pb2 import PlanFinding, PlannedPod, PlanOutcome
 from h9s.api import conditions, pods, stacks
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import controller_of
-from h9s.controllers.lost_pods import can_move, is_only_on
+from h9s.controllers.lost_pods import can_move, is_only_on, tied_folder
 from h9s.diagnosis.scheduling import change_after, failed_constraints, room_for_rollout
 from h9s.diagnosis.verdict import sentence
 from h9s.placement.schedule import Unschedulable
@@ -329,6 +329,8 @@ class Workloads:
                     else volume and is_only_on(volume, node, cluster.nodes.items())
                 ):
                     return _Cause("NotReplaced", f"its claim {claim.metadata.name} is on {node}", "")
+            if folder := tied_folder(pod, cluster.claims):
+                return _Cause("NotReplaced", f"its folder {folder} is on {node}", "")
             if pods.is_active(pod) and not can_move(pod, (), cluster.nodes.items()):
                 # It stays, because its replacement would fit nowhere.
                 replacement = copy.deepcopy(pod)

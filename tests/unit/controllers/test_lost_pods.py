@@ -3,12 +3,12 @@
 import pytest
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import pods, storage
+from h9s.api import host_folders, pods, stacks, storage
 from h9s.api.components import RUNTIME_READY
 from h9s.api.objects import from_any
 from h9s.controllers import lost_pods
 from h9s.controllers.node_lifecycle import decide
-from tests.unit.controllers.test_node_lifecycle import deleted, make_node, make_observed, make_pod
+from tests.unit.controllers.test_node_lifecycle import Harness, deleted, make_node, make_observed, make_pod
 
 
 def owned(kind, *, claim="", terminating=False):
@@ -67,6 +67,22 @@ def test_a_pod_that_stays_is_told_only_if_its_howbelet_will_take_that_back(featu
     decision = decide(make_observed(node=node, pods=(pod,), staying=frozenset({pod.metadata.uid})))
     assert not deleted(decision)
     assert [from_any(each.object).status.reason for each in decision.operations[1:]] == reasons
+
+
+@pytest.mark.parametrize(("apart", "evicted"), [("", []), ("db=n1", []), ("db=", ["db-0"])])
+async def test_a_pod_that_is_older_than_the_tie_of_its_host_folder_stays(apart, evicted):
+    pod, claim, harness = owned("ReplicaSet"), volumes_pb2.PersistentVolumeClaim(), Harness()
+    pod.metadata.labels.update({stacks.STACK_LABEL: "shop", stacks.SERVICE_LABEL: "db"})
+    pod.spec.volumes.add(name="data").host_path.path = "/srv/shop/db"
+    pod.spec.containers.add().volume_mounts.add(name="data")
+    claim.metadata.namespace, claim.metadata.name = "default", host_folders.claim_name("/srv/shop")
+    claim.metadata.labels[stacks.STACK_LABEL] = "shop"
+    claim.metadata.annotations.update(
+        {host_folders.FOLDER: "/srv/shop", storage.SELECTED_NODE: "n1", host_folders.APART: apart}
+    )
+    harness.put(make_node(ready="Unknown"), make_node("n2"), pod, claim)
+    harness.clock.now += 100
+    assert await harness.evicted() == evicted
 
 
 def test_a_pod_that_was_deleted_before_is_told_once():
