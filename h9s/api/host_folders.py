@@ -25,12 +25,12 @@ from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
 LEVEL = 13
 #: Among the declared features of a node whose howbelet can freeze, copy and close a host folder.
 NODE_FEATURE = "HostFolders"
-#: Of a claim, and of its volume until it is adopted: the path. `storage.SELECTED_NODE` names the node.
+#: Of a stack's claim, and of its volume until it is adopted: the folder of a machine that it stands for.
 FOLDER = "h9s.io/host-folder"
-#: Of such a claim: `SERVICE=NODE,...`, the services that use that path on another node. Without a node, a
-#: service runs anywhere.
+#: Of a folder's claim: `SERVICE=NODE,...`, the services that use that path on another node. Without a
+#: node, a service runs anywhere.
 APART = "h9s.io/services-apart"
-#: Of such a claim: services, separated by commas, whose new volumes must be made on the folder's node.
+#: Of a folder's claim: services, separated by commas, whose new volumes must be made on the folder's node.
 PLACED_WITH = "h9s.io/placed-with"
 #: Of the class local-path, for the whole cluster, or of a workload: paths, separated by commas, at and below
 #: which all machines have the same files.

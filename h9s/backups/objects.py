@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import copy
+from collections.abc import Container, Iterator, Sequence
 from typing import Any
 
 from google.protobuf.message import Message
@@ -21,7 +22,7 @@ from h9s.backups.inventory import is_provisioned
 from h9s.client.operations import creation_order
 from h9s.conventions.stack_volumes import is_helper, may_hold_data
 from h9s.errors import RefusedError
-from h9s.stacks.members import stack_of
+from h9s.stacks.members import service_of, stack_of
 from h9s.stacks.ports import published_ports
 
 _TRANSIENT = frozenset({"Event", "Lease", "ClaimSnapshot", "ClaimRestore"})
@@ -33,9 +34,12 @@ BINDING = (
 )
 
 
-def select(saved: Sequence[ApiObject], spec: BackupRestoreSpec, remarks: list[str]) -> list[ApiObject]:
+def select(
+    saved: Sequence[ApiObject], spec: BackupRestoreSpec, remarks: list[str], taken: Container[str] = ()
+) -> list[ApiObject]:
     """The objects that are asked for, and those of the cluster's own that they need, in the order in which
-    they can be created. `saved`: those of the namespace and the cluster's own. Raises RefusedError."""
+    they can be created. `saved`: those of the namespace and the cluster's own. `taken`: the claims
+    whose files the backup has. Raises RefusedError."""
     inside = [each for each in saved if each.metadata.namespace]
     if spec.claim_name:
         claims = (each for each in inside if isinstance(each, volumes_pb2.PersistentVolumeClaim))
@@ -52,6 +56,13 @@ def select(saved: Sequence[ApiObject], spec: BackupRestoreSpec, remarks: list[st
     selecting = {
         each.metadata.name for each in inside if isinstance(each, services_pb2.Service) and each.spec.selector
     }
+    if spec.copy_to:
+        folders = [
+            it
+            for it in inside
+            if isinstance(it, volumes_pb2.PersistentVolumeClaim) and it.metadata.name in taken
+        ]
+        inside = [_with_copied_folders(each, folders) for each in inside]
     chosen = []
     for each in inside:
         if _comes_by_itself(each, selecting):
@@ -64,6 +75,16 @@ def select(saved: Sequence[ApiObject], spec: BackupRestoreSpec, remarks: list[st
     kinds = {(kind_of(each).group, kind_of(each).kind) for each in chosen}
     outside = (each for each in saved if not each.metadata.namespace)
     return sorted((*chosen, *(each for each in outside if _is_needed(each, spec, names, kinds))), key=_order)
+
+
+def _with_copied_folders(obj: ApiObject, claims: Sequence[volumes_pb2.PersistentVolumeClaim]) -> ApiObject:
+    """A stack's workload with the copy's volumes in place of the original's host folders."""
+    for claim in (each for each in claims if host_folders.is_for(each, obj.metadata.labels)):
+        if host_folders.is_adopted(claim) or service_of(obj) not in host_folders.services_apart(claim):
+            obj = copy.deepcopy(obj)
+            for spec in _pod_specs(obj):
+                host_folders.mount_adopted(spec, claim)
+    return obj
 
 
 def _comes_by_itself(obj: ApiObject, selecting: set[str]) -> bool:

@@ -117,7 +117,8 @@ class Restoration:
         chosen: Sequence[ApiObject] = [*state.of(PersistentVolumeClaim), *state.of(LoadedImage)]
         if spec.namespace:
             saved = await asyncio.to_thread(list, state.objects("", spec.namespace))
-            chosen = objects.select(saved, spec, self._steps)
+            taken = {it.name for it in self._backup.status.parts if it.namespace == spec.namespace}
+            chosen = objects.select(saved, spec, self._steps, taken)
         present = await self._present(chosen)
         plan = await asyncio.to_thread(Plan, self._restore, self._backup, state, chosen, present)
         self._steps[:0] = plan.steps

@@ -14,7 +14,7 @@ from h9s.api import host_folders, pods, storage
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.conventions.stack_volumes import IMAGE_VOLUMES
-from h9s.conventions.untied_paths import has_one_pod
+from h9s.conventions.untied_paths import has_one_pod, names_its_node
 from h9s.errors import AdmissionError, ForbiddenError, RefusedError
 from h9s.stacks import ties
 from h9s.stacks.members import Stack, Workload, service_of, stack_of
@@ -63,9 +63,7 @@ class HostFolders:
                 raise
             return self._untied(f"you may not look for it ({error.message})")
         paths = {path for pod in asked.values() for path in host_folders.data_paths(pod.spec)}
-        shared = ties.shared_paths(found, paths, [it for it in paths if self._was_shared(it)])
-        # A node that is away may be the one with the local folder.
-        shared = {it for it in shared if it in found.shared_paths or not self._claim_for(it)}
+        shared = self._shared(found, paths)
         self._mark(shared)
         tied = [each for each in self._claims if host_folders.is_tie(each)]
         freed = [each for each in tied if _is_freed(each, paths, shared)]
@@ -139,8 +137,28 @@ class HostFolders:
             node=nodes.pop() if len(nodes) == 1 else "",
         )
 
-    def _claim_for(self, path: str) -> bool:
-        return any(host_folders.is_inside(path, host_folders.folder_of(each)) for each in self._claims)
+    def _shared(self, found: FindFoldersResponse, paths: Collection[str]) -> set[str]:
+        """The paths that tie nothing. One node with a network file system is enough, since another may be
+        its server; but a tie ends only if its own node has one."""
+        nodes, shared = ties.Nodes(found), set()
+        for path in paths:
+            remote = nodes.having(host_folders.ON_NETWORK, [path])
+            if (claim := self._claim_for(path)) is not None:
+                is_remote = host_folders.node_of(claim) in remote
+            else:
+                is_remote = bool(
+                    remote or (self._was_shared(path) and nodes.having(host_folders.UNKNOWN, [path]))
+                )
+            is_labelled = any(
+                host_folders.is_shared(path, it.metadata.annotations) for it in self._wanted.values()
+            )
+            shared |= {path} if is_remote or is_labelled or path in found.shared_paths else set()
+        return shared
+
+    def _claim_for(self, path: str) -> PersistentVolumeClaim | None:
+        return next(
+            (it for it in self._claims if host_folders.is_inside(path, host_folders.folder_of(it))), None
+        )
 
     def _was_shared(self, path: str) -> bool:
         return any(host_folders.is_shared(path, it.metadata.annotations) for it in self._deployed.values())
@@ -179,8 +197,9 @@ class HostFolders:
 
 
 def written_paths(objects: Iterable[ApiObject]) -> list[str]:
-    """The folders of machines that services with one pod write to."""
-    specs = (each.spec.template.spec for each in objects if isinstance(each, Workload) and has_one_pod(each))
+    """The folders of machines that services write to which have one pod, and do not name its node."""
+    single = (each for each in objects if isinstance(each, Workload) and has_one_pod(each))
+    specs = (each.spec.template.spec for each in single if not names_its_node(each.spec.template.spec))
     return sorted(
         {path for spec in specs for path, writes in host_folders.data_paths(spec).items() if writes}
     )
@@ -193,12 +212,15 @@ def _is_freed(claim: PersistentVolumeClaim, paths: Collection[str], shared: Coll
 
 def _doubts(found: FindFoldersResponse, shared: Collection[str]) -> list[str]:
     nodes, doubts = ties.Nodes(found), []
-    for path in sorted(set(shared) - set(found.shared_paths)):
-        if lacking := nodes.having(host_folders.MISSING, [path]) | nodes.having(host_folders.EMPTY, [path]):
+    for path in sorted(it for it in shared if nodes.having(host_folders.ON_NETWORK, [it])):
+        # One machine with files of its own may be the server.
+        filled = nodes.having(host_folders.FILLED, [path])
+        lacking = nodes.having(host_folders.MISSING, [path]) | nodes.having(host_folders.EMPTY, [path])
+        if lacking := lacking | (filled if len(filled) > 1 else set()):
             names = ", ".join(sorted(lacking))
             doubts.append(
                 f"{path} is on a network file system, but not on {names}: mount it there too, or a pod may"
-                " start on an empty folder"
+                " start without the files"
             )
     return doubts + [
         f"another stack has moved files of {path} into a volume: this one sees them as they were before"

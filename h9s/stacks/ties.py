@@ -14,7 +14,7 @@ from h9s._pb.host_folders_pb2 import FindFoldersResponse, HostFolder
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import backups, host_folders, storage
-from h9s.api.host_folders import EMPTY, FILLED, ON_NETWORK, UNKNOWN, is_inside
+from h9s.api.host_folders import EMPTY, FILLED, UNKNOWN, is_inside
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.stacks import STACK_LABEL
 from h9s.conventions.stack_volumes import new_claim
@@ -121,19 +121,6 @@ class Nodes:
         return min(names, key=lambda it: (it not in self.names or not self._by_name[it].takes_pods, it))
 
 
-def shared_paths(found: FindFoldersResponse, paths: Iterable[str], earlier: Collection[str]) -> set[str]:
-    """Those that tie nothing. One node with a network file system is enough, since another may be its
-    server. `earlier`: those that were shared, which stay so while a node is away."""
-    nodes = Nodes(found)
-    return {
-        path
-        for path in paths
-        if path in found.shared_paths
-        or nodes.having(ON_NETWORK, [path])
-        or (path in earlier and nodes.having(UNKNOWN, [path]))
-    }
-
-
 class Planner:
     """`claims`: those of the stack's folders that are not adopted. `may_lose`: a service may be sent to a
     node that lacks its files."""
@@ -179,6 +166,8 @@ class Planner:
         users = sorted((each for each in everybody if each.has_one_pod), key=lambda it: not it.writes(path))
         before = {each.name: self._node_before(each, path, earlier) for each in users}
         homes = {each.name: before[each.name] for each in users if self._may_stay(each, before[each.name])}
+        if earlier and self._has_left(path, users, set(homes.values())):
+            homes = {}
         moved = [each for each in users if before[each.name] and each.name not in homes and each.writes(path)]
         leading = [each for each in users if each.writes(path)] or (users if earlier else [])
         settled = [homes[each.name] for each in leading if each.name in homes]
@@ -214,6 +203,13 @@ class Planner:
                     or running
                 )
         return running
+
+    def _has_left(self, path: str, users: Sequence[Service], homes: set[str]) -> bool:
+        """Whether somebody has carried the files to another machine while no service ran."""
+        written = {it for each in users for it in each.paths_in(path) if each.paths[it]}
+        filled, unknown = self._nodes.having(FILLED, written), self._nodes.having(UNKNOWN, written)
+        is_stopped = not any(each.node for each in users)
+        return is_stopped and homes.isdisjoint(filled | unknown) and bool(filled & self._candidates(users)[0])
 
     def _may_stay(self, service: Service, node: str) -> bool:
         """A placement that allows no node at all may wait for a machine to join."""
@@ -389,15 +385,14 @@ class Planner:
                     f" {_CHOOSE.format(folder.node)}"
                 )
         written = {it for each in folder.joined for it in each.paths_in(path) if each.paths[it]}
-        others = self._nodes.having(FILLED, written) - {folder.node, *folder.apart.values()}
-        has_run = any(each.had(path) for each in folder.joined) and folder.node in self._nodes.names
-        if (
-            others
-            and has_run
-            and not folder.earlier
-            and not self._nodes.are_one({*others, folder.node}, written)
-        ):
-            warnings.append(f"{path} also has files on {_listed(others)}, which its services do not see")
+        filled = self._nodes.having(FILLED, written)
+        others = filled - {folder.node, *folder.apart.values()}
+        if others and folder.node in self._nodes.names and any(each.had(path) for each in folder.joined):
+            is_empty = folder.node not in filled | self._nodes.having(UNKNOWN, written)
+            if (is_empty or not folder.earlier) and not self._nodes.are_one({*others, folder.node}, written):
+                warnings.append(
+                    f"{path} has files on {_listed(others)}, which its services on {folder.node} do not see"
+                )
 
     def _is_placed_apart(self, service: Service, folder: _Folder) -> bool:
         """As the members of a database cluster are, each with the same path on a machine of its own."""

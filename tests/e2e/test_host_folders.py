@@ -65,6 +65,7 @@ def nodes(site):
 def test_a_restore_fills_only_an_empty_folder_and_the_services_follow_it(site, folder):
     site.namespace = "notes"
     text = compose(writer=f"{folder}:/mnt", saver=f"{folder}/part:/mnt:ro")
+    assert "all would be well" in site.run("stack deploy --plan -c - notes", stdin=text).output
     site.ok("stack deploy -c - notes", stdin=text)
     (home,) = nodes(site)
     (other,) = {"n1", "n2"} - {home}
@@ -104,6 +105,14 @@ def test_a_move_adopts_the_folder_and_leaves_it_as_it_was(site, folder):
     (other,) = {"n1", "n2"} - {home}
     site.ok("backup create before")
 
+    site.ok("backup restore before --as copy")
+    site.namespace = "copy"
+    site.ok("rollout status deployment/writer")
+    assert (
+        site.ok("exec deployment/writer -- sh -c", "echo -n ! >>/mnt/part/note; cat /mnt/part/note")
+        == "monday!"
+    )
+
     site.namespace = "spy"
     site.ok("stack deploy -c - spy", stdin=compose(reader=f"{folder}/part:/mnt"))
     site.namespace = "shop"
@@ -113,6 +122,7 @@ def test_a_move_adopts_the_folder_and_leaves_it_as_it_was(site, folder):
 
     site.namespace = "shop"
     site.ok(f"volume snapshot {host_folders.claim_name(str(folder))} early")
+    assert "adopt it first" in site.fails(f"volume push {host_folders.claim_name(str(folder))} {folder}")
     assert "never replaces" in site.fails("volume restore early")
     assert f"the folder {folder} stays on node {home}" in site.ok(f"volume move {folder} --node {other}")
     block_until(lambda: nodes(site) == {other} and len(running_pods(site)) == 2)

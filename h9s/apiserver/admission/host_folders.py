@@ -71,6 +71,11 @@ def _add(spec: PodSpec, claim: PersistentVolumeClaim) -> None:
 
 def warning(new: ApiObject, old: ApiObject | None, keys: ReadWriteSet) -> str:
     """About data that the object's next pod may not find, unless `old` had the same; "" if there is none."""
+    if isinstance(new, StorageClass) and (setting := new.metadata.annotations.get(host_folders.SHARED)):
+        if new.metadata.name != storage.LOCAL_PATH_CLASS:
+            return f"{host_folders.SHARED} acts only on the class {storage.LOCAL_PATH_CLASS}"
+        if not all(each.strip().startswith("/") and "*" not in each for each in setting.split(",")):
+            return f"{host_folders.SHARED} takes absolute paths without patterns, separated by commas"
     paths = _untied(new, keys)
     if not paths or (old is not None and paths <= _untied(old, keys)):
         return ""

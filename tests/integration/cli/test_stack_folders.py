@@ -101,6 +101,7 @@ def test_a_shared_prefix_ties_nothing_and_frees_what_was_tied(howbectl, run):
     setting = """{apiVersion: storage.k8s.io/v1, kind: StorageClass, provisioner: h9s.io/local-path,
       volumeBindingMode: WaitForFirstConsumer,
       metadata: {name: local-path, annotations: {h9s.io/shared-paths: "/other, /pool/"}}}"""
+    assert "absolute paths" in howbectl("apply -f -", stdin=setting.replace("/other", "other")).stderr
     run("apply -f -", stdin=setting)
     freed = howbectl("stack deploy -d -c - pool", stdin=text)
     assert "persistentvolumeclaim/host-pool-notes pruned" in freed.lines

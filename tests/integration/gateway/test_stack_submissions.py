@@ -51,3 +51,15 @@ async def test_an_unknown_volume_is_refused_unless_its_claim_exists(https):
     (problem,) = await problems(https, share)
     assert problem.startswith("Warning 8 ")
     assert "services keep the volume" in problem
+
+
+async def test_a_host_folder_is_tied_by_who_may_create_pods(https, client, gateway):
+    text = WEB.replace("shop", "default") + "    volumes: ['/srv/shop:/data']"
+    rules = [
+        {"apiGroups": ["*"], "resources": ["*"], "verbs": ["get", "list"]},
+        {"apiGroups": ["*"], "resources": ["namespaces", "deployments", "services"], "verbs": ["*"]},
+    ]
+    async with user_with("deployer", https, client, gateway, rules=rules) as deployer:
+        (problem,) = await problems(deployer, text)
+        assert "has /srv/shop, you must be allowed to mount it" in problem
+    assert "created host-srv-shop" in await verbs(https, text)

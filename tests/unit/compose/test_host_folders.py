@@ -249,3 +249,25 @@ def test_what_a_node_says_of_a_path(tmp_path):
         ON_NETWORK,
         MISSING,
     ]
+
+
+async def test_a_tie_follows_files_that_were_carried_away_while_nothing_ran():
+    cluster = Cluster(n1=FILLED)
+    await cluster.deploy(app=WRITER)
+    cluster.states |= {"n1": EMPTY, "n2": FILLED}
+    cluster.ran_before({"app": WRITER}, app="n1")
+    assert await cluster.deploy(app=WRITER) == {"/srv/a": "n1"}
+    assert "has files on n2, which its services on n1 do not see" in cluster.warnings
+    cluster.members, cluster.pods = [], []
+    assert await cluster.deploy(app=WRITER) == {"/srv/a": "n2"}
+
+
+async def test_a_tie_ends_when_its_own_machine_has_the_folder_from_the_network_or_a_label_says_so():
+    cluster = Cluster(n1=FILLED)
+    await cluster.deploy(app=WRITER)
+    cluster.states["n2"] = ON_NETWORK
+    assert await cluster.deploy(app=WRITER) == {"/srv/a": "n1"}
+    cluster.states["n1"] = ON_NETWORK
+    assert await cluster.deploy(app=WRITER) == {}
+    labelled = WRITER | {"deploy": {"labels": {host_folders.SHARED: "/srv"}}}
+    assert await Cluster(n1=FILLED, n2=FILLED).deploy(app=labelled) == {}

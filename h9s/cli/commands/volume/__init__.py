@@ -18,7 +18,7 @@ from h9s._pb import meta_pb2
 from h9s._pb.core_pb2 import Pod, PodSpec
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec, ClaimSnapshot, ClaimSnapshotSpec
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import pods, replication, snapshots, storage
+from h9s.api import host_folders, pods, replication, snapshots, storage
 from h9s.cli.commands import delete, get
 from h9s.cli.commands.volume.orders import carry_out
 from h9s.cli.completion import complete_nodes
@@ -176,6 +176,12 @@ def push(
             each.metadata.name: each for each in (await client.list(PersistentVolumeClaim, namespace)).items
         }
         placement = on_node(node) if node else PodSpec()
+        if name in claims and host_folders.is_tie(claims[name]):
+            path = host_folders.folder_of(claims[name])
+            raise CommandError(
+                f"claim {name} is the folder {path} of its machine: copy the files there, or adopt it"
+                " first with `howbectl volume move`"
+            )
         if name in claims and is_file != (stack_volumes.IS_FILE in claims[name].metadata.annotations):
             raise CommandError(f"claim {name} holds a {'folder' if is_file else 'single file'}")
         if name not in claims:
