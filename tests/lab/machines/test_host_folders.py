@@ -10,7 +10,7 @@ from cluster.lab.bare.four_machines import join_commands
 from tests.lab.machines.support import installed_laboratory, print_journals
 from tests.waiting import TIMEOUT_SECONDS, block_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 
 SERVICE = {"image": "busybox", "pull_policy": "never", "restart": "always", "stop_grace_period": "0s"}
 
