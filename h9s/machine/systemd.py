@@ -27,6 +27,10 @@ _FURTHER_ORDER = (
     "After=drbd-graceful-shutdown.service drbd-graceful-down.service drbd-graceful-disconnect.service\n"
 )
 
+_LAST_SETTING = "TasksMax=infinity\n"
+#: An engine that starts many containers must not hold up heartbeats and Raft. Other services have 100.
+_WEIGHTS = "CPUWeight=500\nIOWeight=500\n"
+
 _SERVICE = """\
 [Unit]
 Description=h9s, a container orchestrator
@@ -49,7 +53,7 @@ TimeoutStopSec=60
 Delegate=yes
 LimitNOFILE=1048576
 TasksMax=infinity
-
+{weights}
 [Install]
 WantedBy=multi-user.target
 """
@@ -73,7 +77,9 @@ WantedBy=multi-user.target
 def units(*, program: Path, command: str) -> dict[str, str]:
     """Return the units by name. `command`: what the supervisor is started with, as in `h9s server`."""
     return {
-        SERVICE: _SERVICE.format(program=program, command=command, environment=Layout().environment),
+        SERVICE: _SERVICE.format(
+            program=program, command=command, environment=Layout().environment, weights=_WEIGHTS
+        ),
         SHUTDOWN_SERVICE: _SHUTDOWN_SERVICE.format(program=program, order=_FIRST_ORDER + _FURTHER_ORDER),
     }
 
@@ -95,12 +101,16 @@ def install(*, program: Path, command: str, directory: Path = UNIT_DIRECTORY) ->
 def update(directory: Path = UNIT_DIRECTORY) -> None:
     """Add what the units of an earlier version lack, since an upgrade does not write them again. Restarts
     nothing. Raises OSError, UsageError."""
-    path = directory / SHUTDOWN_SERVICE
-    text = path.read_text(encoding="utf-8") if path.exists() else ""
-    if _FIRST_ORDER in text and _FURTHER_ORDER not in text:
-        with replacing(path, sync="all", mode=ORDINARY) as file:
-            file.write(text.replace(_FIRST_ORDER, _FIRST_ORDER + _FURTHER_ORDER).encode())
-        systemctl("daemon-reload")
+    for name, old, new in (
+        (SHUTDOWN_SERVICE, _FIRST_ORDER, _FURTHER_ORDER),
+        (SERVICE, _LAST_SETTING, _WEIGHTS),
+    ):
+        path = directory / name
+        text = path.read_text(encoding="utf-8") if path.exists() else ""
+        if old in text and new not in text:
+            with replacing(path, sync="all", mode=ORDINARY) as file:
+                file.write(text.replace(old, old + new).encode())
+            systemctl("daemon-reload")
 
 
 def is_installed(directory: Path = UNIT_DIRECTORY) -> bool:

@@ -52,3 +52,13 @@ def test_an_upgraded_machine_gets_the_order_of_a_new_one_and_keeps_its_own_lines
     for _ in range(2):
         systemd.update(tmp_path)
     assert (unit.read_text(), called) == (new, [("daemon-reload",)])
+
+
+def test_an_upgraded_machine_gets_the_weights_of_a_new_one(tmp_path, monkeypatch):
+    monkeypatch.setattr(systemd, "systemctl", lambda *_: "")
+    new = units(program=Path("/usr/local/bin/h9s"), command="agent")["h9s.service"]
+    assert "\nCPUWeight=500\n" in new
+    unit = tmp_path / "h9s.service"
+    unit.write_text("".join(line for line in new.splitlines(keepends=True) if "Weight=" not in line))
+    systemd.update(tmp_path)
+    assert unit.read_text() == new
