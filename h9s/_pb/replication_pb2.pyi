@@ -221,6 +221,7 @@ class VolumeCopy(_message.Message):
     ADDRESS_FIELD_NUMBER: _builtins.int
     PUBLIC_KEY_FIELD_NUMBER: _builtins.int
     REPORT_FIELD_NUMBER: _builtins.int
+    FROM_ZEROS_FIELD_NUMBER: _builtins.int
     node_name: _builtins.str
     id: _builtins.str
     """Tells it from earlier copies on that node."""
@@ -234,6 +235,8 @@ class VolumeCopy(_message.Message):
     """Where its peer reaches it."""
     public_key: _builtins.str
     """Set when its files exist. The secret of the connection is derived from the keys of both copies."""
+    from_zeros: _builtins.bool
+    """It is the first copy, and has never had a peer. So a new one needs only the blocks that were written."""
     @_builtins.property
     def stale_since(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -250,10 +253,11 @@ class VolumeCopy(_message.Message):
         address: _builtins.str = ...,
         public_key: _builtins.str = ...,
         report: Global___CopyReport | None = ...,
+        from_zeros: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["report", b"report", "stale_since", b"stale_since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "attachment", b"attachment", "failure", b"failure", "id", b"id", "node_name", b"node_name", "public_key", b"public_key", "report", b"report", "stale_since", b"stale_since", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "attachment", b"attachment", "failure", b"failure", "from_zeros", b"from_zeros", "id", b"id", "node_name", b"node_name", "public_key", b"public_key", "report", b"report", "stale_since", b"stale_since", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -275,6 +279,9 @@ class CopyReport(_message.Message):
     FULL_AT_BYTES_FIELD_NUMBER: _builtins.int
     PERCENT_DONE_FIELD_NUMBER: _builtins.int
     SECONDS_LEFT_FIELD_NUMBER: _builtins.int
+    BYTES_LEFT_FIELD_NUMBER: _builtins.int
+    WAITING_FIELD_NUMBER: _builtins.int
+    SLOWDOWN_FIELD_NUMBER: _builtins.int
     attachment: _builtins.str
     """A random name for the time since DRBD got the copy's disk. Empty if DRBD does not have it."""
     connection: _builtins.str
@@ -290,6 +297,12 @@ class CopyReport(_message.Message):
     percent_done: _builtins.int
     """While the connection is SyncTarget (a resync) or VerifyS (a comparison)."""
     seconds_left: _builtins.int
+    bytes_left: _builtins.int
+    """What the target of a resync still needs."""
+    waiting: _builtins.bool
+    """Its resync or comparison waits until others on either node are done."""
+    slowdown: _builtins.int
+    """How often the peer is to halve the rate of a resync or comparison, because this node is busy."""
     def __init__(
         self,
         *,
@@ -303,10 +316,13 @@ class CopyReport(_message.Message):
         full_at_bytes: _builtins.int = ...,
         percent_done: _builtins.int = ...,
         seconds_left: _builtins.int = ...,
+        bytes_left: _builtins.int = ...,
+        waiting: _builtins.bool = ...,
+        slowdown: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachment", b"attachment", "connection", b"connection", "disk", b"disk", "full_at_bytes", b"full_at_bytes", "mounted", b"mounted", "peer_disk", b"peer_disk", "percent_done", b"percent_done", "problem", b"problem", "seconds_left", b"seconds_left", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachment", b"attachment", "bytes_left", b"bytes_left", "connection", b"connection", "disk", b"disk", "full_at_bytes", b"full_at_bytes", "mounted", b"mounted", "peer_disk", b"peer_disk", "percent_done", b"percent_done", "problem", b"problem", "seconds_left", b"seconds_left", "size_bytes", b"size_bytes", "slowdown", b"slowdown", "waiting", b"waiting"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -38,7 +38,13 @@ def with_link(record: ReplicatedVolume, link: str) -> ReplicatedVolume:
     """The peer opens the link. Only a primary that is proven and disconnected may close it."""
     changed = next_epoch(record)
     changed.status.link = link
-    return changed
+    return _with_peer_met(changed) if link == OPEN else changed
+
+
+def _with_peer_met(record: ReplicatedVolume) -> ReplicatedVolume:
+    for each in record.status.copies:
+        each.from_zeros = False
+    return record
 
 
 def created(record: ReplicatedVolume, node: str, public_key: str) -> ReplicatedVolume:
@@ -47,7 +53,7 @@ def created(record: ReplicatedVolume, node: str, public_key: str) -> ReplicatedV
     own = _copy(changed, node)
     own.public_key = public_key
     if node == record.status.primary and not record.status.formatted:
-        own.state = CURRENT
+        own.state, own.from_zeros = CURRENT, True
     return changed
 
 
@@ -57,7 +63,8 @@ def proven(record: ReplicatedVolume, node: str, attachment: str) -> ReplicatedVo
     found = _copy(changed, node)
     found.state, found.attachment = CURRENT, attachment
     found.ClearField("stale_since")
-    return changed
+    # An older howbelet opens the link without noting that.
+    return changed if node == record.status.primary else _with_peer_met(changed)
 
 
 def fenced(record: ReplicatedVolume, now: Timestamp) -> ReplicatedVolume:

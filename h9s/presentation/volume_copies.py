@@ -9,6 +9,7 @@ from h9s._pb.volumes_pb2 import PersistentVolume
 from h9s.api import replication, storage
 from h9s.presentation.columns.column import NONE
 from h9s.syntax.durations import human_duration
+from h9s.syntax.quantity import format_bytes
 
 
 def claim_of(record: ReplicatedVolume) -> str:
@@ -46,6 +47,11 @@ def state_of(record: ReplicatedVolume, copy: VolumeCopy, ready: Collection[str] 
     work = {"SyncTarget": "resync", "VerifyS": "comparison"}.get(report.connection)
     if ready is not None and copy.node_name not in ready:
         words.append("node not ready")
+    elif report.waiting and record.status.phase in (replication.REPLICATED, replication.DEGRADED):
+        words.append(
+            f"{'comparison' if report.disk == replication.UP_TO_DATE else 'resync'} waits for its turn"
+        )
+        words += [f"{format_bytes(report.bytes_left)} left"] if report.bytes_left else []
     elif work and not record.status.restored and (ready is not None or report == resync_of(record)):
         words.append(f"{work} {report.percent_done}%")
         words += [f"{human_duration(report.seconds_left)} left"] if report.seconds_left else []

@@ -12,7 +12,7 @@ from click.testing import CliRunner
 
 from cluster.sim.__main__ import main
 from cluster.sim.volumes import drbd
-from cluster.sim.volumes.drbd import Drbd
+from cluster.sim.volumes.drbd import Disk, Drbd
 from cluster.sim.volumes.faults import inject
 from cluster.sim.volumes.node import Copy, Node
 from cluster.sim.volumes.simulation import STORIES, Life, run_seed
@@ -26,7 +26,7 @@ from h9s.kubelet.replication.observed import Observed
 from tests.sim.test_seeds import CHUNKS
 
 LOSS = "confirmed write|second writer|last good copy"
-real_handle = Copy.handle
+real_handle, real_set_bitmap = Copy.handle, Disk.set_bitmap
 
 
 def always(answer: bool) -> Callable[..., bool]:
@@ -45,6 +45,11 @@ def write_only_news(own: Copy, device: Drbd) -> Generator[None, None, bool]:
     return (yield from real_handle(own, device))
 
 
+def keep_generation(disk: Disk, generation: int) -> None:
+    if disk.bitmap != drbd.ZEROS:
+        real_set_bitmap(disk, generation)
+
+
 #: By rule: what takes it out, the story that needs it, and what then goes wrong.
 MUTATIONS: dict[str, tuple[tuple[object, str, Any], str, str]] = {
     "is_proven": ((decide, "is_proven", was_ever_proven), "own-disk", LOSS),
@@ -60,6 +65,7 @@ MUTATIONS: dict[str, tuple[tuple[object, str, Any], str, str]] = {
     "the handler always writes": ((Copy, "handle", write_only_news), "late-proof", LOSS),
     "kill before thaw": ((Node, "kill_pod", always(False)), "deposed", LOSS),
     "freeze without data": ((drbd, "RESOURCE_OPTIONS", ()), "disk-and-link", LOSS),
+    "a resync ends the count from zeros": ((Disk, "set_bitmap", keep_generation), "misled-replacement", LOSS),
     "undo": ((undo, "ReplicatedVolume", None), "undo", "converge"),
 }
 

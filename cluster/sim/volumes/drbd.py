@@ -29,6 +29,8 @@
 14. A target is Outdated, then Inconsistent, then UpToDate with exactly the source's data. The source hears of
     the end later. Until the bitmaps are exchanged, it confirms writes alone.
 15. Only copies that were given the same addresses and secret connect.
+16. If both bitmaps count from the same generation, an Inconsistent disk gets only the blocks that are marked
+    in them. The source's bitmap gets another generation before any mark is cleared.
 
 It has no flushes, which h9s keeps from DRBD: see `h9s.kubelet.replication.stack`.
 """
@@ -48,7 +50,7 @@ from h9s.kubelet.replication.observed import STAND_ALONE, Device
 DISKLESS, UNKNOWN = "Diskless", "DUnknown"
 WAITING, GREETING = "WFConnection", "WFReportParams"
 _BEHIND = (INCONSISTENT, OUTDATED)
-_JUST_CREATED = -1
+_JUST_CREATED, ZEROS = -1, -2
 
 
 @dataclass(eq=False)
@@ -63,6 +65,8 @@ class Disk:
     current: int = _JUST_CREATED
     bitmap: int = 0
     history: tuple[int, int] = (0, 0)
+    #: The writes that no peer was sent. Only a resync from `ZEROS` goes by them; any other gets all.
+    marked: frozenset[int] = frozenset()
 
     def set_bitmap(self, generation: int) -> None:
         """The one before becomes history."""
@@ -110,10 +114,18 @@ class Drbd:
         self.inbox: deque[Callable[[Drbd], None]] = deque()
         self._outbox: deque[Callable[[Drbd], None]] = deque()
         self.pending: list[Write] = []
+        self._sends_all, self._is_paused = True, False
 
     def shown(self) -> Device:
         """As in /proc/drbd."""
-        return Device(self.connection, self.is_primary, self.state, self.peer_state, self.is_frozen)
+        return Device(
+            self.connection,
+            self.is_primary,
+            self.state,
+            self.peer_state,
+            self.is_frozen,
+            is_paused=self._is_paused,
+        )
 
     @property
     def is_abandoned(self) -> bool:
@@ -168,6 +180,7 @@ class Drbd:
             self.pending.append(write)
             self._send(write)
         else:
+            self.disk.marked |= {number} & self.disk.writes
             done(write.is_on_disk)
 
     def _store(self, number: int) -> bool:
@@ -294,6 +307,7 @@ class Drbd:
             self.disconnect(WAITING)
             return
         self.is_frozen = self._owes_generation = False
+        self._sends_all = not self.disk.bitmap == said.disk.bitmap == ZEROS
         if not direction or self.state == DISKLESS:
             states = (self.state, said.state)
             self._change("Connected", *(UP_TO_DATE if s in (CONSISTENT, OUTDATED) else s for s in states))
@@ -307,20 +321,9 @@ class Drbd:
 
     # -- resyncs
 
-    def skip_first_resync(self) -> bool:
-        """`drbdsetup new-current-uuid --clear-bitmap`. Returns whether it has succeeded."""
-        generation = self._host.new_number()
-
-        def declare(side: Drbd) -> None:
-            if side.state != DISKLESS:
-                side.disk.current = generation
-                side._change("", UP_TO_DATE, UP_TO_DATE)
-
-        if self.connection != "Connected" or self.disk.current != _JUST_CREATED or self.state == DISKLESS:
-            return False
-        declare(self)
-        self._outbox.append(declare)
-        return True
+    def pause(self, *, is_paused: bool) -> None:
+        """`drbdsetup pause-sync` or `resume-sync`. A paused target keeps the name SyncTarget here."""
+        self._is_paused = is_paused
 
     def _begin_as_source(self) -> None:
         if self.connection == "WFBitMapS":
@@ -333,18 +336,25 @@ class Drbd:
             self._host.before_overwriting(self.disk, source)
             self.disk.current, self.disk.bitmap = generation, 0
             self._change("SyncTarget", INCONSISTENT)
+            self.inbox.append(Drbd._ask_for_blocks)
+
+    def _ask_for_blocks(self) -> None:
+        if self.connection == "SyncTarget" and self._is_paused:
+            self.inbox.append(Drbd._ask_for_blocks)
+        elif self.connection == "SyncTarget":
             self._outbox.append(Drbd._send_blocks)
 
     def _send_blocks(self) -> None:
         if self.connection == "SyncSource":
-            source = replace(self.disk)
-            self._outbox.append(lambda peer: peer._end_as_target(source))
+            source, sends_all = replace(self.disk), self._sends_all
+            self.disk.marked = frozenset()
+            self._outbox.append(lambda peer: peer._end_as_target(source, gets_all=sends_all))
 
-    def _end_as_target(self, source: Disk) -> None:
+    def _end_as_target(self, source: Disk, *, gets_all: bool) -> None:
         if self.connection == "SyncTarget":
             source.set_bitmap(0)
-            self.disk.writes, self.disk.current = source.writes, source.current
-            self.disk.history = source.history
+            self.disk.writes = source.writes if gets_all else self.disk.writes | source.marked
+            self.disk.current, self.disk.history = source.current, source.history
             self._change("Connected", UP_TO_DATE)
             self._outbox.append(Drbd._end_as_source)
 

@@ -21,6 +21,8 @@ FAULTS = (
     *("power", "blackout", "shutdown", "howbelet", "handlers", "disk", "files"),
     *("isolation", "link", "one-way", "store", "majority", "late", "answers", "watch"),
     *("cordon", "move", "grow", "restore", "undo"),
+    # The node creates copies as an older howbelet does; or from zeros in any case; or its resyncs wait.
+    *("old", "misled", "turn"),
 )
 
 

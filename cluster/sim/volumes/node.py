@@ -8,10 +8,10 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, cast
 
-from cluster.sim.volumes.drbd import Disk, Drbd
+from cluster.sim.volumes.drbd import ZEROS, Disk, Drbd
 from cluster.sim.volumes.world import Activity, Data, Records, ViolationError, World
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api.replication import UP_TO_DATE, copy_on, current_nodes
+from h9s.api.replication import INCONSISTENT, UP_TO_DATE, copy_on, current_nodes
 from h9s.kubelet.replication import decide
 from h9s.kubelet.replication.observed import (
     MAY_HANG,
@@ -206,7 +206,8 @@ class Copy:
             node.devices(),
             is_listed=node.watched is not None,
             is_leaving=node.is_leaving and not self.world.has("farewell", node.name),
-            resyncs=0,
+            must_wait=self.world.has("turn", node.name),
+            slowdown=0,
         )
         return self.worker.seen
 
@@ -259,7 +260,7 @@ class Copy:
     def _change_files(self, step: Step, record: ReplicatedVolume) -> bool:
         if step is Step.CREATE and (own := copy_on(record, self.node.name)):
             self.files = Files(own.id, "key", record, record.spec.size_bytes)
-            self.disk, self.exists = Disk(), True
+            self.disk, self.exists = self._new_disk(record), True
             self.data.disks.append(self.disk)
             return True
         assert self.files is not None
@@ -277,6 +278,15 @@ class Copy:
             self.device, name = Drbd(self.disk, self), f"t{self.new_number()}"
             self.attachment = Attachment(name, self.data.name, self.files.copy_id, self.files.note.spec.port)
         return True
+
+    def _new_disk(self, record: ReplicatedVolume) -> Disk:
+        name = self.node.name
+        is_first = record.status.primary == name
+        is_misled = self.world.has("misled", name) and not is_first
+        if self.world.has("old", name) or not (decide.begins_from_zeros(record, name) or is_misled):
+            return Disk()
+        state = UP_TO_DATE if is_first else INCONSISTENT
+        return Disk(state=state, is_peer_outdated=is_first, current=self.new_number(), bitmap=ZEROS)
 
     def _configure(self, step: Step, seen: Observed, record: ReplicatedVolume) -> Generator[None, None, bool]:
         device, attachment = self.device, self.attachment
@@ -300,8 +310,8 @@ class Copy:
                 device.disconnect()
                 yield
                 self.forget_device()
-            case Step.SKIP_FIRST_RESYNC:
-                return device.skip_first_resync()
+            case Step.PAUSE_RESYNC | Step.RESUME_RESYNC:
+                device.pause(is_paused=step is Step.PAUSE_RESYNC)
             case Step.PROMOTE | Step.FORCE_PROMOTE:
                 has_leave = decide.is_alone(seen, record)
                 promotion = self._promote(device, force=step is Step.FORCE_PROMOTE, has_leave=has_leave)
@@ -318,7 +328,7 @@ class Copy:
                     yield
                     part()
             case Step.LIMIT_RATE:
-                self.attachment = replace(attachment, resync_rate=record.spec.resync_bytes_per_second)
+                self.attachment = replace(attachment, resync_rate=decide.resync_rate(seen, record))
             case _:
                 raise ViolationError(f"{self.data.name}: there is no reason to {step.value}")
         return True

@@ -106,7 +106,8 @@ def _about_peer(observed: ObservedVolume, own: VolumeCopy, peer: VolumeCopy | No
     if peer is None or peer.failure:
         return _without_node(observed, "no other node can take one") or "a new one is about to be made"
     if own.report.connection in CONNECTED:
-        return f"the one on {peer.node_name} is catching up"
+        doing = "waits for its turn to catch up" if peer.report.waiting else "is catching up"
+        return f"the one on {peer.node_name} {doing}"
     if peer.state == CURRENT or not observed.is_ready(peer.node_name):
         is_overdue = copies.seconds_until_replacement(observed) == 0
         why = _without_node(observed, ", and no other node can take its place") if is_overdue else ""

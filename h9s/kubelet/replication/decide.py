@@ -32,7 +32,9 @@ from h9s.api.replication import (
     peer_of,
 )
 from h9s.conventions import volume_records as records
+from h9s.kubelet.replication import turns
 from h9s.kubelet.replication.observed import (
+    FEEDING,
     NO_DISK,
     RESYNCING,
     STAND_ALONE,
@@ -49,7 +51,6 @@ Action: TypeAlias = Step | Commit | None
 #: How long a new volume waits for its second copy, and a frozen one for its handler.
 TIMEOUT_SECONDS = 20.0
 _MAX_REFUSALS = 8
-_COMPARE_SECONDS = 7 * 24 * 3600
 _DISK_ERROR = "its disk has failed"
 
 
@@ -122,7 +123,8 @@ def _tend_copy(seen: Observed, record: ReplicatedVolume, group: Sequence[Observe
     if attachment is not None and (attachment.is_deposed or (seen.device.is_primary and not is_primary)):
         return _stop(seen)
     if not seen.copy_id and not own.public_key:
-        return Step.CREATE
+        # Only the first copy can say how a second one has to begin.
+        return Step.CREATE if is_primary or any(each.public_key for each in record.status.copies) else None
     if why := _failure(seen, record, own):
         return _fail(seen, record, seen.node, why)
     if _damage(seen) and attachment is None:
@@ -138,6 +140,13 @@ def _tend_copy(seen: Observed, record: ReplicatedVolume, group: Sequence[Observe
         return Step.DISCONNECT
     action = _lead(seen, record, attachment) if is_primary else _follow(seen, record, own, group)
     return action or _keep_up(seen, record, attachment)
+
+
+def begins_from_zeros(record: ReplicatedVolume, node: str) -> bool:
+    """Whether CREATE gives the copy the metadata of `metadata.from_zeros`. Otherwise it gets all blocks."""
+    if node == record.status.primary:
+        return not record.status.formatted
+    return any(each.from_zeros for each in record.status.copies)
 
 
 def may_remove(seen: Observed, record: ReplicatedVolume) -> bool:
@@ -190,13 +199,23 @@ def _connect(seen: Observed, record: ReplicatedVolume) -> Action:
 
 
 def resync_rate(seen: Observed, record: ReplicatedVolume) -> int:
-    """The volume's share of the node's limit, in bytes a second."""
-    return record.spec.resync_bytes_per_second // max(seen.resyncs, 1)
+    """What LIMIT_RATE sets, in bytes a second; 0: the volume's own limit. DRBD passes a rate on to the peer,
+    so each resync or comparison sets it anew, and takes it back at its end."""
+    if seen.device.connection not in RESYNCING:
+        return 0
+    if seen.must_wait:
+        # DRBD cannot pause a comparison.
+        return 1
+    peer = peer_of(record, seen.node)
+    slowdown = max(seen.slowdown, peer.report.slowdown if peer is not None else 0)
+    return max(record.spec.resync_bytes_per_second >> slowdown, 1)
 
 
 def _keep_up(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> Action:
-    sets_pace = seen.device.connection in RESYNCING
-    if sets_pace and attachment.resync_rate != resync_rate(seen, record):
+    device = seen.device
+    if device.is_paused != (seen.must_wait and device.connection in ("SyncTarget", "PausedSyncT")):
+        return Step.RESUME_RESYNC if device.is_paused else Step.PAUSE_RESYNC
+    if attachment.resync_rate != resync_rate(seen, record):
         return Step.LIMIT_RATE
     return Step.GROW_FILE if seen.files and seen.files.size_bytes < record.spec.size_bytes else None
 
@@ -255,9 +274,10 @@ def _promote(seen: Observed, record: ReplicatedVolume) -> Action:
         return Step.PROMOTE
     if status.formatted:
         return Step.FORCE_PROMOTE if status.forced else None
-    if device.is_connected:
-        return Step.SKIP_FIRST_RESYNC if device.peer_disk == INCONSISTENT else None
-    return Step.FORCE_PROMOTE if len(status.copies) == 1 or seen.waited > TIMEOUT_SECONDS else None
+    if device.is_connected and device.peer_disk != INCONSISTENT:
+        return None
+    # An older howbelet has created the copy.
+    return Step.FORCE_PROMOTE if is_disconnected(seen) else Step.DISCONNECT
 
 
 def is_alone(seen: Observed, record: ReplicatedVolume) -> bool:
@@ -288,7 +308,9 @@ def _serve(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> 
         changed.status.forced = False
         return _commit(changed)
     if not status.formatted:
-        return Step.FORMAT
+        # Pods should begin with two copies. A peer that comes later gets only what they have written.
+        is_time = len(status.copies) == 1 or seen.device.is_level or seen.waited > TIMEOUT_SECONDS
+        return Step.FORMAT if is_time else None
     if not seen.is_mounted:
         return Step.MOUNT
     if seen.needs_repair:
@@ -296,6 +318,9 @@ def _serve(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> 
     is_idle = seen.device.is_level and seen.device.connection == "Connected"
     grown = {each.node_name for each in status.copies if each.report.size_bytes >= size}
     is_alone = not seen.device.is_connected and current_nodes(record) == [seen.node]
+    if status.size_bytes < size and seen.device.connection == "VerifyS" and len(grown) == 2:
+        # DRBD cannot grow meanwhile, and a comparison may take hours.
+        return Step.STOP_COMPARISON
     if status.size_bytes < size and ((is_idle and len(grown) == 2) or (is_alone and seen.node in grown)):
         return Step.GROW_VOLUME
     return _compare(seen, record, attachment) if is_idle and len(current_nodes(record)) == 2 else None
@@ -310,8 +335,7 @@ def _compare(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -
         result.differing_bytes, result.requested = seen.device.out_of_sync_bytes, False
         result.time.seconds = max(seen.now.seconds, last.time.seconds + 1)
         return _commit(changed)
-    age = seen.now.seconds - (last.time.seconds or record.metadata.creation_timestamp.seconds)
-    return Step.COMPARE if last.requested or (age > _COMPARE_SECONDS and not seen.resyncs) else None
+    return Step.COMPARE if turns.is_comparison_due(record, seen.now.seconds) and not seen.must_wait else None
 
 
 def after(step: Step, record: ReplicatedVolume, size_bytes: int) -> Commit:
@@ -387,7 +411,12 @@ def report(seen: Observed, *, problem: str = "", full_at_bytes: int = 0) -> Comm
             found.connection = device.connection if device.is_connected else "Unconnected"
             found.disk, found.peer_disk = device.disk, device.peer_disk
             found.percent_done, found.seconds_left = device.percent_done, device.seconds_left
-            found.full_at_bytes = full_at_bytes
+            found.full_at_bytes, found.waiting = full_at_bytes, seen.must_wait
+            if device.connection in ("SyncTarget", "PausedSyncT"):
+                # In whole mebibytes, so that it seldom changes during a pause.
+                found.bytes_left = device.out_of_sync_bytes >> 20 << 20
+            elif device.connection in FEEDING and device.connection != "PausedSyncS":
+                found.slowdown = seen.slowdown
         if own.report.disk == INCONSISTENT and found.disk in ("", *NO_DISK):
             # A person who promotes it must learn that it is half resynced.
             found.disk = INCONSISTENT

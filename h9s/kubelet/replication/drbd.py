@@ -47,7 +47,7 @@ NET_OPTIONS = (
 _SLOWEST, _FASTEST = 250, 4 << 20
 
 _MINOR = re.compile(r"^ *(\d+): cs:", re.MULTILINE)
-_STATE = re.compile(r"(\w+) ro:(\w+)/\w+ ds:(\w+)/(\w+) . ([rs]).*\n.* oos:(\d+)")
+_STATE = re.compile(r"(\w+) ro:(\w+)/\w+ ds:(\w+)/(\w+) . ([rs])..(.).*\n.* oos:(\d+)")
 _PROGRESS = re.compile(r"ed: *(\d+)\.\d%.*\n\s*finish: (\d+):(\d+):(\d+)")
 _RETRY_SECONDS = 1.0
 
@@ -74,13 +74,12 @@ def _device(text: str) -> Device:
     if (state := _STATE.match(text)) is None:
         # "Unconfigured" is a secondary with neither disk nor peer.
         return Device()
-    connection, role, disk, peer_disk, flow, kibibytes = state.groups()
+    connection, role, disk, peer_disk, flow, pause, kibibytes = state.groups()
     progress = _PROGRESS.search(text) if connection in RESYNCING else None
     percent, hours, minutes, seconds = map(int, progress.groups()) if progress else (0, 0, 0, 0)
     left = hours * 3600 + minutes * 60 + seconds
-    return Device(
-        connection, role == "Primary", disk, peer_disk, flow == "s", int(kibibytes) << 10, percent, left
-    )
+    is_primary, is_frozen, unsent = role == "Primary", flow == "s", int(kibibytes) << 10
+    return Device(connection, is_primary, disk, peer_disk, is_frozen, unsent, percent, left, pause == "u")
 
 
 def devices() -> dict[int, Device]:

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import Counter, defaultdict
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections import defaultdict
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import NoReturn
@@ -24,12 +24,13 @@ from h9s.conventions.volume_records import awaited_nodes
 from h9s.errors import ConflictError, H9sError, InvalidError, NotFoundError
 from h9s.kubelet.containers.run_options import VolumeError
 from h9s.kubelet.context import NodeContext
-from h9s.kubelet.replication import decide
+from h9s.kubelet.replication import decide, turns
 from h9s.kubelet.replication.files import DATA
 from h9s.kubelet.replication.host import ReplicationHost
-from h9s.kubelet.replication.observed import RESYNCING, Commit, Observed, Step
+from h9s.kubelet.replication.observed import FEEDING, RESYNCING, Commit, Device, Observed, Step
 from h9s.kubelet.replication.snapshot import BlockSnapshot
 from h9s.kubelet.replication.steps import JOB
+from h9s.kubelet.replication.strain import Strain
 from h9s.kubelet.replication.users import VolumeUsers
 from h9s.kubelet.replication.worker import VolumeWorker
 
@@ -68,6 +69,7 @@ class ReplicationManager:
         #: Set and replaced after each round.
         self._round = asyncio.Event()
         self._is_leaving = False
+        self._strain = Strain(context.clock)
         self._places = {step: asyncio.Semaphore(count) for step, count in _AT_A_TIME.items()}
         #: By volume: held for the life of a snapshot.
         self._snapshots: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -89,11 +91,25 @@ class ReplicationManager:
             group.create_task(self._records.synced.wait()).add_done_callback(lambda _: self._changed.set())
             group.create_task(self._host.run(self._changed.set), name="DRBD")
             group.create_task(self._watch_filling(), name="volumes that fill up")
-            while True:
-                self._changed.clear()
-                self._run_round(group)
-                is_restless = any(each.is_restless for each in self._workers.values())
-                await is_set_within(self._changed, _RESTLESS_SECONDS if is_restless else _IDLE_SECONDS)
+            try:
+                while True:
+                    self._changed.clear()
+                    self._run_round(group)
+                    is_restless = any(each.is_restless for each in self._workers.values())
+                    seconds = _RESTLESS_SECONDS if is_restless else _IDLE_SECONDS
+                    latest = self._context.clock.monotonic() + seconds
+                    await is_set_within(self._changed, seconds)
+                    self._strain.note_delay(self._context.clock.monotonic() - latest)
+            finally:
+                await self._end_pauses()
+
+    async def _end_pauses(self) -> None:
+        """An older howbelet would never do that. Their rate stays the lowest."""
+        for worker in [each for each in self._workers.values() if each.seen.device.is_paused]:
+            try:
+                await worker.copy.carry_out(Step.RESUME_RESYNC, worker.seen)
+            except (H9sError, OSError) as error:
+                logger.warning("%s: its resync stays paused: %s", worker.copy.stack.resource, error)
 
     async def shut_down(self) -> None:
         """To be called when the pods have had their time to end. Hands volumes over, and detaches copies."""
@@ -247,21 +263,33 @@ class ReplicationManager:
 
     def _observe(self) -> None:
         devices = self._host.devices() if self._workers else {}
-        resyncs = sum(each.connection in RESYNCING for each in devices.values())
-        sources = self._sources() if resyncs else Counter()
+        waiting = self._waiting_for_turn(devices)
+        is_copying = any(each.connection in (*RESYNCING, *FEEDING) for each in devices.values())
+        slowdown = self._strain.slowdown() if is_copying else 0
         for name in self._host.fences.waiting_volumes() & self._workers.keys():
             self._workers[name].keep_waiting()
         for name, worker in list(self._workers.items()):
-            stored, is_listed = self._records.get("", name), self._records.has_synced
-            sharing = max(resyncs, sources[stored.status.primary] if stored is not None else 0)
-            worker.observe(stored, devices, is_listed=is_listed, is_leaving=self._is_leaving, resyncs=sharing)
+            stored = self._records.get("", name)
+            worker.observe(
+                stored,
+                devices,
+                is_listed=self._records.has_synced,
+                is_leaving=self._is_leaving,
+                must_wait=name in waiting,
+                slowdown=slowdown,
+            )
             if not (worker.seen.copy_id or worker.running or worker.hanging or self._is_named(stored)):
                 del self._workers[name]
 
-    def _sources(self) -> Counter[str]:
-        """How many resyncs each node feeds. Their targets set the pace, so they share its limit too."""
-        copies = (each for record in self._records.items() for each in record.status.copies)
-        return Counter(each.node_name for each in copies if each.report.connection == "SyncSource")
+    def _waiting_for_turn(self, devices: Mapping[int, Device]) -> set[str]:
+        now = int(self._context.clock.wall())
+        own = filter(None, (self._records.get("", name) for name in self._workers))
+        # Most rounds need not read all records of the cluster.
+        if any(each.connection in RESYNCING for each in devices.values()) or any(
+            turns.is_comparison_due(each, now) for each in own
+        ):
+            return turns.waiting(self._records.items(), self._node, devices, now)
+        return set()
 
     def _run_round(self, tasks: asyncio.TaskGroup) -> None:
         self._observe()
@@ -342,7 +370,7 @@ class ReplicationManager:
         return has_removed
 
     async def _commit(self, commit: Commit, members: Sequence[VolumeWorker] = ()) -> None:
-        first = commit.records[0].metadata
+        first, began = commit.records[0].metadata, self._context.clock.monotonic()
 
         def has_changed() -> bool:
             stored = self._records.get("", first.name)
@@ -358,6 +386,7 @@ class ReplicationManager:
         else:
             if commit.news:
                 logger.warning("%s: %s", first.name, commit.news)
+        self._strain.note_delay(self._context.clock.monotonic() - began)
         await self._until(has_changed, 1.0)
         for each in members:
             each.running = None

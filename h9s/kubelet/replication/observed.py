@@ -13,7 +13,9 @@ from h9s.api.replication import CONNECTED, ESTABLISHED, UP_TO_DATE
 
 STAND_ALONE = "StandAlone"
 #: The connection of the side that sets the pace of a resync or a comparison.
-RESYNCING = ("SyncTarget", "VerifyS")
+RESYNCING = ("SyncTarget", "PausedSyncT", "VerifyS")
+#: And of the other side.
+FEEDING = ("SyncSource", "PausedSyncS", "VerifyT")
 #: DRBD's states of a disk that it has dropped.
 NO_DISK = ("Failed", "Diskless")
 
@@ -29,6 +31,8 @@ class Device(NamedTuple):
     out_of_sync_bytes: int = 0
     percent_done: int = 0
     seconds_left: int = 0
+    #: This side holds resyncs back. That outlasts a connection.
+    is_paused: bool = False
 
     @property
     def is_connected(self) -> bool:
@@ -59,6 +63,7 @@ class Attachment:
     users: tuple[str, ...] = ()
     #: The epoch in which COMPARE was done, and the seconds of `status.comparison.time` then.
     compared: tuple[int, ...] = ()
+    #: What LIMIT_RATE has set for the present resync or comparison; 0: nothing.
     resync_rate: int = 0
 
 
@@ -91,8 +96,10 @@ class Observed:
     waited: float = 0.0
     #: How often in a row DRBD has given up a connection by itself.
     refusals: int = 0
-    #: How many devices of the node resync or compare; or how many the primary feeds, if those are more.
-    resyncs: int = 0
+    #: It is not the turn of the resync or comparison whose pace this node sets.
+    must_wait: bool = False
+    #: How often the node wants their rate halved.
+    slowdown: int = 0
     #: The machine shuts down, and waits for no successor any more.
     is_leaving: bool = False
     now: Timestamp = field(default_factory=Timestamp)
@@ -133,7 +140,6 @@ class Step(enum.Enum):
     CONNECT = "connect to the peer"
     #: Always by force: an orderly end would let the primary go on without the handler.
     DISCONNECT = "disconnect from the peer"
-    SKIP_FIRST_RESYNC = "declare the two empty copies level"
     PROMOTE = "promote the copy"
     FORCE_PROMOTE = "promote the copy by force"
     DEMOTE = "demote the copy"
@@ -141,7 +147,11 @@ class Step(enum.Enum):
     #: Kills the users, then disconnects, drops the disk and thaws, so that all I/O fails.
     DEPOSE = "end all use of the copy"
     LIMIT_RATE = "limit the rate of the resync"
+    PAUSE_RESYNC = "pause the resync"
+    RESUME_RESYNC = "resume the resync"
     COMPARE = "compare the copies"
+    #: The next COMPARE begins anew.
+    STOP_COMPARISON = "stop the comparison"
     #: Ends by storing `formatted`.
     FORMAT = "make the file system"
     MOUNT = "mount the volume"

@@ -8,11 +8,12 @@ import random
 import socket
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
 from h9s.api.replication import CURRENT, copy_on, peer_of
-from h9s.kubelet.replication import decide, drbd, fencing, files
+from h9s.kubelet.replication import decide, drbd, fencing, files, metadata
 from h9s.kubelet.replication.drbd import StepError, run
 from h9s.kubelet.replication.files import CopyFiles
 from h9s.kubelet.replication.observed import Attachment, Files, Observed, Step, endpoints_of
@@ -24,7 +25,8 @@ JOB = "job-"
 _ENOUGH_BYTES = 10 << 30
 #: The steps that are one command of drbdsetup.
 _COMMANDS = {
-    Step.SKIP_FIRST_RESYNC: ("new-current-uuid", "--clear-bitmap"),
+    Step.PAUSE_RESYNC: ("pause-sync",),
+    Step.RESUME_RESYNC: ("resume-sync",),
     Step.PROMOTE: ("primary",),
     Step.FORCE_PROMOTE: ("primary", "--force"),
     Step.DEMOTE: ("secondary",),
@@ -131,11 +133,18 @@ class LocalCopy:
             case Step.DEPOSE:
                 await self.depose()
             case Step.LIMIT_RATE:
-                await stack.setup("disk-options", drbd.rate_option(rate := decide.resync_rate(seen, record)))
+                rate = decide.resync_rate(seen, record)
+                await stack.setup(
+                    "disk-options", drbd.rate_option(rate or record.spec.resync_bytes_per_second)
+                )
                 self.update(resync_rate=rate)
             case Step.COMPARE:
                 await stack.setup("verify", "--start=0")
                 self.update(compared=(record.status.epoch, record.status.comparison.time.seconds))
+            case Step.STOP_COMPARISON:
+                # First, or its end would pass for a result.
+                self.update(compared=())
+                await stack.setup("verify", "--stop=8")
             case Step.FORMAT:
                 await stack.format(await asyncio.to_thread(self._store.skeleton))
                 self.file_system_bytes = (await asyncio.to_thread(files.superblock, stack.folder)).size_bytes
@@ -182,8 +191,21 @@ class LocalCopy:
         await run(
             "drbdmeta", "--force", record.spec.port, "v08", scratch / "meta", "flex-external", "create-md"
         )
+        if decide.begins_from_zeros(record, node):
+            await asyncio.to_thread(self._begin_from_zeros, scratch / "meta", record, node)
         await asyncio.to_thread(self._store.finish, scratch, self._store.folder(self._volume, own.id))
         await asyncio.to_thread(self.adopt, note)
+
+    def _begin_from_zeros(self, path: Path, record: ReplicatedVolume, node: str) -> None:
+        with path.open("r+b") as file:
+            header = metadata.from_zeros(
+                file.read(metadata.HEADER.size),
+                size_bytes=record.spec.size_bytes,
+                generation=self._rng.getrandbits(60),
+                is_first=node == record.status.primary,
+            )
+            file.seek(0)
+            file.write(header)
 
     async def _save_note(self, record: ReplicatedVolume) -> None:
         assert self.files is not None
@@ -206,7 +228,7 @@ class LocalCopy:
         await self.stack.attach(rate)
         await self._measure()
         name = f"{self._rng.getrandbits(64):016x}"
-        attachment = Attachment(name, self._volume, copy_id, self.stack.minor, resync_rate=rate)
+        attachment = Attachment(name, self._volume, copy_id, self.stack.minor)
         save_attachment(attachment)
         self.attachment = attachment
 

@@ -9,14 +9,23 @@ from dataclasses import replace
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.clock import Clock, now_timestamp
 from h9s.kubelet.replication import decide
-from h9s.kubelet.replication.observed import MAY_HANG, RESYNCING, STAND_ALONE, Commit, Device, Observed, Step
+from h9s.kubelet.replication.observed import (
+    FEEDING,
+    MAY_HANG,
+    RESYNCING,
+    STAND_ALONE,
+    Commit,
+    Device,
+    Observed,
+    Step,
+)
 from h9s.kubelet.replication.steps import LocalCopy
 
 logger = logging.getLogger(__name__)
 
 #: The pause after a step has failed; it doubles up to the longest.
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.25, 8.0
-#: How often the progress of a resync is reported, and a refused connection is tried.
+#: How often the progress of a resync is reported, and a step without a visible effect is repeated.
 _PACE_SECONDS = 2.0
 
 
@@ -55,7 +64,8 @@ class VolumeWorker:
         seen = self.seen
         is_new = seen.record is not None and not seen.record.status.formatted
         is_paused = bool(self._not_before or self._failed)
-        return is_paused or is_new or seen.device.is_frozen or seen.device.connection in RESYNCING
+        takes_turns = seen.must_wait or seen.device.connection in (*RESYNCING, *FEEDING)
+        return is_paused or is_new or seen.device.is_frozen or takes_turns
 
     @property
     def group(self) -> str:
@@ -103,7 +113,8 @@ class VolumeWorker:
         *,
         is_listed: bool,
         is_leaving: bool,
-        resyncs: int,
+        must_wait: bool,
+        slowdown: int,
     ) -> None:
         """Renew `seen`."""
         copy, before, now = self.copy, self.seen.device, self._clock.monotonic()
@@ -118,6 +129,8 @@ class VolumeWorker:
             self._connects = 0
         if device.connection == before.connection and now - self._progress_at < _PACE_SECONDS:
             device = device._replace(percent_done=before.percent_done, seconds_left=before.seconds_left)
+            if device.connection in RESYNCING:
+                device = device._replace(out_of_sync_bytes=before.out_of_sync_bytes)
         else:
             self._progress_at = now
         self.seen = Observed(
@@ -131,8 +144,9 @@ class VolumeWorker:
             is_mounted=copy.is_mounted,
             needs_repair=copy.needs_repair,
             waited=now - self._waiting_since,
-            refusals=self._connects if device.connection == STAND_ALONE else 0,
-            resyncs=resyncs,
+            refusals=self._connects if attachment is not None and device.connection == STAND_ALONE else 0,
+            must_wait=must_wait,
+            slowdown=slowdown,
             is_leaving=is_leaving,
             now=now_timestamp(self._clock),
         )
@@ -166,6 +180,7 @@ class VolumeWorker:
             self._waiting_since, self._connects = now, 0
         elif step is Step.CONNECT:
             self._connects += 1
+        if step in (Step.CONNECT, Step.STOP_COMPARISON):
             self._not_before[step] = now + _PACE_SECONDS
 
     def step_failed(self, step: Step, cause: str) -> None:

@@ -7,7 +7,7 @@ import { h } from "../core/dom.js";
 import { duration } from "../core/format.js";
 import { muted } from "./columns.js";
 
-const WORK = { SyncTarget: "Resync", VerifyS: "Comparison" };
+const WORK = { SyncTarget: "Resync", PausedSyncT: "Resync", VerifyS: "Comparison" };
 const COUNTS = { Replicated: "Two are current", Degraded: "One is current" };
 
 const isReady = (name) => conditionIs(cluster.get("Node", "", name) ?? {}, "Ready");
@@ -34,7 +34,9 @@ function copyView({ primary, restored }, copy) {
     isAway(nodeName) && detail("Its node is not ready"),
     state === "Stale" && staleSince && !work && detail("Last current ", age(staleSince, " ago")),
     work && [
-      detail(`${work} ${percentDone}%`, secondsLeft > 0 && `, ${duration(secondsLeft)} left`),
+      copy.report.waiting
+        ? detail(`${work} waits for its turn`)
+        : detail(`${work} ${percentDone}%`, secondsLeft > 0 && `, ${duration(secondsLeft)} left`),
       meter(percentDone / 100, work, "busy"),
     ],
   );

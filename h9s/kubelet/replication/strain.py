@@ -1,0 +1,47 @@
+"""Says how far a node's resyncs and comparisons have to slow down, for its pods and for Raft.
+
+DRBD itself yields only to the writes of the same volume. They never stop, or a busy machine would keep its
+volumes on one copy.
+"""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from h9s.clock import Clock
+
+#: How often the rate is halved while programs wait for the machine, and while the cluster itself does.
+_FOR_PODS, _FOR_RAFT = 2, 4
+#: The share of the last 10 s in which some program has waited for a processor, or for a disk.
+_PRESSURE, _HIGH_PERCENT = re.compile(r"some avg10=(\d+)"), 50
+#: A leader that is silent for twice as long may be replaced.
+_LATE_SECONDS = 0.5
+_MEMORY_SECONDS = 15.0
+
+
+class Strain:
+    """`pressure`: the folder of the kernel's pressure stall information."""
+
+    def __init__(self, clock: Clock, pressure: Path = Path("/proc/pressure")) -> None:
+        self._clock, self._pressure = clock, pressure
+        self._late_until = clock.monotonic()
+
+    def note_delay(self, seconds: float) -> None:
+        """A commit has taken so long, or the howbelet has woken up so much too late."""
+        if seconds > _LATE_SECONDS:
+            self._late_until = self._clock.monotonic() + _MEMORY_SECONDS
+
+    def slowdown(self) -> int:
+        """How often the rate is to be halved now."""
+        if self._clock.monotonic() < self._late_until:
+            return _FOR_RAFT
+        return _FOR_PODS if any(map(self._is_short_of, ("cpu", "io"))) else 0
+
+    def _is_short_of(self, resource: str) -> bool:
+        try:
+            found = _PRESSURE.match((self._pressure / resource).read_text(encoding="ascii"))
+        except OSError:
+            # Some kernels tell that only with the parameter psi=1.
+            return False
+        return found is not None and int(found[1]) >= _HIGH_PERCENT
