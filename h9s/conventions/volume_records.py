@@ -11,6 +11,15 @@ has missed a confirmed write is promoted, because:
 4. Even a stale peer may have caught up, and then have taken the writes of a primary without a disk. So the
    record names a copy *alone* only while the link is Closed, which a disconnected primary stores.
 5. A record from a backup counts for nothing until the copies have said what they remember.
+
+Because of 3, a copy that returns from a blackout without its peer waits for a person. It could start by
+itself if a failed disk were always recorded before another write is confirmed, but DRBD 8.4 cannot do that.
+It confirms a write that either disk has taken, and does not wait for its handler `local-io-error`. A primary
+goes on confirming while that handler runs on its peer. On the primary itself the handler holds later writes
+back, but not the one that the disk has refused. So neither survivor can tell that it has every confirmed
+write, and a disk that fails just before the power does is no unlikely case. Waiting longer would prove
+nothing either. `tests/sim/test_blackout.py` shows the loss for both, and `tests/lab/volumes/test_drbd.py`
+what DRBD does.
 """
 
 from __future__ import annotations
@@ -159,6 +168,16 @@ def promoted_by_hand(record: ReplicatedVolume, node: str, now: Timestamp) -> Rep
     status.retired.extend(everything)
     status.primary, status.successor, status.link, status.forced = node, "", CLOSED, True
     return changed
+
+
+def promote_all_command(node: str) -> str:
+    """How a person promotes the other copies of all volumes that wait for this node."""
+    return f"`howbectl volume promote --lost-node {node}`"
+
+
+def waits_for(record: ReplicatedVolume, node: str) -> bool:
+    """Whether the volume is unavailable until this node returns, or a person gives it up."""
+    return promote_all_command(node) in record.status.message
 
 
 def _copy(record: ReplicatedVolume, node: str) -> VolumeCopy:

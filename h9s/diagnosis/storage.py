@@ -5,14 +5,18 @@ from __future__ import annotations
 from typing import Any
 
 from h9s._pb.cluster_backups_pb2 import BackupTarget, ClusterBackup
-from h9s._pb.core_pb2 import Pod
+from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api import backups, replication, storage
+from h9s.conventions import volume_records
 from h9s.diagnosis.snapshot import Query, Snapshot
-from h9s.diagnosis.verdict import Level, Verdict, condition, quoted
+from h9s.diagnosis.verdict import Level, Verdict, condition, count, listed, quoted
+from h9s.presentation.volume_copies import claim_of
 
 _BINDING_SECONDS = 30
+#: Even a volume that waits in vain for its second copy is made sooner.
+_CREATING_SECONDS = 60
 #: Of all these kinds. Other phases are on the way to one of these.
 _PHASES: dict[str, Level] = {
     **dict.fromkeys(("Bound", "Ready", "Complete", "Succeeded", "Replicated"), "ok"),
@@ -36,6 +40,10 @@ def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
             "error", "Lost", cause, "restore its data from a snapshot or a backup: `howbectl backup ls`"
         )
     if replicated := condition(claim, replication.CONDITION):
+        is_new = replicated.reason == replication.CREATING and not replicated.message
+        if is_new and not snapshot.is_recent(replicated.last_transition_time, _CREATING_SECONDS):
+            step = "see its copies with `howbectl volume ls`, and run `h9s doctor` on their machines"
+            return Verdict("warning", replicated.reason, "its nodes have not made its volume yet", step)
         return _of_copies(replicated.reason, replicated.message)
     if claim.status.phase == "Bound":
         return Verdict("ok", "Bound")
@@ -93,7 +101,22 @@ def of_volume(volume: PersistentVolume, snapshot: Snapshot) -> Verdict:
 
 def of_replicated(record: ReplicatedVolume, _: Snapshot) -> Verdict:
     """By the state of its copies."""
-    return _of_copies(record.status.phase or "Creating", record.status.message)
+    verdict = _of_copies(record.status.phase or "Creating", record.status.message)
+    if verdict.level == "ok" and any(each.report.waiting for each in record.status.copies):
+        return verdict._replace(cause="the comparison of its copies waits for its turn")
+    return verdict
+
+
+def of_waiting_volumes(node: Node, snapshot: Snapshot) -> Verdict | None:
+    """If the node is not ready, and replicated volumes cannot start without it."""
+    name = node.metadata.name
+    records = () if condition(node, "Ready", "True") else snapshot.find(ReplicatedVolume)
+    claims = sorted(claim_of(each) for each in records if volume_records.waits_for(each, name))
+    if not claims:
+        return None
+    cause = f"{count(len(claims), 'replicated volume')} cannot start without it: {listed(claims)}"
+    step = f"if {name} is lost for good, switch it off and run {volume_records.promote_all_command(name)}"
+    return Verdict("error", "Volumes wait", cause, step)
 
 
 def _of_copies(phase: str, message: str) -> Verdict:

@@ -31,6 +31,8 @@
 15. Only copies that were given the same addresses and secret connect.
 16. If both bitmaps count from the same generation, an Inconsistent disk gets only the blocks that are marked
     in them. The source's bitmap gets another generation before any mark is cleared.
+17. With `call-local-io-error`, which h9s does not use, a side whose disk fails sends neither its state nor
+    later writes while that handler runs. It answers its peer's writes, and confirms those that it had sent.
 
 It has no flushes, which h9s keeps from DRBD: see `h9s.kubelet.replication.stack`.
 """
@@ -114,6 +116,8 @@ class Drbd:
         self.inbox: deque[Callable[[Drbd], None]] = deque()
         self._outbox: deque[Callable[[Drbd], None]] = deque()
         self.pending: list[Write] = []
+        #: What it sends when the handler for a failed disk has ended; None if that does not run.
+        self._held: deque[Callable[[Drbd], None]] | None = None
         self._sends_all, self._is_paused = True, False
 
     def shown(self) -> Device:
@@ -193,7 +197,10 @@ class Drbd:
             is_stored = peer._store(write.number)
             peer._outbox.append(lambda _: self._complete(write, is_on_peer=is_stored))
 
-        self._outbox.append(receive)
+        self._send_in_turn(receive)
+
+    def _send_in_turn(self, message: Callable[[Drbd], None]) -> None:
+        (self._outbox if self._held is None else self._held).append(message)
 
     def _complete(self, write: Write, *, is_on_peer: bool = False) -> None:
         self.pending.remove(write)
@@ -211,12 +218,19 @@ class Drbd:
         if self.connection not in CONNECTED:
             self._complete_alone()
 
-    def drop_disk(self) -> None:
-        """An error of the disk, or `drbdsetup detach --force`. The metadata stay as they are."""
+    def drop_disk(self, *, calls_handler: bool = False) -> None:
+        """An error of the disk, or `drbdsetup detach --force`. The metadata stay as they are.
+        `calls_handler`: the caller goes on with `end_error_handler`."""
         if self.state != DISKLESS:
+            self._held = deque() if calls_handler else None
             self._use_generation(self.disk.current)
             self._change("Connected" if self.connection in CONNECTED else "", DISKLESS)
-            self._outbox.append(lambda peer: peer._change("Connected", peer_state=DISKLESS))
+            self._send_in_turn(lambda peer: peer._change("Connected", peer_state=DISKLESS))
+
+    def end_error_handler(self) -> None:
+        """The handler `local-io-error` has ended."""
+        self._outbox.extend(self._held or ())
+        self._held = None
 
     # -- roles
 

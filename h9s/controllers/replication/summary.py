@@ -13,6 +13,7 @@ from h9s.api.replication import (
     DEGRADED,
     DELETING,
     ESTABLISHED,
+    NEW,
     REPLICATED,
     UNAVAILABLE,
 )
@@ -62,6 +63,11 @@ def _phase(observed: ObservedVolume) -> tuple[str, str]:
         return CREATING, ""
     if not replication.current_nodes(record):
         return UNAVAILABLE, f"no copy is current: {way_out}"
+    if peer is not None and observed.is_ready(own.node_name) != observed.is_ready(peer.node_name):
+        lost, left = (peer, own) if observed.is_ready(own.node_name) else (own, peer)
+        if left.state != NEW:
+            command = records.promote_all_command(lost.node_name)
+            way_out += f"; for all volumes of {lost.node_name}, see {command}"
     witnesses = [each for each in status.copies if not observed.is_silent(each.node_name)]
     # A peer that is not ready could not take over, whatever the primary has last said about it.
     is_linked = (

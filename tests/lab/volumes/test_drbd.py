@@ -5,6 +5,7 @@ The resource is foreign to h9s, which has a volume beside it: each call of a han
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -27,6 +28,7 @@ from cluster.lab.bare.volume_cluster import VolumeCluster
 from cluster.lab.machines import MachineError
 from cluster.slowness import scaled
 from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.kubelet.replication import metadata
 from h9s.kubelet.replication.drbd import DISK_OPTIONS, NET_OPTIONS, RESOURCE_OPTIONS
 from h9s.kubelet.replication.handler import DENIED, GRANTED
 from tests import waiting
@@ -38,6 +40,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 AWAIT_VERDICT = "until read code <verdict; do sleep 0.2; done; exit $code"
 HANDLERS = f"""
 fence-peer "cd {FOLDER}; echo >>calls; [ -e deny ] && exit {DENIED}; {AWAIT_VERDICT}";
+local-io-error "touch {FOLDER}/refused; while [ -e {FOLDER}/hold ]; do sleep 0.2; done";
 before-resync-source "while [ -e {FOLDER}/hold ]; do sleep 0.2; done";
 """
 OPTIONS = Options(
@@ -127,12 +130,37 @@ class Copy(Side):
         self.run("dd if=saved of=meta bs=1M oflag=direct")
         self.up()
 
+    def renew(self, generation: int, *, is_first: bool = False, is_shared: bool = False) -> None:
+        """Begin again as a new copy of h9s does. `is_shared`: with `ZEROS` as the current generation."""
+        self.end()
+        self.run(f"dd if=/dev/zero of=loop bs=1M count={OPTIONS.size_mib} oflag=direct")
+        self.run("dd if=/dev/zero of=meta bs=1M count=2 oflag=direct")
+        self.run(f"drbdmeta --force {MINOR} v08 {FOLDER}/meta flex-external create-md")
+        block = base64.b64decode(self.run("dd if=meta bs=4k count=1 iflag=direct status=none | base64"))
+        size, length = OPTIONS.size_mib << 20, metadata.HEADER.size
+        header = metadata.from_zeros(
+            block[:length], size_bytes=size, generation=generation, is_first=is_first
+        )
+        if is_shared:
+            sectors, _, _, *rest = metadata.HEADER.unpack(header)
+            header = metadata.HEADER.pack(sectors, metadata.ZEROS, 0, *rest)
+        text = base64.b64encode(header + block[length:]).decode()
+        self.run(f"echo {text} | base64 -d | dd of=meta bs=4k iflag=fullblock oflag=direct")
+        self.up()
+
+    def plant(self) -> None:
+        """Change a block behind DRBD's back, far from all writes. Only a full resync takes it to the peer."""
+        self.run("printf x | dd of=loop bs=4k seek=1500 conv=sync,nocreat oflag=direct")
+
+    def has_planted(self) -> bool:
+        return "x" in self.run("dd if=loop bs=4k skip=1500 count=1 iflag=direct status=none")
+
     def reset(self) -> None:
         self.run("rm -f hold")
         self.end()
         self.mend()
         self.set_disk(f"linear {FOLDER}/loop 0")
-        self.run("rm -f deny verdict write-*; dd if=/dev/zero of=loop bs=40k count=1 oflag=direct")
+        self.run("rm -f deny refused verdict write-*; dd if=/dev/zero of=loop bs=40k count=1 oflag=direct")
 
 
 @pytest.fixture(scope="module")
@@ -385,6 +413,77 @@ def test_strangers_and_a_primary_as_target_are_refused(pair: list[Copy]):
     b.setup("primary", "--force")
     b.setup("secondary")
     assert_refused(a, b)  # 13: unrelated data
+
+
+def test_a_late_peer_gets_only_what_was_written_since_the_zeros(pair: list[Copy]):
+    a, b = pair
+    a.renew(1, is_first=True)
+    b.renew(2)
+    assert (a.state().disk, b.state().disk) == ("UpToDate", "Inconsistent")  # 7
+    a.plant()
+    a.setup("primary")
+    assert a.write(1) == CONFIRMED
+    a.reboot()
+    a.setup("primary")
+    assert a.write(2) == CONFIRMED
+    meet(a, b, DISCARD)
+    assert_level(pair, "12")  # 16
+    assert not b.has_planted()
+
+    assert a.write(3) == CONFIRMED
+    a.answer(GRANTED)
+    b.renew(3)
+    a.reaches(is_frozen=False, is_connected=False)
+    assert_refused(a, b, DISCARD)  # 13, 16
+    b.end()
+    b.up(is_new=True)
+    meet(a, b, DISCARD)
+    assert_level(pair, "123")
+    assert b.has_planted()
+
+
+@pytest.mark.parametrize(("is_shared", "digits"), [(False, "12"), (True, "1")], ids=["h9s", "usual shortcut"])
+def test_a_peer_that_is_replaced_during_its_first_resync(pair: list[Copy], is_shared: bool, digits: str):
+    a, b = pair
+    a.renew(1, is_first=True, is_shared=is_shared)
+    b.renew(2, is_shared=is_shared)
+    a.setup("primary")
+    assert a.write(1) == CONFIRMED
+    b.setup("pause-sync")
+    meet(a, b, DISCARD)
+    b.reaches(connection="PausedSyncT", is_paused=True)
+    a.reaches(connection="PausedSyncS", is_paused=False)
+    assert (a.write(2), b.digits()) == (CONFIRMED, "2")
+    b.renew(3, is_shared=is_shared)
+    meet(a, b, DISCARD)
+    b.reaches(is_level=True)
+    assert b.digits() == digits  # 16
+
+
+def test_the_handler_for_a_failed_disk_of_the_secondary_holds_no_write_back(pair: list[Copy]):
+    a, b = pair
+    b.setup("disk-options", "--on-io-error=call-local-io-error")
+    b.run("touch hold")
+    b.set_disk("error")
+    assert a.write(1) == CONFIRMED  # 17
+    block_until(lambda: b.run("find . -name refused"))
+    assert (a.write(2), b.digits(), a.state().peer_disk) == (CONFIRMED, "", "UpToDate")
+
+
+def test_the_handler_for_a_failed_disk_of_the_primary_holds_only_later_writes_back(pair: list[Copy]):
+    a, b = pair
+    a.setup("disk-options", "--on-io-error=call-local-io-error")
+    # Now the activity log has the extent, so the disk is first asked for the block itself.
+    assert a.write(1) == CONFIRMED
+    a.run("touch hold")
+    a.set_disk("error")
+    assert (a.write(2), a.digits(), b.digits()) == (CONFIRMED, "1", "12")  # 17
+    block_until(lambda: a.run("find . -name refused"))
+    a.start_write(3)
+    block_until(lambda: " ap:1 " in a.run(f"grep -A1 '^ *{MINOR}:' /proc/drbd"))
+    assert (a.outcome(3), b.digits(), b.state().peer_disk) == (PENDING, "12", "UpToDate")
+    a.run("rm hold")
+    assert a.await_outcome(3) == CONFIRMED
 
 
 def test_a_sync_on_a_volume_of_h9s_ends_though_the_disk_answers_while_it_is_frozen(cluster, copies):

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from functools import partial
 
 from h9s._pb.cluster_backups_pb2 import BackupTarget
+from h9s._pb.core_pb2 import Node
 from h9s.api import backups
 from h9s.api.kinds import kind_of
 from h9s.cli.backup_status import ages
@@ -15,7 +16,7 @@ from h9s.client.client import Client
 from h9s.diagnosis.alerts import Problem, problem_of
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.rules import WORKLOAD_KINDS, listed_objects, top_level
-from h9s.diagnosis.storage import BACK_UP
+from h9s.diagnosis.storage import BACK_UP, of_waiting_volumes
 from h9s.diagnosis.verdict import Subject, subject_of
 
 _KINDS = (*WORKLOAD_KINDS, "Secret", "Node", "PersistentVolumeClaim", "BackupTarget")
@@ -39,8 +40,9 @@ class Observer:
         objects = await reader.ask(partial(listed_objects, kinds=_KINDS), self._namespace)
         judged = top_level(objects)
         problems = zip(judged, await reader.ask_each(problem_of, judged), strict=True)
-        self._note_refusals(reader)
         found = {subject_of(obj): problem for obj, problem in problems if problem}
+        found |= await _waiting_volumes([each for each in objects if isinstance(each, Node)], reader)
+        self._note_refusals(reader)
         for target in objects:
             if isinstance(target, BackupTarget):
                 found |= _backup_problems(target, now)
@@ -61,6 +63,17 @@ class Observer:
             if kind.kind not in self._unreadable and (kind.namespaced or not self._namespace):
                 self._warn(f"{kind.plural} are left out: {error.message}")
         self._unreadable = {kind.kind for kind in refused}
+
+
+async def _waiting_volumes(nodes: list[Node], reader: Reader) -> dict[Subject, Problem]:
+    """The subjects are called NODE/volumes: the node's own alert may be sent before any volume waits."""
+    return {
+        subject_of(node)._replace(name=f"{node.metadata.name}/volumes"): Problem(
+            verdict.cause, next_step=verdict.next_step
+        )
+        for node, verdict in zip(nodes, await reader.ask_each(of_waiting_volumes, nodes), strict=True)
+        if verdict
+    }
 
 
 def _backup_problems(target: BackupTarget, now: float) -> dict[Subject, Problem]:

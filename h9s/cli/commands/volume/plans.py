@@ -6,7 +6,8 @@ Each function takes the nodes that are ready, and raises RefusedError with the c
 from __future__ import annotations
 
 import copy
-from collections.abc import Collection, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -18,6 +19,9 @@ from h9s.cli.describe.description import format_time
 from h9s.conventions import volume_records as records
 from h9s.errors import RefusedError
 from h9s.presentation.columns.column import age
+from h9s.presentation.volume_copies import claim_of
+
+_DANGER = "DANGER"
 
 
 class Plan(NamedTuple):
@@ -25,6 +29,45 @@ class Plan(NamedTuple):
 
     record: ReplicatedVolume
     consequences: Sequence[str] = ()
+
+
+class Plans(NamedTuple):
+    """The same for several volumes. `left_out`: the claims for which the person has to decide one by one."""
+
+    records: Sequence[ReplicatedVolume]
+    consequences: Sequence[str] = ()
+    left_out: Sequence[str] = ()
+
+
+def promotions(
+    stored: Iterable[ReplicatedVolume], ready: Collection[str], *, lost: str, now: Timestamp
+) -> Plans:
+    """Go on with the other copy of each volume that waits for the lost node, unless that may be damaged."""
+    if lost in ready:
+        raise RefusedError(f"node {lost!r} is ready, so its volumes start by themselves")
+    changed, left_out, lines = [], [], []
+    alike: defaultdict[tuple[str, ...], list[str]] = defaultdict(list)
+    for record in sorted(stored, key=claim_of):
+        known = records.newest_memory(record).copies
+        if all(each.node_name != lost for each in known) or _why_needless(record, ready):
+            continue
+        others = (each.node_name for each in known if each.node_name != lost and each.state != NEW)
+        try:
+            plan = promotion(record, ready, node=next(others, ""), now=now)
+            why = next((each for each in plan.consequences if each.startswith(_DANGER)), "")
+        except RefusedError as error:
+            why = error.message
+        if why:
+            left_out.append(claim_of(record))
+            lines.append(f"{claim_of(record)} is left out: {why}")
+        else:
+            changed.append(plan.record)
+            alike[tuple(plan.consequences)].append(claim_of(record))
+    if not changed:
+        raise RefusedError("; ".join(lines) or f"no volume waits for node {lost!r}")
+    for consequences, claims in alike.items():
+        lines += [f"{', '.join(claims)}:", *(f"  {each}" for each in consequences)]
+    return Plans(changed, lines, left_out)
 
 
 def promotion(record: ReplicatedVolume, ready: Collection[str], *, node: str, now: Timestamp) -> Plan:
@@ -95,7 +138,7 @@ def _losses(chosen: VolumeCopy, now: Timestamp, *, is_restored: bool) -> Iterato
         yield "The volume's record is from a backup of the cluster, and not all copies have reported since."
     if chosen.state == CURRENT:
         yield f"The copy on {name} is recorded as current, but cannot prove it without the other one."
-        yield "Any writes that it has missed are given up."
+        yield "It has missed writes only if its disk failed just before the outage. Those are given up."
     else:
         yield f"The copy on {name} is stale since {format_time(since)} ({age(since, now.seconds)} ago)."
         yield "All that was written since then is given up."
@@ -104,9 +147,9 @@ def _losses(chosen: VolumeCopy, now: Timestamp, *, is_restored: bool) -> Iterato
 def _dangers(chosen: VolumeCopy, *, is_restored: bool) -> Iterator[str]:
     advice = "Its file system may be damaged beyond repair: prefer a snapshot."
     if why := chosen.failure or chosen.report.problem:
-        yield f"DANGER: the copy on {chosen.node_name} has failed ({why}). {advice}"
+        yield f"{_DANGER}: the copy on {chosen.node_name} has failed ({why}). {advice}"
     if chosen.report.disk == INCONSISTENT:
-        yield f"DANGER: a resync has left the copy on {chosen.node_name} half old and half new. {advice}"
+        yield f"{_DANGER}: a resync has left the copy on {chosen.node_name} half old and half new. {advice}"
     elif is_restored or not chosen.report.disk:
         yield f"If a resync to {chosen.node_name} was interrupted, which is not known, its copy is damaged."
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
 import click
@@ -12,7 +13,7 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import replication
 from h9s.api.replication import is_proven
-from h9s.cli.commands.volume.plans import Plan
+from h9s.cli.commands.volume.plans import Plan, Plans, promotions
 from h9s.cli.commands.volume.views import bound_volume
 from h9s.cli.errors import CommandError
 from h9s.cli.printers.tables import printable
@@ -23,42 +24,64 @@ from h9s.cli.session import Session
 from h9s.client import operations
 from h9s.client.served_objects import get_object, list_if_known
 from h9s.client.updates import read_merge_write
+from h9s.clock import now_timestamp
 from h9s.conventions.last_copies import ready_names
+from h9s.presentation.volume_copies import claim_of
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
-#: A record, and the nodes that are ready.
-_State: TypeAlias = tuple[ReplicatedVolume, set[str]]
+#: Records by name, and the nodes that are ready.
+_State: TypeAlias = tuple[dict[str, ReplicatedVolume], set[str]]
 
 
 def change(
     session: Session, claim: str, plan: Callable[[ReplicatedVolume, set[str]], Plan], question: str = ""
 ) -> ReplicatedVolume:
-    """Show the plan's consequences, ask the question if there is one, and store and return its record.
-    Raises CommandError if the epoch or the consequences have changed meanwhile."""
+    """`change_all` for the volume of one claim. Returns its record."""
+    name = bound_volume(
+        session.run(lambda client: get_object(client, PersistentVolumeClaim, claim, session.namespace))
+    )
 
-    async def read(client: Client) -> _State:
-        name = bound_volume(await get_object(client, PersistentVolumeClaim, claim, session.namespace))
-        for record in await list_if_known(client, ReplicatedVolume):
+    def plan_one(stored: Iterable[ReplicatedVolume], ready: set[str]) -> Plans:
+        for record in stored:
             if record.metadata.name == name:
-                return record, ready_names((await client.list(Node)).items)
+                new, consequences = plan(record, ready)
+                return Plans([new], consequences)
         raise CommandError(f"claim {claim} has no replicated volume")
 
-    shown, ready = session.run(read)
-    agreed = plan(shown, ready).consequences
-    for line in agreed:
+    return change_all(session, plan_one, question).records[0]
+
+
+def change_all(
+    session: Session, plan: Callable[[Iterable[ReplicatedVolume], set[str]], Plans], question: str = ""
+) -> Plans:
+    """Show the plan's consequences, ask the question if there is one, and store all its records or none.
+    Raises CommandError if an epoch or the consequences have changed meanwhile."""
+
+    async def read(client: Client) -> _State:
+        stored = {each.metadata.name: each for each in await list_if_known(client, ReplicatedVolume)}
+        return stored, ready_names((await client.list(Node)).items)
+
+    def decide(state: _State) -> tuple[Plans, object]:
+        plans = plan(state[0].values(), state[1])
+        return plans, (plans.consequences, [_version(state[0][each.metadata.name]) for each in plans.records])
+
+    shown, agreed = decide(session.run(read))
+    for line in shown.consequences:
         click.echo(printable(line), err=True)
     if question and not click.confirm(question, err=True):
         raise CommandError("nothing was changed")
 
-    async def write(client: Client, state: _State) -> ReplicatedVolume:
-        old, (new, consequences) = state[0], plan(*state)
-        if _version(old) != _version(shown) or consequences != agreed:
+    async def write(client: Client, state: _State) -> Plans:
+        plans, basis = decide(state)
+        if basis != agreed:
             raise CommandError("the volume has changed meanwhile, so nothing was done: run the command again")
-        resize = [operations.update(new)] if new.spec != old.spec else []
-        await commit(client, [*resize, operations.update_status(new)])
-        return new
+        resized = (each for each in plans.records if each.spec != state[0][each.metadata.name].spec)
+        await commit(
+            client, [*map(operations.update, resized), *map(operations.update_status, plans.records)]
+        )
+        return plans
 
     return session.run(
         lambda client: read_merge_write(client, lambda: read(client), lambda state: write(client, state))
@@ -68,6 +91,25 @@ def change(
 def _version(record: ReplicatedVolume) -> object:
     """Unlike the resourceVersion, it stays when a node only reports its progress."""
     return record.metadata.uid, record.status.epoch, record.status.restored, dict(record.status.remembered)
+
+
+def promote_all(session: Session, lost: str, *, yes: bool, timeout: float) -> None:
+    """Promote the volumes that wait for a lost node. Raises CommandError unless all get mounted."""
+    plan = partial(promotions, lost=lost, now=now_timestamp(session.clock))
+    done = change_all(session, plan, "" if yes else "Promote them?")
+    failures = [f"{claim} was left out: see `howbectl volume promote` for it" for claim in done.left_out]
+    began = session.now
+    for record in done.records:
+        # They all start at once, so they share the time.
+        left = timeout and max(timeout - (session.now - began), min(timeout, 1.0))
+        try:
+            wait_until_mounted(session, record, left)
+        except CommandError as error:
+            failures.append(f"{claim_of(record)}: {error.message}")
+        else:
+            click.echo(f"persistentvolumeclaim {claim_of(record)} promoted on {record.status.primary}")
+    if failures:
+        raise CommandError("; ".join(failures))
 
 
 def wait_until_mounted(session: Session, promoted: ReplicatedVolume, timeout: float) -> None:

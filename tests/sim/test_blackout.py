@@ -1,0 +1,86 @@
+"""Why a copy that returns from a blackout without its peer does not start by itself: it could lack a
+confirmed write, even if a handler recorded each failed disk as early as DRBD allows."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster.sim.volumes.drbd import Drbd
+from cluster.sim.volumes.faults import inject
+from cluster.sim.volumes.node import Copy
+from cluster.sim.volumes.simulation import Life
+from cluster.sim.volumes.world import Activity, ViolationError
+from h9s.api.replication import current_nodes
+from h9s.conventions import volume_records as records
+
+SEEDS = range(12)
+SURVIVORS = pytest.mark.parametrize("was_primary", [True, False], ids=["primary", "second copy"])
+
+
+def record_failure(own: Copy, device: Drbd) -> Activity:
+    """The best that a handler `local-io-error` can do."""
+    world, name = own.world, own.node.name
+    # Its process has to start.
+    yield from (None, None)
+    while name in current_nodes(record := world.records[own.data.name]):
+        yield from world.commit(name, (records.failed(record, name, "its disk has failed", world.timestamp),))
+    device.end_error_handler()
+
+
+def blackout(seed: int, *, was_primary: bool, disk_fails: bool) -> tuple[Life, Copy]:
+    """All machines lose their power. The survivor's disk works afterwards, and its peer stays off."""
+    life = Life(seed)
+    life.settle()
+    world, data = life.world, life.cluster.volumes[0]
+    status, copies = world.records[data.name].status, life.cluster.copies_of(data)
+    lost, own = (
+        copies[each.node_name]
+        for each in sorted(status.copies, key=lambda each: (each.node_name == status.primary) == was_primary)
+    )
+    if disk_fails:
+        assert own.device is not None
+        if was_primary:
+            own.write(breaks_disk=True)
+        own.device.drop_disk(calls_handler=True)
+        own.node.kernel.append(world.start(record_failure(own, own.device)))
+    advance(life, world.rng.randint(1, 4))
+    inject(life.cluster, "blackout", lost.node, 10**6)
+    world.troubles = {("power", lost.node.name): 10**6}
+    advance(life, 150)
+    return life, own
+
+
+def advance(life: Life, ticks: int) -> None:
+    for _ in range(ticks):
+        life.world.advance()
+
+
+def loses_a_write(life: Life, own: Copy) -> bool:
+    """Start the survivor if it is recorded as current, and see whether an invariant breaks."""
+    record, name = life.world.records[own.data.name], own.node.name
+    if name not in current_nodes(record):
+        return False
+    life.world.store("a rule", [records.promoted_by_hand(record, name, life.world.timestamp)])
+    try:
+        advance(life, 200)
+    except ViolationError:
+        return True
+    assert own.is_mounted
+    return False
+
+
+@SURVIVORS
+def test_the_survivor_waits_and_without_a_failed_disk_a_person_loses_nothing(was_primary: bool) -> None:
+    for seed in SEEDS:
+        life, own = blackout(seed, was_primary=was_primary, disk_fails=False)
+        assert own.device is not None
+        assert not own.device.is_primary
+        assert own.node.name in current_nodes(life.world.records[own.data.name])
+        assert not loses_a_write(life, own)
+
+
+@SURVIVORS
+def test_a_survivor_that_started_by_itself_could_lack_a_confirmed_write(was_primary: bool) -> None:
+    assert any(
+        loses_a_write(*blackout(seed, was_primary=was_primary, disk_fails=True)) for seed in range(100)
+    )
