@@ -54,16 +54,20 @@ class Reader:
         await self._run(partial(self._add, objects))
         return await self.ask_each(diagnose, objects)
 
-    async def unwell(self, namespace: str) -> list[tuple[Subject, Verdict]]:
-        """All that is unwell in a namespace ("": the cluster), the worst first. Raises ForbiddenError if the
-        user sees nothing that is in namespaces."""
+    async def unwell(self, namespace: str, *, or_starting: bool = False) -> list[tuple[Subject, Verdict]]:
+        """All that is unwell in a namespace ("": the cluster), the worst first; `or_starting`: and what is
+        not ready yet. Raises ForbiddenError if the user sees nothing that is in namespaces."""
         objects = await self.ask(surveyed, namespace)
         if not any(
             is_read and kind_of(each.cls).namespaced for each, is_read in self._snapshot.lists.items()
         ):
             raise self.refusals[Query(Pod, namespace)]
         judged = zip(objects, await self.ask_each(diagnose, objects), strict=True)
-        found = [(subject_of(obj), verdict) for obj, verdict in judged if verdict.is_unwell]
+        found = [
+            (subject_of(obj), verdict)
+            for obj, verdict in judged
+            if verdict.is_unwell or (or_starting and verdict.is_starting)
+        ]
         return sorted(found, key=lambda each: (LEVELS.index(each[1].level), each[0].namespace))
 
     def left_out(self, namespace: str) -> str:

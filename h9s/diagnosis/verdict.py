@@ -17,6 +17,7 @@ LEVELS: tuple[Level, ...] = ("error", "warning", "busy", "ok", "idle")
 #: In characters. A status or an event can have a message of any length.
 LONGEST_TEXT = 1000
 _LISTED_NODES = 10
+_STARTING = ("Pending", "Creating", "Initializing", "Starting", "Updating", "Rolling out", "Joining")
 
 
 class Subject(NamedTuple):
@@ -58,6 +59,11 @@ class Verdict(NamedTuple):
     def is_unwell(self) -> bool:
         """Whether it needs somebody's attention."""
         return self.level in ("error", "warning")
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether it is not ready yet, although nothing is known to be wrong. A Job that runs is not."""
+        return self.level == "busy" and self.label in _STARTING
 
     def through(self, obj: ApiObject, **changes: Any) -> Verdict:
         """The verdict on `obj`, as that of something which depends on it."""

@@ -61,8 +61,9 @@ def why_command(session: Session, targets: tuple[str, ...], all_namespaces: bool
         found = [
             each
             for each in session.run(lambda client: _objects(client, wanted, query))
-            if named or each[1].is_unwell
+            if named or each[1].is_unwell or each[1].is_starting
         ]
+    unwell = [each for each in found if named or each[1].is_unwell]
     if output:
         items = [
             {
@@ -70,24 +71,27 @@ def why_command(session: Session, targets: tuple[str, ...], all_namespaces: bool
                 "kind": "Diagnosis",
                 **diagnosis_document(subject, each if named else each.abridged()),
             }
-            for subject, each in found
+            for subject, each in unwell
         ]
         print_document(
             items[0] if named == 1 else {"apiVersion": "v1", "kind": "List", "items": items}, output
         )
     else:
-        texts = [verdict_text(str(subject), verdict, brief=not named) for subject, verdict in found]
+        texts = [verdict_text(str(subject), verdict, brief=not named) for subject, verdict in unwell or found]
+        if found and not unwell:
+            # No rule tells a deploy that is slow from one that is stuck for an unknown reason.
+            texts.insert(0, "Nothing has failed, but not everything is ready yet.\n")
         click.echo("\n".join(texts) or "Nothing is unwell.\n", nl=False)
 
 
 async def _everything(client: Client, session: Session, all_namespaces: bool) -> _Found:
     reader, namespace = Reader(client), "" if all_namespaces else session.explicit_namespace or ""
     try:
-        found = await reader.unwell(namespace)
+        found = await reader.unwell(namespace, or_starting=True)
     except ForbiddenError:
         if namespace or all_namespaces:
             raise
-        found = await reader.unwell(namespace := session.namespace)
+        found = await reader.unwell(namespace := session.namespace, or_starting=True)
         print_warning(f"this is only namespace {namespace}: you may not see the whole cluster")
     if namespace and not found:
         # A mistyped namespace must not look well.
