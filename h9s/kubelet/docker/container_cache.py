@@ -21,7 +21,14 @@ from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.oom_events import OomEvents
 from h9s.kubelet.docker.request_coalescer import RequestCoalescer
 from h9s.kubelet.network.pod_network import PodNetwork, PodNetworkError
-from h9s.kubelet.pods.observed import HEALTHY, ObservedContainer, ObservedPod, ObservedSandbox, PodIdentity
+from h9s.kubelet.pods.observed import (
+    HEALTHY,
+    UNHEALTHY,
+    ObservedContainer,
+    ObservedPod,
+    ObservedSandbox,
+    PodIdentity,
+)
 from h9s.kubelet.runtime import GoneError
 
 logger = logging.getLogger(__name__)
@@ -85,6 +92,8 @@ class ContainerCache:
         self._known: dict[str, InspectedContainer] = {}
         #: The last verdict of each health check, with its message.
         self._health: dict[str, tuple[str, str]] = {}
+        #: When the engine last got over a delay that health checks may have met too; seconds since 1970.
+        self._held_up_until = 0.0
         #: Containers that this howbelet has started, and whose start event has not arrived.
         self._starts: set[str] = set()
         #: Containers that are being started: the engine does not answer an inspection until they have
@@ -196,8 +205,16 @@ class ContainerCache:
         found = (
             _sandbox(inspected, problem)
             if is_sandbox
-            else engine_answers.observed_container(inspected, now=self._clock.wall())
+            else engine_answers.observed_container(
+                inspected, now=self._clock.wall(), held_up_until=self._held_up_until
+            )
         )
+        if (
+            isinstance(found, ObservedContainer)
+            and self._begins_to_time_out(found)
+            and await self._is_held_up()
+        ):
+            return await self.inspect(container_id)
         inspection = self._known[container_id] = InspectedContainer(
             status=str(state["Status"]),
             pod=pod,
@@ -213,6 +230,19 @@ class ContainerCache:
             has_open_files_limit=engine_answers.has_open_files_limit(inspected),
         )
         return inspection
+
+    def _begins_to_time_out(self, run: ObservedContainer) -> bool:
+        was_unhealthy = self._health.get(run.id, ("", ""))[0] == UNHEALTHY
+        return health.TIMED_OUT in run.health_message and not was_unhealthy
+
+    async def _is_held_up(self) -> bool:
+        """Whether containerd, without which no check runs, is late in answering. Waits until it does."""
+        began = self._clock.monotonic()
+        # For its version, the engine asks containerd.
+        await self._engine.connect()
+        if is_late := self._clock.monotonic() - began > health.LATE_SECONDS:
+            self._held_up_until = self._clock.wall()
+        return is_late
 
     def _with_known_health(self, run: ObservedContainer) -> ObservedContainer:
         if run.health != health.UNKNOWN:

@@ -91,8 +91,10 @@ def has_open_files_limit(inspected: Mapping[str, Any]) -> bool:
     return any(limit["Name"] == "nofile" for limit in inspected["HostConfig"].get("Ulimits") or ())
 
 
-def observed_container(inspected: Mapping[str, Any], *, now: float = 0.0) -> ObservedContainer:
-    """A container that was inspected at this time, in seconds since 1970."""
+def observed_container(
+    inspected: Mapping[str, Any], *, now: float = 0.0, held_up_until: float = 0.0
+) -> ObservedContainer:
+    """An inspected container. The times are those of `health.verdict`."""
     known, state = inspected["Config"]["Labels"], inspected["State"]
     created_at = seconds(inspected["Created"]) or 0.0
     where = _state(state)
@@ -111,7 +113,9 @@ def observed_container(inspected: Mapping[str, Any], *, now: float = 0.0) -> Obs
     if where is State.EXITED:
         common.update(_end(state, created_at))
     else:
-        common["health"], common["health_message"] = health.verdict(inspected, now=now)
+        common["health"], common["health_message"] = health.verdict(
+            inspected, now=now, held_up_until=held_up_until
+        )
     started_at = seconds(state["StartedAt"])
     return ObservedContainer(**common, started_at=started_at)
 

@@ -16,8 +16,10 @@ UNKNOWN = "unknown"
 _DURATIONS = {"interval": "Interval", "timeout": "Timeout", "start_period": "StartPeriod"}
 _DEFAULT_RETRIES = 3
 _DEFAULT_SECONDS = 30
-#: A check that is stopped for its timeout has ended so much later, unless the engine is held up.
-_LATE_SECONDS = 2
+#: An engine that needs longer to end a check, or to ask containerd, is held up.
+LATE_SECONDS = 2
+#: How the output of a check that took too long begins.
+TIMED_OUT = "Health check exceeded timeout"
 #: What the engine says in place of a command's output if it does not reach containerd, or not in time.
 _ENGINE_FAILURE = re.compile(
     r"timed out starting health check|containerd\.sock|transport is closing|error reading from server"
@@ -38,10 +40,10 @@ def request(settings: Mapping[str, int] | None) -> dict[str, Any]:
     return {**durations, "Retries": settings.get("retries", 0)}
 
 
-def verdict(inspected: Mapping[str, Any], *, now: float = 0.0) -> tuple[str, str]:
+def verdict(inspected: Mapping[str, Any], *, now: float = 0.0, held_up_until: float = 0.0) -> tuple[str, str]:
     """The health of a running container, "" if it has no check, and why it is unhealthy. The engine's own
     status would not do: a pause makes it unhealthy, whatever the checks have said. `now`: the time of the
-    inspection, in seconds since 1970."""
+    inspection, in seconds since 1970. `held_up_until`: the timeouts of earlier checks are excused."""
     health = inspected["State"].get("Health")
     if not health:
         return "", ""
@@ -49,7 +51,7 @@ def verdict(inspected: Mapping[str, Any], *, now: float = 0.0) -> tuple[str, str
     settings = inspected["Config"].get("Healthcheck") or {}
     retries = settings.get("Retries") or _DEFAULT_RETRIES
     if log and health["FailingStreak"] >= retries:
-        have_run = _have_run(log, settings, now)
+        have_run = _have_run(log, settings, now, held_up_until)
         # The last check may only seem late, because it has ended a while ago.
         were_enough_before = health["FailingStreak"] > retries and all(have_run[:-1][-retries:])
         if not (all(have_run[-retries:]) or were_enough_before):
@@ -59,17 +61,19 @@ def verdict(inspected: Mapping[str, Any], *, now: float = 0.0) -> tuple[str, str
     return HEALTHY if has_succeeded else STARTING, ""
 
 
-def _have_run(log: Sequence[Mapping[str, Any]], settings: Mapping[str, Any], now: float) -> list[bool]:
+def _have_run(
+    log: Sequence[Mapping[str, Any]], settings: Mapping[str, Any], now: float, held_up_until: float
+) -> list[bool]:
     """For each check, whether its result is the container's doing. The engine may count the time that it
-    needs to start a check towards the timeout. It is then also late in ending it."""
+    needs to start a check towards the timeout. It is then often late in ending it."""
     timeout, interval = (settings.get(key, 0) / 10**9 or _DEFAULT_SECONDS for key in ("Timeout", "Interval"))
     found = []
     for check, following in zip_longest(log, log[1:]):
         if check["ExitCode"] != -1:
             found.append(True)
-        elif check["Output"].startswith("Health check exceeded timeout"):
+        elif check["Output"].startswith(TIMED_OUT):
             ended_by = now if following is None else _start(following) - interval
-            found.append(ended_by < _start(check) + timeout + _LATE_SECONDS)
+            found.append(_start(check) >= held_up_until and ended_by < _start(check) + timeout + LATE_SECONDS)
         else:
             found.append(not is_engine_failure(check["Output"]))
     return found

@@ -76,8 +76,11 @@ async def test_pods_that_work_outlast_the_engine_and_those_that_do_not_are_given
 
         async def assert_unharmed() -> None:
             # Time for several checks, and for a restart that one would cause.
-            await live.exec("well", "sleep", "4")
-            assert (await live.pod("well")).status == well.status, live.log.read_text()
+            try:
+                await live.exec("well", "sleep", "4")
+            finally:
+                events = [each.message for each in (await live.client.list(core_pb2.Event, "default")).items]
+                assert (await live.pod("well")).status == well.status, events
 
         for pid_file in (folder / "exec/containerd/containerd.pid", folder / "docker.pid"):
             # An engine uses the machine's containerd if systemd runs one.

@@ -171,6 +171,8 @@ def test_a_health_check_that_the_engine_could_not_run_has_not_failed(output, sta
     state = {"Health": {"Status": "unhealthy", "FailingStreak": len(log), "Log": log}}
     config = {"Healthcheck": {"Retries": 2, "Timeout": 5 * 10**9, "Interval": 10**9}}
     assert health.verdict({"State": state, "Config": config}, now=now)[0] == verdict
+    if output == TIMEOUT:
+        assert health.verdict({"State": state, "Config": config}, now=now, held_up_until=now)[0] == "unknown"
 
 
 def test_processes_are_found_by_their_container_or_by_the_message_file_of_their_pod(tmp_path):
