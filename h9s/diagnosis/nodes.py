@@ -9,6 +9,7 @@ from h9s._pb.meta_pb2 import Condition
 from h9s.api import components
 from h9s.conventions.path_probe import POD_NETWORK_READY
 from h9s.diagnosis.snapshot import Snapshot
+from h9s.diagnosis.storage import of_waiting_volumes
 from h9s.diagnosis.verdict import Verdict, condition
 from h9s.syntax.durations import human_duration
 
@@ -48,7 +49,15 @@ _PROBLEMS = FAULTS | {
 
 
 def of_node(node: Node, snapshot: Snapshot) -> Verdict:
-    """By its conditions, which are the evidence."""
+    """By its conditions, which are the evidence, and by the volumes that wait for it."""
+    verdict = _of_conditions(node, snapshot)
+    if not (volumes := of_waiting_volumes(node, snapshot)):
+        return verdict
+    cause, step = f"{verdict.cause}; {volumes.cause}", f"{verdict.next_step}; {volumes.next_step}"
+    return verdict._replace(level="error", cause=cause, next_step=step)
+
+
+def _of_conditions(node: Node, snapshot: Snapshot) -> Verdict:
     name, ready = node.metadata.name, condition(node, components.READY)
     doctor = _DOCTOR.format(name)
     if not ready:

@@ -275,20 +275,33 @@ _yes_option = click.option("--yes", is_flag=True, help="Do not ask.")
 
 
 @volume_command.command("promote")
-@click.argument("claim")
+@click.argument("claim", required=False)
+@click.option(
+    "--lost-node",
+    default="",
+    shell_complete=complete_nodes,
+    help="In place of CLAIM: all volumes that wait for this node, in all namespaces.",
+)
 @click.option(
     "--node", default="", shell_complete=complete_nodes, help="The copy's node, if several are ready."
 )
 @_yes_option
 @_timeout_option
 @pass_session
-def promote(session: Session, claim: str, node: str, yes: bool, timeout: float) -> None:
+def promote(
+    session: Session, claim: str | None, lost_node: str, node: str, yes: bool, timeout: float
+) -> None:
     """Start an unavailable replicated volume from a copy that may lack writes.
 
     Use it when the machine with the current copy is lost for good. It says what is given up, and asks.
     """
     from h9s.cli.commands.volume import plans, records
 
+    if bool(claim) == bool(lost_node) or (lost_node and node):
+        raise click.UsageError("name a claim, or give --lost-node without --node")
+    if not claim:
+        records.promote_all(session, lost_node, yes=yes, timeout=timeout)
+        return
     claim, plan = _claim_name(claim), partial(plans.promotion, node=node, now=now_timestamp(session.clock))
     promoted = records.change(session, claim, plan, "" if yes else "Promote it?")
     records.wait_until_mounted(session, promoted, timeout)

@@ -1,0 +1,131 @@
+"""After a blackout from which n1 does not return, people are told of one command that starts all volumes."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+import pytest
+
+from h9s._pb.core_pb2 import Node
+from h9s._pb.replication_pb2 import CopyReport, ReplicatedVolume
+from h9s.cli.commands.notify.observer import _waiting_volumes
+from h9s.controllers.replication.observed import ObservedVolume
+from h9s.controllers.replication.summary import summary
+from h9s.conventions import volume_records as records
+from h9s.diagnosis.reading import Reader
+from tests.unit.cli.fake_cluster import FakeCluster
+from tests.unit.cli.test_volume_copies import EARLIER, apart, named, resyncing, stale, store, with_client
+
+COMMAND = "volume promote --lost-node n1"
+
+
+def former_primary() -> ReplicatedVolume:
+    record = apart("", "rebooted")
+    record.status.primary = "n2"
+    return record
+
+
+def works() -> ReplicatedVolume:
+    record = records.taken_over(apart("n2"), EARLIER)
+    record.status.copies[1].report.mounted = True
+    return record
+
+
+def store_all(cluster: FakeCluster, **volumes: ReplicatedVolume) -> None:
+    """Each in a namespace of its name."""
+    nodes = {name: named(Node, name) for name in ("n1", "n2")}
+    for name, node in nodes.items():
+        node.status.conditions.add(type="Ready", status="True" if name == "n2" else "Unknown")
+        cluster.put(node)
+    for name, record in volumes.items():
+        record.metadata.name = record.spec.claim_namespace = name
+        record.status.phase, record.status.message = summary(ObservedVolume(record, nodes))
+        cluster.put(record)
+
+
+def states(cluster: FakeCluster, names: str) -> list[tuple[str, bool]]:
+    found = (cluster.stored(ReplicatedVolume, name).status for name in names.split())
+    return [(each.primary, each.forced) for each in found]
+
+
+def mount(cluster: FakeCluster, name: str) -> None:
+    changed = records.proven(cluster.stored(ReplicatedVolume, name), "n2", "new")
+    changed.status.copies[0].report.MergeFrom(CopyReport(attachment="new", mounted=True))
+    cluster.put(changed)
+
+
+def test_it_shows_what_could_be_lost_asks_and_promotes_both_kinds_of_survivor(cluster, howbectl):
+    store_all(cluster, a=apart("n2", "rebooted"), b=former_primary(), old=stale(), well=works())
+    declined = howbectl(COMMAND, stdin="n\n")
+    assert declined.exit_code == 1
+    for words in (
+        "a/db, b/db:",
+        "only if its disk failed",
+        "old/db:",
+        "stale since",
+        "Make sure that n1 is off",
+    ):
+        assert words in declined.stderr
+    assert "well" not in declined.stderr
+    assert not any(forced for _, forced in states(cluster, "a b old well"))
+
+    cluster.while_watched(lambda: [mount(cluster, name) for name in ("a", "b", "old")])
+    done = howbectl(COMMAND, stdin="y\n")
+    assert (done.exit_code, done.stdout.count("promoted on n2")) == (0, 3)
+    assert states(cluster, "a b old well") == [("n2", True)] * 3 + [("n2", False)]
+
+
+def test_copies_that_may_be_damaged_or_never_had_the_data_are_left_out(cluster, howbectl):
+    new = stale()
+    new.status.copies[1].state = "New"
+    store_all(cluster, a=former_primary(), half=resyncing(), new=new)
+    cluster.while_watched(lambda: mount(cluster, "a"))
+    done = howbectl(f"{COMMAND} --yes")
+    assert (done.exit_code, done.lines) == (1, ["persistentvolumeclaim a/db promoted on n2"])
+    assert "half/db is left out: DANGER" in done.stderr
+    assert "new/db is left out: no ready node has a copy" in done.stderr
+    assert states(cluster, "half new") == [("n1", False)] * 2
+
+
+def test_nothing_is_promoted_if_one_volume_changes_during_the_question(cluster, howbectl, monkeypatch):
+    def change(*_: Any, **__: Any) -> bool:
+        cluster.put(records.next_epoch(cluster.stored(ReplicatedVolume, "b")))
+        return True
+
+    store_all(cluster, a=former_primary(), b=former_primary())
+    monkeypatch.setattr(click, "confirm", change)
+    assert "has changed meanwhile" in howbectl(COMMAND).stderr
+    assert states(cluster, "a b") == [("n2", False)] * 2
+
+
+@pytest.mark.parametrize(
+    ("line", "words"),
+    [
+        ("--lost-node n2", "'n2' is ready"),
+        ("--lost-node n7", "no volume waits for node 'n7'"),
+        ("", "name a claim"),
+        ("db --lost-node n1", "name a claim"),
+        ("--lost-node n1 --node n2", "without --node"),
+    ],
+)
+def test_refusals(cluster, howbectl, line, words):
+    store_all(cluster, a=former_primary())
+    result = howbectl(f"volume promote --yes {line}")
+    assert (bool(result.exit_code), words in result.stderr) == (True, True)
+    assert states(cluster, "a") == [("n2", False)]
+
+
+@pytest.mark.parametrize(
+    ("record", "waits"),
+    [(apart("n2", "rebooted"), True), (former_primary(), True), (apart("n2"), False), (works(), False)],
+    ids=["second copy", "primary", "about to take over", "taken over"],
+)
+def test_why_and_the_notification_name_the_command(cluster, howbectl, record, waits):
+    store(cluster, record, ready="n2")
+    for line in ("why node n1", "why pvc db", "why"):
+        assert (f"`howbectl {COMMAND}`" in howbectl(line).stdout) == waits
+    nodes = [cluster.stored(Node, name) for name in ("n1", "n2")]
+    alerts = with_client(cluster, lambda client: _waiting_volumes(nodes, Reader(client)))
+    said = [(str(subject), COMMAND in problem.next_step) for subject, problem in alerts.items()]
+    assert said == [("Node n1/volumes", True)] * waits
