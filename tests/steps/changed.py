@@ -20,7 +20,7 @@ ROOT = Path(__file__).resolve().parents[2]
 _ALL = (*AREAS, *SLOW_AREAS, *SOAK)
 _EVERYTHING = " ".join(step.name for step in _ALL)
 _SOAK = " ".join(step.name for step in SOAK)
-_VOLUMES = "power-cut drbd volume-faults volume-chaos volume-operations volume-moves reboots qemu"
+_VOLUMES = "power-cut drbd volume-faults volume-many volume-chaos volume-operations volume-moves reboots qemu"
 _INSTALLED = "machines hosts upgrade firewalls restore reboots"
 _COMMON = "properties store api controllers nodes network machines"
 
