@@ -1,4 +1,4 @@
-"""DRBD's metadata for a new copy, with which a new volume needs no full resync. Pure.
+"""The start of DRBD's metadata for a new copy, with which a new volume needs no full resync. Pure.
 
 A copy's file begins as zeros. So a new copy is a generation of its own, whose bitmap counts from the
 generation `ZEROS`: it has each block that was written since. If both sides of a handshake count from the same
@@ -10,29 +10,42 @@ bitmap another generation before one begins. From then on, a new copy gets all b
 
 The usual shortcut, the same *current* generation on both sides, loses data here. DRBD would take a later
 replacement for the first peer, and send it only the blocks that this one lacked.
+
+This is the kernel's format 08. `drbdmeta create-md` cannot write a size, and would fill 32 MiB of memory
+for each copy, which takes a slow machine longer than all other steps.
 """
 
 from __future__ import annotations
 
 import struct
 
-from h9s.kubelet.replication.drbd import StepError
-
 ZEROS = int.from_bytes(b"h9szero\0")
-#: The start of format 08: the size in sectors, the current generation, the bitmap's, 32 other bytes, the
-#: flags, and the magic number.
-HEADER = struct.Struct(">QQQ32sII")
-_MAGIC = 0x8374026B
-#: Consistent, was up to date, and the peer is outdated.
-_FIRST_FLAGS = 0x01 | 0x10 | 0x20
+_JUST_CREATED = 4
+_SECTOR, _BLOCK = 512, 4096
+#: The size in sectors, the current generation, the bitmap's, the flags, and the magic number. Then the
+#: sectors of the metadata, where the activity log is, its extents, where the bitmap is, the bytes for each of
+#: its bits, and the stripes of the log with their blocks.
+_SUPERBLOCK = struct.Struct(">QQQ32xII5I4xII")
+_MAGIC, _LAYOUT = 0x8374026B, (8, 257, 72, _BLOCK, 1, 8)
+#: Eight empty transactions: a magic number, their own number, a checksum, and their type.
+_ACTIVITY_LOG = bytes.fromhex("69cb65a2 00000000 709cc651 ffff").ljust(_BLOCK, b"\0") * 8
+#: The activity log is clean. And: consistent, was up to date, and the peer is outdated.
+_FLAGS, _FIRST_FLAGS = 0x80, 0x01 | 0x10 | 0x20
 
 
-def from_zeros(header: bytes, *, size_bytes: int, generation: int, is_first: bool) -> bytes:
-    """What replaces the `HEADER` that `drbdmeta create-md` has written. `generation`: 60 random bits.
-    `is_first`: the copy is up to date; any other is Inconsistent. Raises StepError."""
-    *_, other, flags, magic = HEADER.unpack(header)
-    if magic != _MAGIC:
-        raise StepError("drbdmeta has written metadata of an unknown format")
+def plain(meta_bytes: int) -> bytes:
+    """What `drbdmeta create-md` writes into a file of so many zeros. The copy gets all blocks."""
+    return _start(meta_bytes, 0, _JUST_CREATED, 0, _FLAGS)
+
+
+def from_zeros(meta_bytes: int, *, size_bytes: int, generation: int, is_first: bool) -> bytes:
+    """For a copy of `size_bytes`. `generation`: 60 random bits. `is_first`: the copy is up to date; any other
+    is Inconsistent."""
     # Small numbers and the lowest bit have a meaning. Without a size, DRBD would set all bits of the bitmap.
-    current = 1 << 63 | generation << 1
-    return HEADER.pack(size_bytes // 512, current, ZEROS, other, flags | _FIRST_FLAGS * is_first, magic)
+    return _start(meta_bytes, size_bytes, 1 << 63 | generation << 1, ZEROS, _FLAGS | _FIRST_FLAGS * is_first)
+
+
+def _start(meta_bytes: int, size_bytes: int, current: int, bitmap: int, flags: int) -> bytes:
+    sectors, meta_sectors = size_bytes // _SECTOR, meta_bytes // _SECTOR
+    superblock = _SUPERBLOCK.pack(sectors, current, bitmap, flags, _MAGIC, meta_sectors, *_LAYOUT)
+    return superblock.ljust(_BLOCK, b"\0") + _ACTIVITY_LOG

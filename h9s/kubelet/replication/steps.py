@@ -188,24 +188,21 @@ class LocalCopy:
         own = copy_on(record, node)
         assert own is not None
         scratch, note = await asyncio.to_thread(self._store.begin, record, own.id)
-        await run(
-            "drbdmeta", "--force", record.spec.port, "v08", scratch / "meta", "flex-external", "create-md"
-        )
-        if decide.begins_from_zeros(record, node):
-            await asyncio.to_thread(self._begin_from_zeros, scratch / "meta", record, node)
+        await asyncio.to_thread(self._write_metadata, scratch / "meta", record, node)
         await asyncio.to_thread(self._store.finish, scratch, self._store.folder(self._volume, own.id))
         await asyncio.to_thread(self.adopt, note)
 
-    def _begin_from_zeros(self, path: Path, record: ReplicatedVolume, node: str) -> None:
-        with path.open("r+b") as file:
-            header = metadata.from_zeros(
-                file.read(metadata.HEADER.size),
+    def _write_metadata(self, path: Path, record: ReplicatedVolume, node: str) -> None:
+        start = metadata.plain(meta_bytes := path.stat().st_size)
+        if decide.begins_from_zeros(record, node):
+            start = metadata.from_zeros(
+                meta_bytes,
                 size_bytes=record.spec.size_bytes,
                 generation=self._rng.getrandbits(60),
                 is_first=node == record.status.primary,
             )
-            file.seek(0)
-            file.write(header)
+        with path.open("r+b") as file:
+            file.write(start)
 
     async def _save_note(self, record: ReplicatedVolume) -> None:
         assert self.files is not None

@@ -6,6 +6,7 @@ The resource is foreign to h9s, which has a volume beside it: each call of a han
 from __future__ import annotations
 
 import base64
+import hashlib
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -135,16 +136,11 @@ class Copy(Side):
         self.end()
         self.run(f"dd if=/dev/zero of=loop bs=1M count={OPTIONS.size_mib} oflag=direct")
         self.run("dd if=/dev/zero of=meta bs=1M count=2 oflag=direct")
-        self.run(f"drbdmeta --force {MINOR} v08 {FOLDER}/meta flex-external create-md")
-        block = base64.b64decode(self.run("dd if=meta bs=4k count=1 iflag=direct status=none | base64"))
-        size, length = OPTIONS.size_mib << 20, metadata.HEADER.size
-        header = metadata.from_zeros(
-            block[:length], size_bytes=size, generation=generation, is_first=is_first
-        )
+        size = OPTIONS.size_mib << 20
+        start = metadata.from_zeros(2 << 20, size_bytes=size, generation=generation, is_first=is_first)
         if is_shared:
-            sectors, _, _, *rest = metadata.HEADER.unpack(header)
-            header = metadata.HEADER.pack(sectors, metadata.ZEROS, 0, *rest)
-        text = base64.b64encode(header + block[length:]).decode()
+            start = start[:8] + metadata.ZEROS.to_bytes(8) + bytes(8) + start[24:]
+        text = base64.b64encode(start).decode()
         self.run(f"echo {text} | base64 -d | dd of=meta bs=4k iflag=fullblock oflag=direct")
         self.up()
 
@@ -413,6 +409,13 @@ def test_strangers_and_a_primary_as_target_are_refused(pair: list[Copy]):
     b.setup("primary", "--force")
     b.setup("secondary")
     assert_refused(a, b)  # 13: unrelated data
+
+
+@pytest.mark.parametrize("mib", [2, 35])
+def test_plain_metadata_is_what_drbdmeta_writes(copies: list[Copy], mib: int):
+    create = f"drbdmeta --force {MINOR + 1} v08 {FOLDER}/trial flex-external create-md >/dev/null 2>&1"
+    said = copies[0].run(f"truncate -s {mib}M trial; {create}; sha256sum trial; rm trial")
+    assert said.split()[0] == hashlib.sha256(metadata.plain(mib << 20).ljust(mib << 20, b"\0")).hexdigest()
 
 
 def test_a_late_peer_gets_only_what_was_written_since_the_zeros(pair: list[Copy]):
