@@ -15,6 +15,8 @@ A field that h9s cannot act on is refused, or gets a warning and is checked less
 - {path: code, h9s: '20[01] .*: $IGNORED".*'}
 - {case: '.*\.(dataSource|dataSourceRef|deprecatedTopology|volumeAttributesClassName)\b.*', path: code, h9s: '20[01].*|422 .*(cannot be changed|h9s cannot fill|h9s has no such).*'}
 - {path: 'body.*\.(dataSource|dataSourceRef|deprecatedTopology)'}
+h9s warns of the pull policy Always in a pod with a claim:
+- {path: warnings, h9s: '.*imagePullPolicy: with Always.*'}
 RuntimeClasses have no effect, and h9s warns of that:
 - {case: node\..*, path: warnings}
 - {case: node\..*, path: code, h9s: '201 .* is stored, but .*'}

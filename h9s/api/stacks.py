@@ -47,8 +47,10 @@ HEALTH_CHECK = "h9s.io/health-check"
 REACH_UNREADY = "h9s.io/reach-unready"
 #: Of a pod template: when a deploy last found that the name of its image means another image.
 NEW_IMAGE = "h9s.io/new-image-at"
-#: With `NAMESPACE/POD/CONTAINER`, the path at which a howbelet tells the image that a start would get now.
+#: With `NAMESPACE/POD/CONTAINER`, the path at which a howbelet tells what the name of the image means now.
 IMAGE_ID_PATH = "image-id/"
+#: At the end of that path, it asks the registry. While the pull goes on, the answer is `STILL_PULLING`.
+PULL_SUFFIX, STILL_PULLING = "/pull", "pulling"
 #: Among the declared features of a node whose howbelet acts on all these annotations, and moves files.
 NODE_FEATURE = "ComposeServices"
 #: Of a Deployment: `on-failure` takes back an update that fails. The value then becomes `done: CAUSE`.

@@ -11,6 +11,7 @@ from google.protobuf.message import Message
 from h9s._pb import batch_pb2, config_pb2, core_pb2, networking_pb2, rbac_pb2, services_pb2, volumes_pb2
 from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
+from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.images_pb2 import LoadedImage
 from h9s.api import conditions, host_folders, loaded_images, pods, storage
 from h9s.api.kinds import ADMISSION_GROUP, ApiObject, M, is_custom_group, kind_of
@@ -189,6 +190,8 @@ def renewed(saved: M, spec: BackupRestoreSpec, remarks: list[str]) -> M:
     elif isinstance(new, services_pb2.Service) and new.spec.cluster_ip != "None":
         new.spec.cluster_ip = ""
         del new.spec.cluster_ips[:]
+    elif isinstance(new, ImagePin):
+        new.spec.restored = True
     elif isinstance(new, batch_pb2.Job) and not new.spec.manual_selector:
         new.spec.ClearField("selector")
         for label in JOB_UID_LABELS:

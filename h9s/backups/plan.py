@@ -16,6 +16,7 @@ from h9s._pb.batch_pb2 import Job
 from h9s._pb.cluster_backups_pb2 import BackupPart, BackupRestore, ClusterBackup
 from h9s._pb.config_pb2 import Secret, ServiceAccount
 from h9s._pb.core_pb2 import Namespace, Node, Pod
+from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.images_pb2 import LoadedImage
 from h9s._pb.networking_pb2 import Ingress, NetworkPolicy
 from h9s._pb.replication_pb2 import ReplicatedVolume
@@ -250,6 +251,8 @@ class Plan:
             self.writes.append(writes)
 
     def _replace(self, new: ApiObject, current: ApiObject) -> None:
+        if isinstance(new, ImagePin) and new.spec.images == cast("ImagePin", current).spec.images:
+            return
         if isinstance(new, Pod | Job) or (isinstance(new, Secret) and new.type == tokens.SECRET_TYPE):
             self.steps.append(f"keep {object_name(new)}: it cannot be changed")
             return

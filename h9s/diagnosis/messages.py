@@ -40,6 +40,16 @@ _PULLS = (
         f"check the registry's name and the node's way to it, or {_LOAD}",
     ),
     (
+        "this revision runs(?!.*(?:denied|unauthorized|forbidden|auth credentials|toomanyrequests))",
+        "the node cannot get the version of {} that the other pods of this revision have run",
+        f"{_LOAD}, or take what the name means today with `howbectl rollout restart`",
+    ),
+    (
+        "toomanyrequests|too many requests",
+        "the registry of the image {} limits how often this node may pull",
+        f"wait, name a login in imagePullSecrets, or {_LOAD}",
+    ),
+    (
         "manifest unknown|not found",
         "the image {} does not exist in its registry",
         f"correct the image's name or tag, or {_LOAD}",

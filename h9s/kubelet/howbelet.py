@@ -18,6 +18,7 @@ from typing import NoReturn
 from h9s._pb import core_pb2
 from h9s.api import pods, replication
 from h9s.api.loaded_images import uses_image
+from h9s.api.stacks import PULL_SUFFIX, STILL_PULLING
 from h9s.client.client import Client
 from h9s.client.events import EventRecorder
 from h9s.client.informer import Informer
@@ -38,6 +39,9 @@ from h9s.kubelet.eviction.manager import EvictionManager
 from h9s.kubelet.eviction.policy import MI, Signal
 from h9s.kubelet.images.garbage_collection import ImageGarbageCollector, ImageStore
 from h9s.kubelet.images.loaded_images import LoadedImages
+from h9s.kubelet.images.pinned import PinnedImages
+from h9s.kubelet.images.pins import ImagePins
+from h9s.kubelet.images.standby import StandbyImages
 from h9s.kubelet.images.store import ArchiveStore
 from h9s.kubelet.network.network_file import NETWORK_FILE, NetworkFile
 from h9s.kubelet.network.network_syncer import NetworkSyncer
@@ -79,6 +83,8 @@ logger = logging.getLogger(__name__)
 _LAST_REPORT_SECONDS = 3.0
 #: Events are for people: writing them must not delay the pods.
 _EVENTS_INTERVAL_SECONDS = 1.0
+#: How long a deploy's question waits for a pull, which goes on. A call may take 30 s.
+_PULL_ANSWER_SECONDS = 20.0
 
 
 class Howbelet:
@@ -97,7 +103,8 @@ class Howbelet:
         read_gauges: Callable[[], Reading] | None = None,
         disk: Executor | None = None,
     ) -> None:
-        """`network` connects the pods; None: the runtime does. `image_store` None: no image is removed.
+        """`network` connects the pods; None: the runtime does. `image_store` None: no image is pinned,
+        kept for a failover or removed.
         `read_gauges` measures the machine; None: no pod is evicted. `disk` writes checkpoints, in order."""
         self._runtime, self._clock, self._settings = runtime, clock, settings
         #: Set from when workers may run.
@@ -217,6 +224,7 @@ class Howbelet:
             on_loaded=self._on_image_loaded,
         )
         self._image_gc: ImageGarbageCollector | None = None
+        self._image_pins: ImagePins | None = None
         if store is not None:
             self._image_gc = ImageGarbageCollector(
                 store,
@@ -226,6 +234,18 @@ class Howbelet:
                 pod_images=self._pod_images,
                 kept_ids=self.loaded_images.engine_ids,
                 record=partial(self._recorder.record, context.node),
+                standby_ids=lambda: self._standby_images.ids(),
+            )
+            self.loaded_images.on_replaced = self._image_gc.adopt
+            images = PinnedImages(store.puller, self.loaded_images)
+            self._standby_images: StandbyImages = StandbyImages(
+                context, images, make_room=self._image_gc.make_room
+            )
+            self._image_pins = ImagePins(
+                context,
+                images,
+                standby_entries=self._standby_images.entries,
+                was_pulled=self._image_gc.was_pulled,
             )
 
     def _build_eviction(self, read_gauges: Callable[[], Reading] | None) -> None:
@@ -270,12 +290,17 @@ class Howbelet:
         return await self.captures.give_way() | await self._replication.give_way()
 
     async def image_id(self, uid: str, name: str) -> str:
-        """The image that this container of a pod would get if it started now. Raises H9sError."""
+        """What the image name of a pod's container means now; see `IMAGE_ID_PATH`. Raises H9sError."""
+        name, pull = name.removesuffix(PULL_SUFFIX), name.endswith(PULL_SUFFIX)
         pod, worker = self.desired.get(uid), self._workers.get(uid)
         container = None if pod is None else container_roles.find(pod, name)
         if pod is None or worker is None or container is None:
             raise NotFoundError(f"this node has no container {name!r} of that pod")
-        return await worker.image_id(pod, container)
+        try:
+            async with time_limit(_PULL_ANSWER_SECONDS if pull else None):
+                return await worker.image_id(pod, container, pull=pull)
+        except TimeoutError:
+            return STILL_PULLING
 
     async def run(self, info: RuntimeInfo) -> NoReturn:
         """Run until cancelled. `info`: the properties of the prepared runtime."""
@@ -335,6 +360,9 @@ class Howbelet:
             group.create_task(self._log_links.run(), name="links to logs")
             if self._image_gc is not None:
                 group.create_task(self._image_gc.run(), name="unused images")
+            if self._image_pins is not None:
+                group.create_task(self._image_pins.run(), name="image pins")
+                group.create_task(self._standby_images.run(), name="standby images")
         raise AssertionError("a howbelet does not end")
 
     def _capacity(self, info: RuntimeInfo) -> Allocatable:
@@ -406,6 +434,11 @@ class Howbelet:
         if worker is not None:
             worker.references_changed()
 
+    def _on_observed(self, observed: ObservedPod) -> None:
+        self._log_links.follow(observed)
+        if self._image_pins is not None:
+            self._image_pins.observe(observed)
+
     def _on_node_change(self) -> None:
         self._node.refresh()
 
@@ -431,7 +464,8 @@ class Howbelet:
             settings=self._settings.worker,
             holds=ChainMap(self._volume_users.holds, self.claim_users.holds),
             resolve_image=self.loaded_images.resolve,
-            on_observed=self._log_links.follow,
+            image_pins=self._image_pins,
+            on_observed=self._on_observed,
             admit=self._evictions.admit if self._evictions is not None else lambda *_: None,
         )
 

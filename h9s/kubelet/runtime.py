@@ -97,15 +97,23 @@ class RuntimeInfo:
 @dataclass(frozen=True)
 class Image:
     """A local image. `pulled`: it was just pulled. `warning`: what the user should know about it, "" if
-    nothing. `user`: the user of its programs, "" for root. `is_loaded`: it is a LoadedImage of the
-    cluster. `volumes`: the paths of its VOLUMEs."""
+    nothing. `user`: the user of its programs, "" for root. `by_id`: its name may mean another image.
+    `volumes`: the paths of its VOLUMEs."""
 
     id: str
     user: str = ""
     pulled: bool = False
     warning: str = ""
-    is_loaded: bool = False
+    by_id: bool = False
     volumes: tuple[str, ...] = ()
+    #: Its names in registries: `repository@sha256:...`.
+    digests: tuple[str, ...] = ()
+    #: A checksum of its layers and settings, which is the same in every engine.
+    content: str = ""
+    size_bytes: int = 0
+    #: When it was built, and when it last got a name here; seconds since 1970, 0 if unknown.
+    created_at: float = 0.0
+    tagged_at: float = 0.0
 
 
 @dataclass(frozen=True)
@@ -186,6 +194,8 @@ class ContainerConfig:
     sandbox_id: str
     image: str
     image_id: str
+    #: See `Image`.
+    by_id: bool = False
     #: Empty: the image's ENTRYPOINT, and its CMD where `args` is empty too.
     command: tuple[str, ...] = ()
     args: tuple[str, ...] = ()

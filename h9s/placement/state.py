@@ -17,10 +17,12 @@ from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from h9s._pb import core_pb2, policy_pb2
+from h9s._pb.image_pins_pb2 import StandbyImageSet
 from h9s.api import pods
 from h9s.api.conditions import GATED_MESSAGE
 from h9s.api.objects import Key, key_of
 from h9s.placement.cluster import Cluster, ObservedPod, observed_pod
+from h9s.placement.image_locality import PULL_COST, ImageLocality
 from h9s.placement.node import observed_node
 from h9s.placement.plugin import CycleState
 from h9s.placement.preemption import Nomination, Preemption, may_preempt
@@ -31,6 +33,8 @@ from h9s.placement.volume_binding import ClaimBinding, VolumeBinding
 
 #: The kinds that scheduling depends on.
 CLASSES = (core_pb2.Namespace, core_pb2.Node, core_pb2.Pod, policy_pb2.PodDisruptionBudget, *STORAGE_CLASSES)
+#: With those that only help to choose among the nodes that fit.
+ALL_CLASSES = (*CLASSES, StandbyImageSet)
 #: `spec.schedulerName` of the pods that are scheduled here.
 SCHEDULER_NAMES = ("", "default-scheduler")
 #: How many pods one round schedules at most: meanwhile the process does nothing else, and has a lease to
@@ -98,6 +102,7 @@ class SchedulingState:
         #: What the claims of assumed pods are being bound to.
         self._claim_bindings: dict[Key, tuple[ClaimBinding, ...]] = {}
         self._storage = StorageCache()
+        self._images = ImageLocality()
         #: Unschedulable pods for which it matters where other pods are.
         self._dependent: set[Key] = set()
         #: Whether the last round was spent on pods that failed again. Then retries are put off, or the pods
@@ -125,7 +130,7 @@ class SchedulingState:
     # -- changes
 
     def observe(self, old: Any, new: Any) -> None:
-        """An object of one of `CLASSES` has been created (`old` is None), changed or deleted."""
+        """An object of one of `ALL_CLASSES` has been created (`old` is None), changed or deleted."""
         match old if new is None else new:
             case core_pb2.Pod():
                 self.observe_pod(old, new)
@@ -135,6 +140,8 @@ class SchedulingState:
                 self.observe_namespace(old, new)
             case policy_pb2.PodDisruptionBudget() as budget:
                 self._preemption.observe_budget(budget, exists=new is not None)
+            case StandbyImageSet():
+                self._images.observe(old, new)
             case _:
                 self.observe_storage(old, new)
 
@@ -268,7 +275,7 @@ class SchedulingState:
     def try_pod(self, pod: core_pb2.Pod) -> str | Unschedulable:
         """The node that a pod without one would get now, without preemption, or why none. Changes nothing."""
         observed, states = self._ask(pod)
-        return self._chooser.best(observed, states) or self._chooser.explain(observed, states)
+        return self._best(pod, observed, states) or self._chooser.explain(observed, states)
 
     def costs(self, pod: core_pb2.Pod) -> dict[str, float]:
         """The cost of each node that a pod without one fits now. Lower is better; 1 is what a full node costs
@@ -313,7 +320,29 @@ class SchedulingState:
             and self._chooser.scores(pod, states, [name])
         ):
             return name
-        return self._chooser.best(pod, states)
+        return self._best(pending.pod, pod, states)
+
+    def _best(self, pod: core_pb2.Pod, observed: ObservedPod, states: Sequence[CycleState]) -> str | None:
+        """The cheapest node, unless that would have to pull images which another one has."""
+        best = self._chooser.best(observed, states)
+        keeping, recent = self._images.nodes_for(pod)
+        if (
+            best is None
+            or best in (*keeping, *recent)
+            or best in self._cluster.pods_per_owner.get(observed.owner, ())
+        ):
+            return best
+        for names in filter(None, (keeping, recent)):
+            suitable = self._chooser.suitable(observed.requirements)
+            scores = self._chooser.scores(observed, states, [best, *(it for it in names if it in suitable)])
+            # A node with a replica has the images too, but the replicas should stay apart.
+            replicas = self._cluster.pods_per_owner.get(observed.owner, ())
+            costs = [
+                (it.cost + PULL_COST * (it.name == best), it.name) for it in scores if it.name not in replicas
+            ]
+            if (chosen := min(costs)[1]) != best:
+                return chosen
+        return best
 
     def _set_aside(
         self,

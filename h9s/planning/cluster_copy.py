@@ -132,7 +132,7 @@ class ClusterCopy:
         self._order = itertools.count()
         # Pending pods are scheduled in the order in which they came.
         self._store([(each.key, each) for each in sorted(stored, key=_creation)])
-        for cls in state.CLASSES:
+        for cls in state.ALL_CLASSES:
             self._collections[cls].add_handler(self.scheduling.observe)
         # It gets only the Secrets that are written from now on. The copy has nothing but the names of others.
         secrets = self._collections[Secret] = Informer(self.cluster.client, Secret)

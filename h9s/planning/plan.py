@@ -14,6 +14,7 @@ from h9s.api.objects import decode, from_any, key_of, object_key, to_any
 from h9s.diagnosis.verdict import listed
 from h9s.errors import NotFoundError, RefusedError, TooManyDisruptionsError
 from h9s.planning.cluster_copy import ClusterCopy, NoShortcutError
+from h9s.planning.image_pulls import pull_findings
 from h9s.planning.later_pods import LaterPods
 from h9s.planning.losses import Machines, is_local
 from h9s.planning.nodes import Nodes
@@ -143,6 +144,7 @@ class Planner:
                 outcome.MergeFrom(self._workloads.outcome(lost=lost, has_majority=has_majority))
                 self._note_contest(outcome)
                 outcome.findings.extend(later.findings() if has_majority else ())
+                outcome.findings.extend(pull_findings(self._copy.cluster, self._workloads.new_pods()))
         except NoShortcutError:
             return self._loss(machines, later, lost, None)
         return outcome

@@ -112,6 +112,11 @@ class Workloads:
                 outcome.findings.extend([] if found is None else [found])
         return outcome
 
+    def new_pods(self) -> Iterator[tuple[Workload, core_pb2.Pod]]:
+        """Those that have been created since `begin`, and still exist."""
+        for workload, before in sorted(self._before.items()):
+            yield from ((workload, pod) for uid, pod in self._pods[workload].items() if uid not in before)
+
     def of(self, obj: ApiObject) -> Workload:
         """The workload that an object is, or is a part of."""
         owner, namespace = controller_of(obj), obj.metadata.namespace

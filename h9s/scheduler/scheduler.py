@@ -15,7 +15,7 @@ from h9s.client.election import NAMESPACE
 from h9s.clock import now_timestamp
 from h9s.errors import ConflictError, H9sError, NotFoundError
 from h9s.placement.preemption import Nomination
-from h9s.placement.state import CLASSES, SchedulingCycle, SchedulingState
+from h9s.placement.state import ALL_CLASSES, SchedulingCycle, SchedulingState
 from h9s.scheduler import metrics
 from h9s.scheduler.binding import CONFLICT_SECONDS, ERROR_SECONDS, Binder, batches
 from h9s.scheduler.commits import Commit, leave_pending, mark_gated, preemption_message
@@ -32,7 +32,7 @@ class Scheduler:
         self._client = client
         self._recorder = EventRecorder(client, COMPONENT)
         self._binder = Binder(client, self._recorder, on_failure=self._retry)
-        self._cache = Cache(client, CLASSES)
+        self._cache = Cache(client, ALL_CLASSES)
         self._state = SchedulingState()
         self._wakeup = asyncio.Event()
         metrics.PODS.labels("round").set_function(lambda: self._state.waiting_count)

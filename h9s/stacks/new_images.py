@@ -8,12 +8,12 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from h9s._pb.core_pb2 import Pod
+from h9s._pb.core_pb2 import Container, Pod
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import object_name
-from h9s.api.stacks import IMAGE_ID_PATH, NEW_IMAGE
+from h9s.api.stacks import IMAGE_ID_PATH, NEW_IMAGE, PULL_SUFFIX, STILL_PULLING
 from h9s.concurrency.bounded import gather_bounded
-from h9s.errors import ForbiddenError, H9sError
+from h9s.errors import ForbiddenError, H9sError, RefusedError
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, service_of
 
 if TYPE_CHECKING:
@@ -26,10 +26,10 @@ _TOO_OLD = "node {} is too old to tell"
 
 
 async def with_new_images(
-    client: Client, stack: Stack, objects: Sequence[ApiObject]
+    client: Client, stack: Stack, objects: Sequence[ApiObject], *, pull: bool = False
 ) -> tuple[list[ApiObject], list[str]]:
     """Return the objects with a changed template where pods run an outdated image, and a warning for each
-    cause why that is not known."""
+    cause why that is not known. `pull`: the nodes ask the registries; raises RefusedError if one cannot."""
     try:
         members = await read_members(client, stack, WORKLOAD_KINDS)
         pods = (await client.list(Pod, stack.namespace, label_selector=stack.selector)).items
@@ -41,21 +41,24 @@ async def with_new_images(
 
     async def marked(wanted: ApiObject) -> ApiObject:
         current = present.get(object_name(wanted))
-        if current is None or not isinstance(wanted, Workload):
+        if not isinstance(wanted, Workload) or (current is None and not pull):
             return wanted
-        mark = current.spec.template.metadata.annotations.get(NEW_IMAGE)
-        for (node, image_id, _), path in _runs(wanted, pods).items():
+        mark = current and current.spec.template.metadata.annotations.get(NEW_IMAGE)
+        runs = _runs(wanted, pods) if current else {}
+        if pull and not runs and any(map(_is_pulled, wanted.spec.template.spec.containers)):
+            # No node can tell. The first pod of a template with a mark asks the registry.
+            mark = now
+        for (node, image_id, _), path in runs.items():
             try:
-                answer = await client.inspect_node(node, path=path)
+                found = await _ask(client, node, path + PULL_SUFFIX * pull)
             except H9sError as error:
                 cause = "you may not create pods" if isinstance(error, ForbiddenError) else error.message
-                cause = _TOO_OLD.format(node) if path in cause else cause
+                cause = _TOO_OLD.format(node) if path in cause or f"{PULL_SUFFIX}' of" in cause else cause
+                if pull:
+                    raise RefusedError(f"--pull fails for service {service_of(wanted)}: {cause}") from error
                 unknown.setdefault(cause, set()).add(service_of(wanted))
-                continue
-            if not answer.gzipped_body:
-                unknown.setdefault(_TOO_OLD.format(node), set()).add(service_of(wanted))
-            elif gzip.decompress(answer.gzipped_body).decode() != image_id:
-                mark = now
+            else:
+                mark = mark if found == image_id else now
         wanted = copy.deepcopy(wanted)
         if mark:
             wanted.spec.template.metadata.annotations[NEW_IMAGE] = mark
@@ -66,6 +69,20 @@ async def with_new_images(
         " `howbectl rollout restart` replaces the pods"
         for cause, services in unknown.items()
     ]
+
+
+async def _ask(client: Client, node: str, path: str) -> str:
+    while True:
+        answer = await client.inspect_node(node, path=path)
+        if not answer.gzipped_body:
+            raise RefusedError(_TOO_OLD.format(node))
+        if (found := gzip.decompress(answer.gzipped_body).decode()) != STILL_PULLING:
+            return found
+
+
+def _is_pulled(container: Container) -> bool:
+    is_fixed = "@" in container.image or container.image.startswith(_BUILT)
+    return not is_fixed and container.image_pull_policy != "Never"
 
 
 def _runs(wanted: Workload, pods: Sequence[Pod]) -> dict[tuple[str, str, str], str]:

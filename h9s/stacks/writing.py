@@ -60,6 +60,8 @@ class StackWriter:
     unmounts: bool = False
     #: The caller takes care of `data.unkept_pods`.
     carries: bool = False
+    #: The registries are asked what the tags mean now.
+    pull: bool = False
 
     async def require_upgraded_cluster(self) -> None:
         """Raise RefusedError if the cluster cannot run stacks yet."""
@@ -89,7 +91,7 @@ class StackWriter:
         """Plan and commit; again if an object has changed in between, as a status often does.
         `objects` are those of the conversion; a missing namespace is created with them. `check` may
         refuse the steps before each attempt."""
-        objects, doubts = await with_new_images(self.client, self.stack, objects)
+        objects, doubts = await with_new_images(self.client, self.stack, objects, pull=self.pull)
         for doubt in () if dry_run else doubts:
             self.warn(doubt)
         manifests = [namespace_of(self.stack), *objects]

@@ -71,7 +71,7 @@ BASIC = (
     Step(
         "sim-sample",
         "a tenth of the simulated seeds, and whole clusters on a virtual clock",
-        (_spread("sim", without="sim/test_plans_come_true.py", H9S_SIM_SEEDS="30"),),
+        (_spread("sim", without="sim/test_plans_come_true.py sim/test_image_pins.py", H9S_SIM_SEEDS="30"),),
     ),
     Step(
         "cluster",
@@ -258,9 +258,15 @@ AREAS = (
         (
             Tests(f"integration/network integration/proxy {_POD_NETWORK}", processes=_WAITING),
             Tests("integration/virtual_ip"),
-            Tests("lab", without="lab/machines lab/volumes"),
+            Tests("lab", without="lab/machines lab/volumes lab/test_image_pins.py"),
         ),
         _DOCKER,
+    ),
+    Step(
+        "images",
+        "one version of an image on several engines, with a registry that fails",
+        (Tests("lab/test_image_pins.py"),),
+        (*_DOCKER, "registry"),
     ),
     Step(
         "backups",

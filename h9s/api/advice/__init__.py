@@ -12,7 +12,8 @@ from typing import Any
 
 from h9s._pb import apps_pb2, batch_pb2, config_pb2, core_pb2, networking_pb2, services_pb2, volumes_pb2
 from h9s.api.advice import values
-from h9s.api.advice.pods import pod_spec_advice
+from h9s.api.advice.pods import pod_spec_advice, pull_policy_advice
+from h9s.api.image_pins import has_claim
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import controller_of
 from h9s.api.services import HEADLESS
@@ -62,6 +63,8 @@ def _of_daemon_set(daemon_set: apps_pb2.DaemonSet) -> Iterator[str]:
 @_advice.register
 def _of_stateful_set(stateful_set: apps_pb2.StatefulSet) -> Iterator[str]:
     yield from pod_spec_advice(stateful_set.spec.template.spec, "spec.template.spec")
+    if stateful_set.spec.volume_claim_templates and not has_claim(stateful_set.spec.template.spec):
+        yield from pull_policy_advice(stateful_set.spec.template.spec, "spec.template.spec")
     for index, claim in enumerate(stateful_set.spec.volume_claim_templates):
         yield from values.fractional_bytes(claim.spec.resources, f"spec.volumeClaimTemplates[{index}].spec")
 

@@ -7,6 +7,7 @@ from itertools import chain, islice, pairwise
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api.advice import values
+from h9s.api.image_pins import has_claim
 from h9s.api.label_keys import pod_affinity_terms
 from h9s.api.rules.volumes import item_paths
 from h9s.syntax.caches import bounded_cache
@@ -23,7 +24,20 @@ def pod_spec_advice(spec: core_pb2.PodSpec, path: str) -> tuple[str, ...]:
 def _of_serialized(serialized: bytes, path: str) -> tuple[str, ...]:
     spec = core_pb2.PodSpec.FromString(serialized)
     found = chain(_containers(spec, path), _placement(spec, path), _lists(spec, path), _volumes(spec, path))
+    found = chain(found, pull_policy_advice(spec, path) if has_claim(spec) else ())
     return tuple(islice(found, values.MAX_WARNINGS))
+
+
+def pull_policy_advice(spec: core_pb2.PodSpec, path: str) -> Iterator[str]:
+    """For a pod with a claim. Kubernetes has no such warning."""
+    for field, containers in (("initContainers", spec.init_containers), ("containers", spec.containers)):
+        for index, container in enumerate(containers):
+            if container.image_pull_policy == "Always" and "@" not in container.image:
+                yield (
+                    f"{path}.{field}[{index}].imagePullPolicy: with Always, the default for the tag latest,"
+                    f" any restart can give the claim's data to another version of {container.image};"
+                    " IfNotPresent keeps one version until you change or restart the workload"
+                )
 
 
 def _containers(spec: core_pb2.PodSpec, path: str) -> Iterator[str]:

@@ -24,6 +24,7 @@ from h9s._pb import (
     coordination_pb2,
     core_pb2,
     extensions_pb2,
+    image_pins_pb2,
     images_pb2,
     network_pb2,
     networking_pb2,
@@ -90,6 +91,8 @@ ApiObject: TypeAlias = (
     | certificates_pb2.CertificateSigningRequest
     | access_pb2.User
     | images_pb2.LoadedImage
+    | image_pins_pb2.ImagePin
+    | image_pins_pb2.StandbyImageSet
     | cluster_pb2.JoinToken
     | network_pb2.ClusterNetwork
     | network_pb2.Allocation
@@ -112,6 +115,8 @@ REPLICATION_LEVEL = 9
 BACKUPS_LEVEL = 10
 #: The feature level that brought CertificateSigningRequests.
 _CERTIFICATES_LEVEL = 11
+#: The feature level that brought ImagePins and StandbyImageSets.
+_IMAGE_PINS_LEVEL = 13
 
 
 # There is one of each: comparing and hashing them field by field would take long for nothing.
@@ -383,6 +388,12 @@ BUILT_IN = (
     _kind(images_pb2.LoadedImage, "h9s.io/v1", "loadedimages", namespaced=False, rules="loaded_images",
           feature_level=APPLICATIONS_LEVEL,
           description="An image that every node has without a registry. `howbectl image load` makes it."),
+    _kind(image_pins_pb2.ImagePin, "h9s.io/v1", "imagepins", rules="image_pins", access="view",
+          feature_level=_IMAGE_PINS_LEVEL,
+          description="Says which images the pods of one revision of a workload run. Nodes write it."),
+    _kind(image_pins_pb2.StandbyImageSet, "h9s.io/v1", "standbyimagesets", namespaced=False,
+          rules="image_pins", feature_level=_IMAGE_PINS_LEVEL,
+          description="The images that the node of this name keeps for pods that it would take over."),
     _kind(cluster_pb2.JoinToken, "h9s.io/v1", "jointokens", namespaced=False, rules="cluster", internal=True,
           is_owner=False),
     _kind(network_pb2.ClusterNetwork, "h9s.io/v1", "clusternetworks", namespaced=False,

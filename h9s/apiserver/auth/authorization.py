@@ -15,6 +15,8 @@ them: `authorizer` decides about those.
   custom objects. It writes the status of a ClaimSnapshot or ClaimRestore while it has to act on it, and its
   part in that of a ReplicatedVolume (`admission.node_restriction`). `acme` says which Secrets it writes,
   `node_leases` what it writes into Leases. While ACME is on, it reads the credentials for the DNS provider.
+  It writes the status of its StandbyImageSet; `image_pins` says what it writes into ImagePins, and which
+  pull secrets it reads for pods that it would take over.
 - replica: reads, but no join tokens, ConfigMaps, Secrets, users or custom objects.
 - gateway: by itself, it only reads CustomResourceDefinitions and APIServices. What it asks for a user is
   authorized as that user's call.
@@ -33,6 +35,7 @@ from h9s._pb import (
     coordination_pb2,
     core_pb2,
     extensions_pb2,
+    image_pins_pb2,
     images_pb2,
     network_pb2,
     networking_pb2,
@@ -46,6 +49,7 @@ from h9s.api.kinds import ADMISSION_GROUP, KINDS, RBAC_GROUP, ApiObject, Kind, k
 from h9s.api.pods import references
 from h9s.apiserver.auth.acme_switch import is_acme_on
 from h9s.apiserver.auth.component_permissions import permissions_of
+from h9s.apiserver.auth.image_pins import is_needed_to_stand_by
 from h9s.apiserver.auth.user_info import SYSTEM, USER_ROLES
 from h9s.conventions import acme
 from h9s.conventions.ingresses import secrets_of
@@ -78,6 +82,7 @@ _ADMINISTRATORS = frozenset({*_UNRESTRICTED, ROLE_USER})
 _USER_KIND = kind_of(access_pb2.User)
 _API_KINDS = (kind_of(extensions_pb2.CustomResourceDefinition), kind_of(extensions_pb2.APIService))
 _IMAGE_KIND = kind_of(images_pb2.LoadedImage)
+_STANDBY_KIND = kind_of(image_pins_pb2.StandbyImageSet)
 #: Who writes them decides where the cluster's keys go, and which data is replaced.
 _BACKUP_KINDS = (
     kind_of(cluster_backups_pb2.BackupTarget),
@@ -218,6 +223,7 @@ def authorize_reference(caller: Identity, kind: Kind, namespace: str, name: str,
             acme.is_account(namespace, name)
             or ((namespace, name) == (acme.NAMESPACE, acme.DNS_SECRET) and is_acme_on(view))
             or _is_for_an_ingress(namespace, name, view)
+            or is_needed_to_stand_by(caller.name, namespace, name, view)
         ):
             return
     raise forbidden(caller, f"read {kind.singular} {name!r}: no pod that is bound to it refers to that")
@@ -336,6 +342,8 @@ def _node_may_write(
     is_own_lease = kind is _LEASE_KIND and (name in _NODE_LEASES or name.startswith(LEASE_PREFIX))
     if kind is _EVENT_KIND or is_own_lease:
         return verb in (api_pb2.Operation.CREATE, api_pb2.Operation.UPDATE)
+    if kind is _STANDBY_KIND:
+        return name == caller.name and verb == api_pb2.Operation.UPDATE_STATUS
     if kind is _NODE_KIND:
         return name == caller.name and verb != api_pb2.Operation.DELETE
     if kind is _VOLUME_KIND and verb == api_pb2.Operation.UPDATE:

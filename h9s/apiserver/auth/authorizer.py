@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from h9s._pb import api_pb2, cluster_pb2, coordination_pb2, core_pb2, network_pb2, rbac_pb2
+from h9s._pb.image_pins_pb2 import ImagePin
 from h9s.api.kinds import RBAC_GROUP, ApiObject, Kind, is_unknown_kind, kind_of
 from h9s.api.objects import object_key
 from h9s.apiserver.admission.node_restriction import (
@@ -30,6 +31,7 @@ from h9s.apiserver.auth.attributes import (
 )
 from h9s.apiserver.auth.authorization import is_through_gateway
 from h9s.apiserver.auth.escalation import EVERYTHING, GRANTING, ReadObject, has_same_effect, refuse_escalation
+from h9s.apiserver.auth.image_pins import restrict_pin
 from h9s.apiserver.auth.methods import METHODS, SET_PROVIDER
 from h9s.apiserver.auth.node_leases import restrict_lease
 from h9s.apiserver.auth.role_index import RoleIndex
@@ -257,6 +259,15 @@ class Authorizer:
         name = operation.key.name if new is None else new.metadata.name or new.metadata.generate_name
         if acme.is_secret_of_node(caller, operation, kind):
             acme.authorize_secret(caller, operation, old, self._store.view())
+        elif (
+            caller.role == ROLE_NODE
+            and isinstance(new, ImagePin)
+            and operation.verb in (_Op.CREATE, _Op.UPDATE)
+        ):
+            # They are one object if a precondition has failed. The pod is read without a guard, since its
+            # status changes all the time.
+            if new is not old:
+                restrict_pin(caller, new, old, read=self._read)
         elif caller.role != ROLE_USER:
             verb = operation.verb
             # Garbage collectors before feature level 5 change owners with a plain update.

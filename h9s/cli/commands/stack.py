@@ -114,6 +114,9 @@ async def existing_stack(session: Session, client: Client, name: str) -> Stack:
     "--unmount-volumes", is_flag=True, help="Let services lose volumes that the files no longer give them."
 )
 @click.option("--build/--no-build", default=True, help="--no-build runs each service's `image` as it is.")
+@click.option(
+    "--pull", is_flag=True, help="Ask the registries, and update the services whose tags have moved."
+)
 @click.option("--print", "only_print", is_flag=True, help="Print the manifests; needs no cluster.")
 @click.option(
     "--dry-run", is_flag=True, help="Check with the cluster and say what would change; builds nothing."
@@ -133,6 +136,7 @@ def _deploy(
     prune: bool,
     unmount_volumes: bool,
     build: bool,
+    pull: bool,
     only_print: bool,
     dry_run: bool,
     plan: bool,
@@ -146,9 +150,10 @@ def _deploy(
 
     Without STACK, the name is the file's `name`, or that of its folder.
 
-    To notice a new image under an old tag, a deploy needs the permission to create pods; with `pull_policy:
-    always` the nodes pull it, even for `--dry-run`. Ports of other namespaces are checked only if you may
-    list all Services. A file can have 1 MiB and 2,000 ports, and a stack 500 services and 1.4 MiB of objects.
+    To notice a new image under an old tag, a deploy needs the permission to create pods; with --pull or
+    `pull_policy: always` the nodes pull it, even for `--dry-run`. Ports of other namespaces are checked only
+    if you may list all Services. A file can have 1 MiB and 2,000 ports, and a stack 500 services and 1.4 MiB
+    of objects.
 
     \b
     howbectl stack deploy -c compose.yaml shop
@@ -163,8 +168,8 @@ def _deploy(
     from h9s.stacks.plan import verb_of
     from h9s.stacks.writing import namespace_of
 
-    if only_print and (plan or if_revision):
-        raise UsageError("--print asks no cluster: leave out --plan and --if-revision")
+    if only_print and (plan or if_revision or pull):
+        raise UsageError("--print asks no cluster: leave out --plan, --if-revision and --pull")
     question = Question() if plan else question
     project = _read_project(name, files, profiles, env_files)
     stack = _stack(session, project.name if name is None else name)
@@ -191,7 +196,7 @@ def _deploy(
     async def work(client: Client) -> int:
         volumes = await StackVolumes.read(client, stack, timeout=timeout, quiet=quiet)
         deployment = StackDeployment(
-            client, stack, project, builds, prune, quiet, volumes, unmount_volumes, if_revision
+            client, stack, project, builds, prune, quiet, volumes, unmount_volumes, if_revision, pull
         )
         conversion = deployment.conversion({})
         for warning in conversion.warnings:

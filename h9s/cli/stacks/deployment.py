@@ -45,6 +45,8 @@ class StackDeployment:
     unmounts: bool
     #: Refuse if an object has changed since.
     if_revision: int | None = None
+    #: The registries are asked what the tags mean now.
+    pull: bool = False
 
     async def check(self, built: Mapping[str, str] | None = None) -> Plan:
         """Return what a deploy would do, with the cluster's consent. Changes and builds nothing."""
@@ -152,6 +154,7 @@ class StackDeployment:
             prune=self.prune,
             unmounts=self.unmounts,
             carries=True,
+            pull=self.pull,
         )
 
     async def _commit(self, operations: Sequence[api_pb2.Operation], dry_run: bool) -> list[ApiObject]:

@@ -104,7 +104,7 @@ def observed_container(
         "attempt": _number(inspected, labels.ATTEMPT),
         "state": where,
         "sandbox_id": known.get(labels.SANDBOX_ID, ""),
-        "image": inspected["Config"]["Image"],
+        "image": known.get(labels.IMAGE) or inspected["Config"]["Image"],
         "image_id": inspected["Image"],
         "spec_hash": known.get(labels.SPEC_HASH, ""),
         "grace_seconds": int(known.get(labels.GRACE_SECONDS, "30")),

@@ -117,7 +117,7 @@ def container_body(
     if mounts := [each for each in config.mounts if each.container_path not in host_config.get("Tmpfs", ())]:
         host_config["Mounts"] = [_mount(mount) for mount in mounts]
     body: dict[str, Any] = {
-        "Image": config.image,
+        "Image": config.image_id if config.by_id else config.image,
         "Labels": owner.of_container(config),
         "Env": [f"{name}={value}" for name, value in config.env],
         "OpenStdin": config.stdin,

@@ -24,11 +24,11 @@ class DockerImageStore:
 
     def __init__(self, engine: DockerClient, images: Images) -> None:
         self._engine = engine
-        self._images = images
+        self.puller = images
         self._folder = ""
 
     def follow_use(self, on_use: Callable[[str, str, str | None], None]) -> None:
-        self._images.on_use = on_use
+        self.puller.on_use = on_use
 
     async def disk_usage(self) -> DiskUsage:
         if "unix://" not in self._engine.address:

@@ -1,18 +1,22 @@
 """Pulls images by their pull policy, as Kubernetes does: Always asks the registry every time.
 
-For machines without access to a registry there is an option to use the local image instead; the pod then
-gets a Warning event. This applies only if the registry cannot be reached: if it refuses the image, the
-pull fails. After a failure, the registry is not asked again for a while.
+The caller may name an image that serves instead, and for machines without access to a registry there is an
+option to use the local image; the pod then gets a Warning event. This applies only if the registry cannot be
+reached, fails or limits its rate: if it refuses the image, the pull fails. After a failure, the registry is
+not asked again for a while.
 """
 
 from __future__ import annotations
 
 import asyncio
+import hashlib
+import json
 import posixpath
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace
+from datetime import datetime
 from functools import partial
 from typing import Any
 
@@ -42,18 +46,37 @@ _TIMEOUT_SECONDS = 15.0
 _AVOID_TIMES, _AVOID_SECONDS = 4.0, 60.0
 #: A pull without any progress for this long has failed.
 _STALL_SECONDS = 300.0
+#: The same two limits for a pod that could run the image of its predecessor at once.
+_URGENT_SECONDS, _URGENT_STALL_SECONDS = 5.0, 20.0
 #: The engine's messages if no registry has answered: errors of Go's net and net/http packages.
 _UNREACHABLE = re.compile(
     r"dial (?:tcp|udp)|no such host|server misbehaving|name resolution|i/o timeout|connection refused"
     r"|connection reset by peer|network is unreachable|no route to host|TLS handshake timeout"
     r"|Client\.Timeout exceeded|context deadline exceeded|request canceled while waiting for connection"
-    r"|: EOF$",
+    r"|(?:: |unexpected )EOF$",
     re.IGNORECASE,
 )
+#: The same if it answers with 429 or 5xx, which says nothing about the image or the login.
+_OVERLOADED = re.compile(
+    r"toomanyrequests|\b429 Too Many Requests|HTTP (?:429|5\d\d) response|status(?: code)?:? (?:429|5\d\d)\b"
+    r"|\b5\d\d (?:Internal Server Error|Bad Gateway|Service Unavailable|Gateway Time-?out)",
+    re.IGNORECASE,
+)
+#: What makes an image behave as it does, beside its layers.
+_SETTINGS = ("Entrypoint", "Cmd", "Env", "User", "WorkingDir", "Volumes")
+_PullKey = tuple[str, tuple[Login, ...], float]
 
 
-class RegistryUnreachableError(RuntimeFailureError):
+class RegistryDownError(RuntimeFailureError):
+    """The registry does not serve images at present."""
+
+
+class RegistryUnreachableError(RegistryDownError):
     """The registry has not answered."""
+
+
+class BrokenPullError(RegistryDownError):
+    """The registry has begun to send a newer image."""
 
 
 class Images:
@@ -64,7 +87,7 @@ class Images:
         self._engine = engine
         self._clock = clock
         self._allow_cached = allow_cached
-        self._pulls: dict[tuple[str, tuple[Login, ...]], asyncio.Task[None]] = {}
+        self._pulls: dict[_PullKey, asyncio.Task[None]] = {}
         self._avoided_until: dict[str, float] = {}
         self._failures: dict[str, str] = {}
         self._lookups: RequestCoalescer[str, Image | None] = RequestCoalescer(
@@ -73,41 +96,66 @@ class Images:
         #: See `ImageStore.follow_use`.
         self.on_use: Callable[[str, str, str | None], None] = lambda name, image_id, replaced: None
 
-    async def ensure(self, image: str, pull_policy: str, logins: Sequence[Login] = ()) -> Image:
-        if not is_reference(image):
-            raise ImagePullError("InvalidImageName", f"{image!r} is not the name of an image")
-        before = await self._lookups.get(image)
-        found = await self._ensure(image, before, pull_policy, logins)
-        self.on_use(image, found.id, (before.id if before else "") if found.pulled else None)
-        return found
+    async def find(self, image: str) -> Image | None:
+        """The image with this name or id, if it is here."""
+        return await self._lookups.get(image) if is_reference(image) else None
 
-    async def _ensure(
-        self, image: str, found: Image | None, pull_policy: str, logins: Sequence[Login]
+    async def ensure(
+        self, image: str, pull_policy: str, logins: Sequence[Login] = (), *, fallback: Image | None = None
     ) -> Image:
-        if pull_policy == "Never":
-            if found is None:
-                raise ImagePullError(
-                    "ErrImageNeverPull", f"image {image} is not on this machine, and imagePullPolicy is Never"
-                )
-            return found
-        if pull_policy != "Always" and found is not None:
-            return found
-        cached = found if self._allow_cached else None
+        """The image, by its pull policy. `fallback` serves if the registry is down. Raises ImagePullError."""
+        before = await self._find_valid(image)
+        if pull_policy == "Never" and before is None:
+            raise ImagePullError(
+                "ErrImageNeverPull", f"image {image} is not on this machine, and imagePullPolicy is Never"
+            )
+        if pull_policy != "Always" and before is not None:
+            self.on_use(image, before.id, None)
+            return before
+        cached = before if self._allow_cached else None
+        is_newer = cached is not None and (fallback is None or cached.created_at >= fallback.created_at)
+        spare = cached if is_newer else fallback
+        timeout = _URGENT_SECONDS if fallback else _TIMEOUT_SECONDS if cached else _STALL_SECONDS
+        registry = parse_reference(image)[0]
         try:
-            timeout = _TIMEOUT_SECONDS if cached is not None else _STALL_SECONDS
-            await self._pull(image, tuple(matching(image, logins)), timeout=timeout)
-        except RuntimeUnavailableError:
+            if spare is not None and self._avoided_until.get(registry, 0.0) > self._clock.monotonic():
+                raise RegistryUnreachableError(self._failures[registry])
+            return await self._pulled(image, before, logins, timeout)
+        except (RuntimeUnavailableError, ImagePullError):
             raise
         except RuntimeFailureError as error:
-            if cached is None or not isinstance(error, RegistryUnreachableError):
-                raise _pull_error(image, error, is_here=found is not None) from error
+            is_down = isinstance(error, RegistryDownError)
+            if spare is None or not is_down or (fallback is None and isinstance(error, BrokenPullError)):
+                raise _pull_error(image, error, is_here=before is not None) from error
+            self.on_use(image, spare.id, None)
             warning = (
                 f"image {image} could not be pulled; the one on this machine is used instead: {error.message}"
             )
-            return replace(cached, warning=warning)
+            return replace(spare, warning=warning)
+
+    async def pull(self, image: str, logins: Sequence[Login]) -> Image:
+        """What the name means in its registry now. Raises ImagePullError."""
+        before = await self._find_valid(image)
+        try:
+            return await self._pulled(image, before, logins, _TIMEOUT_SECONDS)
+        except (RuntimeUnavailableError, ImagePullError):
+            raise
+        except RuntimeFailureError as error:
+            raise _pull_error(image, error, is_here=False) from error
+
+    async def _find_valid(self, image: str) -> Image | None:
+        if not is_reference(image):
+            raise ImagePullError("InvalidImageName", f"{image!r} is not the name of an image")
+        return await self._lookups.get(image)
+
+    async def _pulled(
+        self, image: str, before: Image | None, logins: Sequence[Login], timeout: float
+    ) -> Image:
+        await self._pull(image, tuple(matching(image, logins)), timeout=timeout)
         found = await self._lookups.get(image)
         if found is None:
             raise ImagePullError("ErrImagePull", f"image {image} was pulled but is not there")
+        self.on_use(image, found.id, before.id if before else "")
         return replace(found, pulled=True)
 
     async def _find_all(self, images: frozenset[str]) -> dict[str, Image | Exception | None]:
@@ -124,39 +172,49 @@ class Images:
             return RuntimeFailureError(f"the engine's answer for image {image} is not an image")
         config = inspected.get("Config") or {}
         volumes = tuple(posixpath.normpath(posixpath.join("/", path)) for path in config.get("Volumes") or ())
-        return Image(str(inspected["Id"]), user=str(config.get("User") or ""), volumes=volumes)
+        content = [
+            (inspected.get("RootFS") or {}).get("Layers"),
+            *(config.get(key) or None for key in _SETTINGS),
+        ]
+        return Image(
+            str(inspected["Id"]),
+            user=str(config.get("User") or ""),
+            volumes=volumes,
+            digests=tuple(inspected.get("RepoDigests") or ()),
+            content=hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()[:32],
+            size_bytes=int(inspected.get("Size") or 0),
+            created_at=_seconds(inspected.get("Created")),
+            tagged_at=_seconds((inspected.get("Metadata") or {}).get("LastTagTime")),
+        )
 
     async def _pull(self, image: str, logins: tuple[Login, ...], *, timeout: float) -> None:
         """Pull the image, or wait for a pull in progress. Raises RuntimeFailureError with the reason."""
-        registry = parse_reference(image)[0]
-        now = self._clock.monotonic()
-        if timeout < _STALL_SECONDS and self._avoided_until.get(registry, 0.0) > now:
-            raise RegistryUnreachableError(self._failures[registry])
-        # Not every pod may pull the image.
-        key = image, logins
+        # Not every pod may pull the image, or can wait as long.
+        key = image, logins, timeout
         task = self._pulls.get(key)
         if task is None:
             task = asyncio.create_task(self._pull_as_any(image, logins, timeout), name=f"pull {image}")
             self._pulls[key] = task
-            task.add_done_callback(partial(self._forget, key))
-        try:
-            await shielded(task)
-        except RegistryUnreachableError as error:
-            end = self._clock.monotonic()
-            until = end + min(_AVOID_TIMES * (end - now), _AVOID_SECONDS)
+            task.add_done_callback(partial(self._forget, key, self._clock.monotonic()))
+        await shielded(task)
+
+    def _forget(self, key: _PullKey, began_at: float, task: asyncio.Task[None]) -> None:
+        del self._pulls[key]
+        if task.cancelled():
+            return
+        # This also marks the exception as retrieved: all callers may have been cancelled.
+        error, registry, now = task.exception(), parse_reference(key[0])[0], self._clock.monotonic()
+        if isinstance(error, RegistryUnreachableError):
+            until = now + min(_AVOID_TIMES * (now - began_at), _AVOID_SECONDS)
             self._avoided_until[registry] = max(until, self._avoided_until.get(registry, 0.0))
             self._failures[registry] = error.message
-            raise
-
-    def _forget(self, key: tuple[str, tuple[Login, ...]], task: asyncio.Task[None]) -> None:
-        del self._pulls[key]
-        if not task.cancelled():
-            # Mark the exception as retrieved: all callers may have been cancelled.
-            task.exception()
+        elif error is None:
+            self._avoided_until.pop(registry, None)
 
     async def _pull_as_any(self, image: str, logins: tuple[Login, ...], timeout: float) -> None:
         """Try the pod's pull secrets one after the other, then the node's own credentials. Every answer of
-        the registry leads to the next attempt: with containerd's image store, a refusal has its own words."""
+        the registry leads to the next attempt: with containerd's image store, a refusal has its own words,
+        and each account has a rate limit of its own."""
         refusals: dict[str, str] = {}
         for login in (*logins, None):
             try:
@@ -166,35 +224,48 @@ class Images:
                 else:
                     headers = _header(dict(login.settings))
                 return await self._pull_now(image, headers, timeout)
-            except (RuntimeUnavailableError, RegistryUnreachableError):
+            except (RuntimeUnavailableError, RegistryDownError):
                 raise
             except RuntimeFailureError as error:
                 who = "without them" if login is None else "with the pod's imagePullSecrets"
                 refusals.setdefault(error.message, f"{who}: {error.message}" if logins else error.message)
-        raise RuntimeFailureError("; ".join(refusals.values()))
+        failure = RegistryDownError if any(map(_OVERLOADED.search, refusals)) else RuntimeFailureError
+        raise failure("; ".join(refusals.values()))
 
     async def _pull_now(self, image: str, headers: dict[str, str], timeout: float) -> None:
         registry, repository, tag = parse_reference(image)
         query = {"fromImage": repository, "tag": tag}
-        has_answered = False
+        stall = _URGENT_STALL_SECONDS if timeout == _URGENT_SECONDS else _STALL_SECONDS
+        #: By layer. With containerd's image store, the engine repeats its lines while nothing comes.
+        last_lines: dict[str, object] = {}
         try:
             async with time_limit(timeout) as limit:
                 request = self._engine.stream("POST", "/images/create", query=query, headers=headers)
                 async with request as response, aclosing(response.json_lines()) as lines:
                     async for line in lines:
                         raise_if_failed(line)
-                        has_answered = True
-                        limit.reschedule(asyncio.get_running_loop().time() + _STALL_SECONDS)
+                        progress = line.get("status"), line.get("progressDetail")
+                        if last_lines.get(layer := str(line.get("id"))) != progress:
+                            last_lines[layer] = progress
+                            limit.reschedule(asyncio.get_running_loop().time() + stall)
         except TimeoutError:
-            if has_answered:
-                raise RuntimeFailureError(f"{registry} sent nothing for {_STALL_SECONDS:.0f} s") from None
+            if last_lines:
+                raise BrokenPullError(f"{registry} sent nothing for {stall:.0f} s") from None
             raise RegistryUnreachableError(f"{registry} did not answer within {timeout:.0f} s") from None
         except RuntimeUnavailableError:
             raise
         except RuntimeFailureError as error:
-            if has_answered or not _UNREACHABLE.search(error.message):
+            if not _UNREACHABLE.search(error.message):
                 raise
-            raise RegistryUnreachableError(error.message) from error
+            raise (BrokenPullError if last_lines else RegistryUnreachableError)(error.message) from error
+
+
+def _seconds(text: object) -> float:
+    """Whoever builds an image can write anything as its time."""
+    try:
+        return datetime.fromisoformat(str(text)).timestamp()
+    except (ValueError, OverflowError):
+        return 0.0
 
 
 async def inspect_image(engine: DockerClient, image: str) -> Any:

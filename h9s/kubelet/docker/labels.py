@@ -17,6 +17,8 @@ POD_NAMESPACE = "h9s.pod.namespace"
 POD_NAME = "h9s.pod.name"
 CONTAINER = "h9s.container"
 ATTEMPT = "h9s.attempt"
+#: The name of the image, as the pod has it. The container may have been created from an id.
+IMAGE = "h9s.image"
 SPEC_HASH = "h9s.spec-hash"
 GRACE_SECONDS = "h9s.grace-seconds"
 SANDBOX_ID = "h9s.sandbox-id"
@@ -56,6 +58,7 @@ class Owner:
             ROLE: CONTAINER_ROLE,
             CONTAINER: config.name,
             ATTEMPT: str(config.attempt),
+            IMAGE: config.image,
             SPEC_HASH: config.spec_hash,
             GRACE_SECONDS: str(config.grace_seconds),
             SANDBOX_ID: config.sandbox_id,

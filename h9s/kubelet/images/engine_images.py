@@ -61,8 +61,9 @@ class EngineImages:
             return False
         return await self._loader.find(record.tag or record.engine_id) == record.engine_id
 
-    async def load(self, name: str, image_id: str, archive: Path) -> None:
-        """Make that image of the archive the one for the name. Raises InvalidError if there is none."""
+    async def load(self, name: str, image_id: str, archive: Path, *, keep_old: bool = False) -> None:
+        """Make that image of the archive the one for the name. Raises InvalidError if there is none.
+        `keep_old`: the one before stays in the engine, without a name."""
         async with self._changing:
             old = self._records.get(name)
             same = [each for each in self._records.values() if each.id == image_id]
@@ -84,7 +85,7 @@ class EngineImages:
             await self._save({**self._records, name: new})
             if tag:
                 await self._loader.tag(engine_id, tag)
-            if old is not None and old != new:
+            if old is not None and old != new and not (keep_old and old.tag == tag):
                 await self._release(old)
 
     async def _load(self, image_id: str, archive: Path) -> str:

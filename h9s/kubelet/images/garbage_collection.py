@@ -21,6 +21,7 @@ from h9s.kubelet.images.garbage_policy import (
     updated_records,
     usual_name,
 )
+from h9s.kubelet.images.pinned import ImagePuller
 from h9s.kubelet.runtime import RuntimeFailureError, RuntimeUnavailableError
 
 logger = logging.getLogger(__name__)
@@ -30,10 +31,17 @@ _DISK_SECONDS, _LIST_SECONDS = 10.0, 60.0
 #: How often a disk that stays full is reported. Events are kept for an hour.
 _REMIND_SECONDS = 1800.0
 _NAMES_IN_EVENT = 5
+#: How full standby images may make a disk at most, whatever the thresholds are.
+_STANDBY_PERCENT = 90
 
 
 class ImageStore(Protocol):
     """The images of a runtime. Its coroutines raise RuntimeFailureError."""
+
+    @property
+    def puller(self) -> ImagePuller:
+        """Finds and pulls them."""
+        ...
 
     def follow_use(self, on_use: Callable[[str, str, str | None], None]) -> None:
         """Call `on_use` whenever a pod gets an image: with its name, its id, and, if it was just pulled,
@@ -66,15 +74,18 @@ class ImageGarbageCollector:
         pod_images: Callable[[], Iterable[str]],
         kept_ids: Callable[[], Collection[str]],
         record: Callable[[Literal["Normal", "Warning"], str, str], None],
+        standby_ids: Callable[[], Collection[str]] = tuple,
     ) -> None:
         """`file` keeps what is known of each image. `pod_images`: what the node's pods run or will run.
-        `kept_ids`: further images that stay. `record`: records an event of the node."""
+        `kept_ids`: further images that stay. `record`: records an event of the node. `standby_ids`: images
+        that go last, and only while the disk is above the high threshold or the node is short of disk."""
         self._store = store
         self._file = json_checkpoint(file, _parse)
         self._policy = policy
         self._clock = clock
         self._pod_images = pod_images
         self._kept_ids = kept_ids
+        self._standby_ids = standby_ids
         self._record = record
         self._records = self._file.load() or {}
         self._saved = dict(self._records)
@@ -108,7 +119,9 @@ class ImageGarbageCollector:
             self._is_collecting = True
         self._is_collecting &= usage.percent > self._policy.low_percent
         if self._is_collecting:
-            usage, refusals = await self._collect(lambda found: found.above(self._policy.low_percent))
+            usage, refusals = await self._collect(
+                lambda found: found.above(self._policy.low_percent), self._policy.high_percent
+            )
             if refusals is not None:
                 self._is_collecting = False
                 self._report_shortfall(usage, refusals)
@@ -126,9 +139,34 @@ class ImageGarbageCollector:
         try:
             if self._policy.high_percent < 100:
                 goal = (await self._store.disk_usage()).available + count
-                await self._collect(lambda found: max(goal - found.available, 0))
+                await self._collect(lambda found: max(goal - found.available, 0), 0)
         except (RuntimeFailureError, OSError) as error:
             logger.warning("unused images cannot be removed: %s", error)
+
+    async def make_room(self, count: int) -> bool:
+        """Whether a standby image of that many bytes could stay. Removes unused images for it. Raises
+        RuntimeFailureError."""
+
+        def missing(usage: DiskUsage) -> int:
+            percent = min(self._policy.high_percent, _STANDBY_PERCENT)
+            return DiskUsage(usage.used + count, usage.available - count).above(percent)
+
+        try:
+            usage = await self._store.disk_usage()
+            if missing(usage) and self._policy.high_percent <= _STANDBY_PERCENT:
+                usage, _ = await self._collect(missing, math.inf)
+        except OSError:
+            # The engine is on another machine, and will say so if its disk is full.
+            return True
+        return not missing(usage)
+
+    def was_pulled(self, image_id: str) -> bool:
+        """Whether this node has pulled the image."""
+        return image_id in self._records and bool(self._records[image_id].pulled_as)
+
+    def adopt(self, image_id: str) -> None:
+        """This node has brought the image, which has no name: it may go as if it had been pulled."""
+        self._on_use(image_id, image_id, "")
 
     def _on_use(self, image: str, image_id: str, replaced: str | None) -> None:
         name, now = usual_name(image), self._clock.wall()
@@ -149,14 +187,16 @@ class ImageGarbageCollector:
         wanted = {*map(usual_name, self._pod_images()), *self._kept_ids()}
         return removable(images, self._records, wanted=wanted, policy=self._policy, now=now)
 
-    async def _collect(self, missing: Callable[[DiskUsage], int]) -> tuple[DiskUsage, list[str] | None]:
-        """Remove images until no bytes are missing. Returns the usage then, and, if the images did not
-        suffice, the engine's refusals."""
+    async def _collect(
+        self, missing: Callable[[DiskUsage], int], standby_percent: float
+    ) -> tuple[DiskUsage, list[str] | None]:
+        """Remove images until no bytes are missing; standby images only while the disk is that full. Returns
+        the usage then, and, if the images did not suffice, the engine's refusals."""
         async with self._turn:
-            return await self._remove(await self._store.disk_usage(), missing)
+            return await self._remove(await self._store.disk_usage(), missing, standby_percent)
 
     async def _remove(
-        self, before: DiskUsage, missing: Callable[[DiskUsage], int]
+        self, before: DiskUsage, missing: Callable[[DiskUsage], int], standby_percent: float
     ) -> tuple[DiskUsage, list[str] | None]:
         usage = before
         removed: list[StoredImage] = []
@@ -166,8 +206,12 @@ class ImageGarbageCollector:
             while missing(usage) and sum(image.size for image in removed) < missing(before):
                 # Anew for each image: a pod may have come meanwhile.
                 tried = {*refused, *(image.id for image in removed)}
-                image = next((each for each in await self._candidates() if each.id not in tried), None)
-                if image is None:
+                left, standby = (
+                    [each for each in await self._candidates() if each.id not in tried],
+                    self._standby_ids(),
+                )
+                image = min(left, key=lambda each: each.id in standby, default=None)
+                if image is None or (image.id in standby and usage.percent < standby_percent):
                     return usage, list(refused.values())
                 try:
                     await self._store.remove(image)

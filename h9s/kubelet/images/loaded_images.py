@@ -7,14 +7,16 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import NoReturn
 from weakref import WeakValueDictionary
 
-from h9s._pb.images_pb2 import LoadedImage, LoadedImageReport
+from h9s._pb.image_pins_pb2 import ImagePin
+from h9s._pb.images_pb2 import LoadedImage, LoadedImageReport, PlatformImage
 from h9s.api import loaded_images
+from h9s.api.image_pins import LOADED_LABEL
 from h9s.api.kinds import is_unknown_kind
 from h9s.api.loaded_images import FAILED, FETCHING, KEPT, LOADED, LOADING
 from h9s.client.client import Client
@@ -64,11 +66,15 @@ class LoadedImages:
         """`loader`: None if the runtime has no images. `away_seconds`: how long pods wait for the first list
         of images; after that, those of the last run count. `on_loaded`: gets the name of an image
         that the engine now has."""
+        self._client = client
         self._on_loaded = on_loaded
         self.store = store
         self._node_name = node_name
         self._away_seconds = away_seconds
-        self._platform = ""
+        #: The engine's, once it runs.
+        self.platform = ""
+        #: Gets the id of an image that has lost its name, and stays for the pods of old revisions.
+        self.on_replaced: Callable[[str], None] = lambda _: None
         self._informer = Informer(client, LoadedImage)
         self._informer.add_handler(self._on_change)
         self._reports = Reports(client, self._informer)
@@ -91,6 +97,14 @@ class LoadedImages:
             if self._engine
             else frozenset()
         )
+
+    def platforms(self, reference: str, engine_id: str) -> Sequence[PlatformImage]:
+        """The images of the LoadedImage with this name, if the engine has it under this id."""
+        name = short_name(reference)
+        image = self._informer.get("", loaded_images.object_name(name))
+        record = self._engine.records.get(name) if self._engine else None
+        is_it = image and record and (record.id, record.engine_id) == (self._own_id(image), engine_id)
+        return image.spec.platforms if image and is_it else ()
 
     def uploaded(self) -> None:
         """The store has a new archive."""
@@ -122,7 +136,7 @@ class LoadedImages:
 
     async def run(self, platform: str) -> NoReturn:
         """Run until cancelled. `platform`: the engine's, as `linux/amd64`."""
-        self._platform = platform
+        self.platform = platform
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watch(), name="list of loaded images")
             group.create_task(self._reports.run(), name="reports on loaded images")
@@ -207,7 +221,7 @@ class LoadedImages:
             self._report(image, KEPT, _NEEDS_DOCKER)
         elif not own_id:
             platforms = loaded_images.platforms_text(spec)
-            self._report(image, KEPT, f"the image is for {platforms}, and the node is {self._platform}")
+            self._report(image, KEPT, f"the image is for {platforms}, and the node is {self.platform}")
         else:
             if not await self._engine.has(spec.image, own_id):
                 if not is_retry:
@@ -217,9 +231,11 @@ class LoadedImages:
             self._on_loaded(spec.image)
 
     async def _load(self, engine: EngineImages, image: LoadedImage) -> None:
-        spec = image.spec
+        spec, own_id = image.spec, self._own_id(image)
+        old = engine.records.get(spec.image)
+        is_pinned = old is not None and old.id != own_id and await self._is_pinned(old.id)
         try:
-            await engine.load(spec.image, self._own_id(image), self.store.path(spec.archive))
+            await engine.load(spec.image, own_id, self.store.path(spec.archive), keep_old=is_pinned)
         except RuntimeUnavailableError:
             raise
         except H9sError as error:
@@ -227,9 +243,20 @@ class LoadedImages:
                 raise DamagedError("the archive on its disk was damaged, and is fetched again") from error
             raise
         logger.info("loaded image %s", spec.image)
+        if old is not None and old.tag and is_pinned:
+            self.on_replaced(old.engine_id)
+
+    async def _is_pinned(self, image_id: str) -> bool:
+        try:
+            pins = (await self._client.list(ImagePin, label_selector=LOADED_LABEL)).items
+        except InvalidError as error:
+            if not is_unknown_kind(error):
+                raise
+            return False
+        return any(it.id == image_id for pin in pins for each in pin.spec.images for it in each.platforms)
 
     def _own_id(self, image: LoadedImage) -> str:
-        return next((each.id for each in image.spec.platforms if each.platform == self._platform), "")
+        return next((each.id for each in image.spec.platforms if each.platform == self.platform), "")
 
     def _holders(self, name: str) -> list[str]:
         image = self._informer.get("", name)

@@ -114,7 +114,7 @@ class ActionExecutor:
                 return await self._create_sandbox(pod, attempt)
             case RunContainer():
                 assert pod is not None, "only wanted pods get containers"
-                return await self._run_container(pod, action)
+                return await self._run_container(pod, action, sync_state.of(action.name).last)
             case ResizeContainer(container):
                 assert pod is not None, "only wanted pods are resized"
                 return await self._resize(pod, container, sync_state.sizes)
@@ -192,13 +192,15 @@ class ActionExecutor:
             )
         return lambda sync_state: after_sandbox_attempt(sync_state, policy, 0.0)
 
-    async def _run_container(self, pod: core_pb2.Pod, action: RunContainer) -> Outcome:
+    async def _run_container(
+        self, pod: core_pb2.Pod, action: RunContainer, last: ObservedContainer | None
+    ) -> Outcome:
         container = container_roles.find(pod, action.name)
         assert container is not None, "only containers of the spec are run"
         policy = self._context.settings.runtime_retry
         try:
             policy = self._context.settings.pull
-            image = await self._ensure_image(pod, container)
+            image = await self._ensure_image(pod, container, last)
             if image is None:
                 return _unchanged
             policy = self._context.settings.runtime_retry
@@ -240,11 +242,13 @@ class ActionExecutor:
             sync_state, action.name, self._context.settings.restart, started_at
         )
 
-    async def _ensure_image(self, pod: core_pb2.Pod, container: core_pb2.Container) -> Image | None:
+    async def _ensure_image(
+        self, pod: core_pb2.Pod, container: core_pb2.Container, last: ObservedContainer | None
+    ) -> Image | None:
         logins, warnings = await self._context.run_options.pull_logins(pod)
         for warning in warnings:
             self._recorder.record(pod, "Warning", warning.reason, warning.message)
-        image = await self._before_news(self._get_image(container, logins))
+        image = await self._before_news(self._get_image(pod, container, logins, last))
         if image is None:
             return None
         if image.warning:
@@ -253,18 +257,30 @@ class ActionExecutor:
         self._recorder.record(pod, "Normal", "Pulled", f"Image {container.image} {how}")
         return image
 
-    async def image_id(self, pod: core_pb2.Pod, container: core_pb2.Container) -> str:
-        """The image that the container would get if it started now. Pulls as its policy says."""
+    async def image_id(
+        self, pod: core_pb2.Pod, container: core_pb2.Container, last: ObservedContainer | None, *, pull: bool
+    ) -> str:
+        """The image that the container's image name means now. Pulls as its policy says, or if told so."""
         logins, _ = await self._context.run_options.pull_logins(pod)
-        return (await self._get_image(container, logins)).id
+        if self._context.image_pins is not None:
+            return (await self._context.image_pins.newest(pod, container, logins, last, pull)).id
+        return (await self._get_image(pod, container, logins, last)).id
 
-    async def _get_image(self, container: core_pb2.Container, logins: Sequence[Login]) -> Image:
+    async def _get_image(
+        self,
+        pod: core_pb2.Pod,
+        container: core_pb2.Container,
+        logins: Sequence[Login],
+        last: ObservedContainer | None,
+    ) -> Image:
+        if self._context.image_pins is not None:
+            return await self._context.image_pins.get(pod, container, logins, last)
         has_command = bool(container.command)
         if self._context.resolve_image is not None and (
             loaded := await self._context.resolve_image(container.image)
         ):
             image = await self._context.runtime.ensure_image(loaded, "Never", has_command=has_command)
-            return replace(image, is_loaded=True)
+            return replace(image, by_id=True)
         return await self._context.runtime.ensure_image(
             container.image, container.image_pull_policy, has_command=has_command, logins=logins
         )
@@ -306,9 +322,7 @@ class ActionExecutor:
             mounts=(*options.mounts, *self._messages.mounts(container, action.attempt)),
             domain=self._context.run_options.domain,
         )
-        if image.is_loaded:
-            # On a machine that builds images, the name may mean a newer one already.
-            config = replace(config, image=image.id)
+        config = replace(config, by_id=image.by_id)
         container_id = await self._context.runtime.create_container(config)
         for caveat in self._context.runtime.unsupported(
             self._sandbox_config(pod, action.sandbox.attempt), config

@@ -121,9 +121,11 @@ class PodWorker:
             self._claims = claims_of(pod)
         return self._claims
 
-    async def image_id(self, pod: core_pb2.Pod, container: core_pb2.Container) -> str:
+    async def image_id(self, pod: core_pb2.Pod, container: core_pb2.Container, *, pull: bool) -> str:
         """See `ActionExecutor.image_id`."""
-        return await self._executor.image_id(pod, container)
+        return await self._executor.image_id(
+            pod, container, self._sync_state.of(container.name).last, pull=pull
+        )
 
     async def next_round(self) -> None:
         """Wait until a reconciliation that begins after this call has ended, or the worker has."""

@@ -9,6 +9,7 @@ from typing import Protocol
 from h9s._pb import core_pb2
 from h9s.clock import Clock
 from h9s.kubelet.containers.run_options_generator import RunOptionsGenerator
+from h9s.kubelet.images.pins import ImagePins
 from h9s.kubelet.pods.actions import Waiting
 from h9s.kubelet.pods.claim_holds import ClaimKey, Hold
 from h9s.kubelet.pods.desired_pods import DesiredPods
@@ -54,6 +55,8 @@ class WorkerContext:
     holds: Mapping[ClaimKey, Hold]
     #: The runtime's id for the name of a loaded image, once the node has it; None for other images.
     resolve_image: Callable[[str], Awaitable[str | None]] | None = None
+    #: Chooses the images, also loaded ones, if the runtime has any.
+    image_pins: ImagePins | None = None
     on_observed: Callable[[ObservedPod], None] = lambda _: None
     #: What a new pod has to wait for, given how long it has waited.
     admit: Callable[[core_pb2.Pod, float], Waiting | None] = lambda *_: None

@@ -322,6 +322,7 @@ def test_api_resources(howbectl: Howbectl) -> None:
         "certificatesigningrequests.certificates.k8s.io",
         "users.h9s.io",
         "loadedimages.h9s.io",
+        "standbyimagesets.h9s.io",
         "clusternetworks.h9s.io",
         "allocations.h9s.io",
     ]

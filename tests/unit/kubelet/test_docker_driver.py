@@ -231,6 +231,7 @@ def test_a_container_joins_its_sandbox_and_has_its_limits():
         "h9s.pod.namespace": "default",
         "h9s.pod.name": "web",
         "h9s.container": "main",
+        "h9s.image": "app:1",
         "h9s.attempt": "3",
         "h9s.spec-hash": "h",
         "h9s.grace-seconds": "7",

@@ -8,7 +8,8 @@ import pytest
 from h9s.clock import SystemClock
 from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.docker.images import Images
-from h9s.kubelet.runtime import GoneError, ImagePullError, RuntimeFailureError, RuntimeUnavailableError
+from h9s.kubelet.runtime import GoneError, Image, ImagePullError, RuntimeFailureError, RuntimeUnavailableError
+from tests.unit.client.virtual import virtual
 from tests.unit.kubelet.world import ManualClock
 
 UNREACHABLE = 'Get "https://r.example/v2/": dial tcp: lookup r.example: no such host'
@@ -70,8 +71,6 @@ def says(message):
 REFUSALS = [
     Registry(problem=GoneError(DENIED)),
     Registry(problem=RuntimeFailureError(EXPIRED)),
-    Registry(problem=RuntimeFailureError("received unexpected HTTP status: 503 Service Unavailable")),
-    Registry(problem=RuntimeFailureError("toomanyrequests: You have reached your pull rate limit")),
     Registry(says("manifest for r.example/shop:latest not found: manifest unknown")),
     # It has answered; what broke off after that is a newer image than the one at hand.
     Registry({"status": "Pulling from shop"}, says("dial tcp 192.0.2.1:443: i/o timeout")),
@@ -94,6 +93,12 @@ NO_ANSWERS = [
     ),
     RuntimeFailureError('Head "https://r.example/v2/shop/manifests/latest": read: connection reset by peer'),
     RuntimeFailureError('Get "https://r.example/v2/": EOF'),
+    RuntimeFailureError("received unexpected HTTP status: 503 Service Unavailable"),
+    RuntimeFailureError("toomanyrequests: You have reached your pull rate limit"),
+    RuntimeFailureError(
+        "unexpected status from HEAD request to https://r.example/v2/: 429 Too Many Requests"
+    ),
+    RuntimeFailureError("error parsing HTTP 429 response body: invalid character '<'"),
 ]
 
 
@@ -186,3 +191,36 @@ async def test_a_registry_that_does_not_answer_is_not_asked_with_each_secret():
     registry = Registry(problem=RuntimeFailureError(UNREACHABLE))
     assert (await images_of(registry).ensure("r.example/shop", "Always", LOGINS)).warning
     assert registry.pulls == 1
+
+
+class Download(Lines):
+    """Reports ten times a second for an hour, as an engine with containerd's image store does."""
+
+    async def json_lines(self):
+        for step in range(36_000):
+            for layer in "ab":
+                yield {"id": layer, "status": "Downloading", "progressDetail": {"current": self.lines * step}}
+            await asyncio.sleep(0.1)
+
+
+@pytest.mark.parametrize(
+    ("speed", "fallback", "seconds", "outcome"),
+    [
+        (0, None, 300, "sent nothing"),
+        (0, Image("sha256:ran"), 20, "sha256:ran"),
+        (1, None, 3600, "pulled=True"),
+    ],
+)
+@virtual
+async def test_only_a_pull_that_makes_progress_goes_on(speed, fallback, seconds, outcome):
+    registry, loop = Registry(), asyncio.get_running_loop()
+
+    @asynccontextmanager
+    async def stream(*_request, **_options):
+        yield Download(speed)
+
+    registry.stream, began = stream, loop.time()  # type: ignore[method-assign]
+    images = images_of(registry, allow_cached=False)
+    pull = images.ensure("r.example/shop", "Always", LOGINS[:1], fallback=fallback)
+    assert outcome in str(await asyncio.gather(pull, return_exceptions=True))
+    assert loop.time() - began == pytest.approx(seconds, abs=1)

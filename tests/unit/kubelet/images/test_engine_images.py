@@ -102,3 +102,14 @@ async def test_an_image_that_containerd_cannot_unpack_is_not_loaded():
     with pytest.raises(RuntimeFailureError, match=r"cannot unpack it: no space left on device$"):
         await DockerImageLoader(client).load(MagicMock())
     client.call.assert_awaited_with("remove_image", "DELETE", f"/images/{OWN}")
+
+
+@pytest.mark.parametrize("kind", [MemoryEngine, ContainerdEngine])
+async def test_an_image_that_a_revision_needs_stays_when_its_name_is_loaded_again(tmp_path, kind):
+    node = EngineImages(engine := kind(), tmp_path / "engine.json")
+    await load(node, ONE, tmp_path)
+    old = await node.find(NAME, ONE.id)
+    (archive := tmp_path / "two.tar").write_bytes(docker_archive(TWO))
+    await node.load(NAME, TWO.id, archive, keep_old=True)
+    new = await node.find(NAME, TWO.id)
+    assert (engine.names, engine.ids) == ({NAME: new}, {old, new})

@@ -75,6 +75,7 @@ class Node:
         self.store = DockerImageStore(self.engine, self.images)
         self.pod_images: list[str] = []
         self.loaded: list[str] = []
+        self.standby: list[str] = []
         self.events: list[tuple[str, str, str]] = []
         self.file = tmp_path / "images.json"
         self.policy = ImageGcPolicy(**{"only_pulled": False, **policy})
@@ -104,6 +105,7 @@ class Node:
             clock=self.clock,
             pod_images=lambda: self.pod_images,
             kept_ids=lambda: self.loaded,
+            standby_ids=lambda: self.standby,
             record=lambda *event: self.events.append(event),
         )
 
@@ -243,3 +245,29 @@ async def test_disk_pressure_takes_as_many_images_as_it_needs_unless_none_may_go
         node.engine.add(tag)
     await node.collector.reclaim(5)
     assert node.engine.tags() == left
+
+
+@virtual
+async def test_standby_images_go_last_and_only_from_a_disk_above_the_high_threshold(tmp_path, monkeypatch):
+    node = Node(tmp_path, monkeypatch, minimum_age_seconds=0)
+    node.standby = [node.engine.add("a:1"), node.engine.add("b:1")]
+    node.engine.add("unused:1")
+    node.engine.others = 76
+    await node.run(1)
+    assert node.engine.tags() == {"a:1", "b:1"}
+    node.engine.others = 79
+    await node.run(100)
+    assert node.engine.tags() == {"b:1"}
+    await node.collector.reclaim(1)
+    assert not node.engine.tags()
+
+
+@virtual
+async def test_a_standby_image_takes_the_room_of_unused_images_only(tmp_path, monkeypatch):
+    node = Node(tmp_path, monkeypatch, minimum_age_seconds=0)
+    node.standby = [node.engine.add("a:1")]
+    node.engine.add("unused:1")
+    node.engine.others = 74
+    assert (await node.collector.make_room(2), node.engine.tags()) == (True, {"a:1", "unused:1"})
+    assert (await node.collector.make_room(6), node.engine.tags()) == (True, {"a:1"})
+    assert (await node.collector.make_room(10), node.engine.tags()) == (False, {"a:1"})

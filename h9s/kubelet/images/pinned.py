@@ -1,0 +1,124 @@
+"""Finds the image that an entry of an ImagePin stands for in the engine, or gets it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Protocol
+
+from h9s._pb.core_pb2 import Container
+from h9s._pb.image_pins_pb2 import PinnedImage
+from h9s.api.image_pins import NEVER
+from h9s.kubelet.containers.pull_credentials import Login
+from h9s.kubelet.images.garbage_policy import usual_name
+from h9s.kubelet.images.loaded_images import LoadedImages
+from h9s.kubelet.runtime import Image, ImagePullError
+from h9s.syntax.image_names import parse_reference
+
+
+class ImagePuller(Protocol):
+    """The images of a runtime. Its coroutines raise RuntimeFailureError, for a pull ImagePullError."""
+
+    async def find(self, image: str) -> Image | None:
+        """The image with this name or id, if it is here."""
+        ...
+
+    async def ensure(
+        self, image: str, pull_policy: str, logins: Sequence[Login] = (), *, fallback: Image | None = None
+    ) -> Image:
+        """As `Runtime.ensure_image`. `fallback` serves, without a long wait, if the registry is down."""
+        ...
+
+    async def pull(self, image: str, logins: Sequence[Login]) -> Image:
+        """What the name means in its registry now."""
+        ...
+
+
+def digest_of(image: Image, name: str) -> str:
+    """The digest under which the registry in `name` has the image; "" if it is not from there."""
+    repository, _, given = usual_name(name).partition("@")
+    prefix = f"{repository if given else repository.rpartition(':')[0]}@"
+    found = (each.removeprefix(prefix) for each in map(usual_name, image.digests) if each.startswith(prefix))
+    return next((each for each in (given, *found) if each.startswith("sha256:")), "")
+
+
+class PinnedImages:
+    """Its coroutines raise RuntimeFailureError."""
+
+    def __init__(self, puller: ImagePuller, loaded: LoadedImages) -> None:
+        self.puller, self._loaded = puller, loaded
+
+    @property
+    def platform(self) -> str:
+        """The node's, as `linux/amd64`."""
+        return self._loaded.platform
+
+    async def loaded(self, name: str) -> Image | None:
+        """The LoadedImage of this name, if there is one. Waits while the node fetches it."""
+        found = await self._loaded.resolve(name)
+        return None if found is None else replace(await self.puller.ensure(found, NEVER), by_id=True)
+
+    def describe(self, container: Container, image: Image) -> PinnedImage:
+        """The entry for a container that has this image."""
+        entry = PinnedImage(image=container.image, pull_policy=container.image_pull_policy)
+        entry.size_bytes = image.size_bytes
+        entry.platforms.add(platform=self.platform, id=image.id, content=image.content)
+        if platforms := self._loaded.platforms(container.image, image.id):
+            entry.loaded = True
+            for each in platforms:
+                if each.id != image.id:
+                    entry.platforms.add(platform=each.platform, id=each.id)
+        else:
+            entry.digest = digest_of(image, container.image)
+        return entry
+
+    async def find(self, entry: PinnedImage) -> Image | None:
+        """The entry's image, if it is here."""
+        ids = [each.id for each in entry.platforms if each.platform == self.platform]
+        for name in (*ids, *[_by_digest(entry)] * bool(entry.digest)):
+            if found := await self.puller.find(name):
+                return replace(found, by_id=True)
+        return self._if_same(await self.puller.find(entry.image), entry)
+
+    async def provide(self, entry: PinnedImage, logins: Sequence[Login]) -> Image:
+        """The entry's image, which is pulled if it is not here. Raises ImagePullError."""
+        found = await self.find(entry) or self._if_same(await self.loaded(entry.image), entry)
+        if found is not None:
+            return replace(await self.puller.ensure(found.id, NEVER), by_id=True)
+        version = (entry.digest or entry.platforms[0].id)[:19]
+        lack = f"this revision runs {entry.image} as it was ({version}), and this node lacks that"
+        if entry.pull_policy == NEVER:
+            raise ImagePullError("ErrImageNeverPull", f"{lack}, and imagePullPolicy is Never")
+        if entry.digest:
+            try:
+                return replace(
+                    await self.puller.ensure(_by_digest(entry), "IfNotPresent", logins), by_id=True
+                )
+            except ImagePullError as error:
+                raise ImagePullError(error.waiting_reason, f"{lack}: {error.message}") from error
+        problem = ImagePullError("ErrImagePull", f"{lack}, which is from no registry")
+        try:
+            # It may have come to the first node as an archive, and be in a registry all the same.
+            found = None if entry.loaded else await self.puller.ensure(entry.image, "IfNotPresent", logins)
+        except ImagePullError as error:
+            raise problem from error
+        if found := self._if_same(found, entry):
+            return found
+        raise problem
+
+    def _if_same(self, image: Image | None, entry: PinnedImage) -> Image | None:
+        """Engines with containerd's image store have other ids for the same images."""
+        if image is None:
+            return None
+        names = {
+            image.id,
+            image.content,
+            *(each.id for each in self._loaded.platforms(entry.image, image.id)),
+        }
+        own = (each for each in entry.platforms if each.platform == self.platform)
+        is_same = any(each.id in names or (each.content and each.content in names) for each in own)
+        return replace(image, by_id=True) if is_same else None
+
+
+def _by_digest(entry: PinnedImage) -> str:
+    return f"{parse_reference(entry.image)[1]}@{entry.digest}"

@@ -1,0 +1,367 @@
+"""Chooses the image of each container, so that the pods of one revision run the same one.
+
+The first node that needs an image looks its tag up, and writes the result into the revision's ImagePin before
+it starts the container. Of several nodes one write succeeds, and the others take that image. Pods that need
+not keep their version do not wait for this: their pin only says what standby nodes should have, and what may
+run while the registry is down.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import logging
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import NoReturn
+from weakref import WeakValueDictionary
+
+from h9s._pb.core_pb2 import Container, Pod
+from h9s._pb.image_pins_pb2 import ImagePin, PinnedImage
+from h9s.api import image_pins, pods
+from h9s.api.image_pins import ALWAYS, NEVER, covers, entry_of
+from h9s.api.kinds import is_unknown_kind
+from h9s.api.objects import Key, eventual_controller_of
+from h9s.api.stacks import NEW_IMAGE
+from h9s.client.retry import is_retriable
+from h9s.client.updates import read_merge_write
+from h9s.concurrency.time_limit import is_set_within, time_limit
+from h9s.conventions.stack_volumes import is_helper
+from h9s.errors import H9sError
+from h9s.kubelet.containers.pull_credentials import Login
+from h9s.kubelet.context import NodeContext
+from h9s.kubelet.images.pinned import PinnedImages, digest_of
+from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod
+from h9s.kubelet.runtime import Image, ImagePullError, RuntimeFailureError
+
+logger = logging.getLogger(__name__)
+
+#: How soon to write again what the apiservers have not taken, as during their upgrade.
+_AGAIN_SECONDS = 10.0
+#: How long a pod that could do without its pin waits for the apiservers.
+_READ_SECONDS = 2.0
+
+
+@dataclass
+class _Revision:
+    """What the pods of one revision share on this node. `pin`: as last read or written."""
+
+    pin: ImagePin | None = None
+
+
+@dataclass
+class _PodState:
+    """`revision`: None if the pod has no pin. The others are by the names of containers."""
+
+    revision: _Revision | None
+    #: The id of the image that was last seen running.
+    seen: dict[str, str] = field(default_factory=dict)
+    #: The id of an image that a tag has just been found to mean.
+    fresh: dict[str, str] = field(default_factory=dict)
+
+
+class ImagePins:
+    """The images of one node's pods."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        images: PinnedImages,
+        *,
+        standby_entries: Callable[[Key], Sequence[PinnedImage]],
+        was_pulled: Callable[[str], bool],
+    ) -> None:
+        """`standby_entries`: what the node keeps for a pin. `was_pulled`: whether it has pulled this id."""
+        self._context, self._client = context, context.client
+        self._images, self._puller = images, images.puller
+        self._standby_entries, self._was_pulled = standby_entries, was_pulled
+        self._states: dict[str, _PodState] = {}
+        self._revisions = WeakValueDictionary[tuple[Key, str], _Revision]()
+        #: By the pod's uid and the container's name: the runs whose image may be missing in their pin.
+        self._unrecorded: dict[tuple[str, str], ObservedContainer] = {}
+        self._changed = asyncio.Event()
+
+    # -- the image of a container
+
+    async def get(
+        self, pod: Pod, container: Container, logins: Sequence[Login], last: ObservedContainer | None
+    ) -> Image:
+        """The image for a start of the container. `last`: its run before. Raises RuntimeFailureError."""
+        name, policy, state = container.image, container.image_pull_policy, self._state(pod)
+        if container not in image_pins.containers(pod):
+            return await self._images.loaded(name) or await self._puller.ensure(name, policy, logins)
+        ran = await self._image_of(last, container)
+        if state.revision and image_pins.keeps_version(pod) and policy != ALWAYS:
+            return replace(ran or await self._pinned(pod, container, logins), by_id=True)
+        image = await self._images.loaded(name)
+        if image is None and policy == ALWAYS:
+            fallback = ran or await self._last_run_here(pod, container)
+            image = await self._puller.ensure(name, policy, logins, fallback=fallback)
+        elif image is None:
+            is_missing = policy != NEVER and await self._puller.find(name) is None
+            # A standby node has the image without its tag.
+            image = (ran or await self._last_run_here(pod, container)) if is_missing else None
+            return image or await self._puller.ensure(name, policy, logins)
+        if policy == ALWAYS and not image.warning:
+            state.fresh[container.name] = image.id
+        return image
+
+    async def newest(
+        self,
+        pod: Pod,
+        container: Container,
+        logins: Sequence[Login],
+        last: ObservedContainer | None,
+        pull: bool,
+    ) -> Image:
+        """What the container's image name has come to mean on this node; with `pull`, in its registry."""
+        name, policy = container.image, container.image_pull_policy
+        if loaded := await self._images.loaded(name):
+            return loaded
+        if pull and policy != NEVER:
+            return await self._puller.pull(name, logins)
+        if policy != ALWAYS:
+            since = pod.metadata.creation_timestamp.seconds
+            if found := _current(await self._puller.find(name), await self._image_of(last, container), since):
+                return found
+        return await self._puller.ensure(name, policy, logins)
+
+    async def _image_of(self, run: ObservedContainer | None, container: Container) -> Image | None:
+        """The image of a run, if it is still here, and the container has not been given another since."""
+        if run is None or not run.image_id or run.image not in (container.image, run.image_id):
+            return None
+        found = await self._puller.find(run.image_id)
+        return found and replace(found, by_id=True)
+
+    async def _last_run_here(self, pod: Pod, container: Container) -> Image | None:
+        """The image that pods of this revision have run, if it is here."""
+        revision = self._state(pod).revision
+        if revision is None:
+            return None
+        entry = self._known_entry(pod, container)
+        if entry is not None and (found := await self._images.find(entry)):
+            return found
+        try:
+            async with time_limit(_READ_SECONDS):
+                revision.pin = await self._stored(pod)
+        except (H9sError, TimeoutError) as error:
+            logger.info("cannot read which image %s has run: %r", pod.metadata.name, error)
+        entry = revision.pin and entry_of(revision.pin, container)
+        return None if entry is None else await self._images.find(entry)
+
+    def _known_entry(self, pod: Pod, container: Container) -> PinnedImage | None:
+        """What is known without asking an apiserver, as it is in a failover."""
+        revision, key = self._state(pod).revision, image_pins.pin_key(pod)
+        if revision is None or key is None:
+            return None
+        entries = revision.pin.spec.images if revision.pin else self._standby_entries(key)
+        found = (each for each in entries if image_pins.is_for(each, container))
+        return next((each for each in found if covers(each, self._images.platform)), None)
+
+    async def _pinned(self, pod: Pod, container: Container, logins: Sequence[Login]) -> Image:
+        if entry := self._known_entry(pod, container):
+            return await self._images.provide(entry, logins)
+        own: Image | None = None
+
+        async def settle(read: tuple[ImagePin, ImagePin | None]) -> PinnedImage:
+            nonlocal own
+            pin, before = copy.deepcopy(read[0]), read[1]
+            entry = entry_of(pin, container)
+            if entry is None or not covers(entry, self._images.platform):
+                own = own or await self._look_up(pod, container, logins, before)
+                entry = _put(pin, container, self._images.describe(container, own))
+            await self._save(pod, pin, read[0])
+            return entry
+
+        try:
+            entry = await read_merge_write(self._client, partial(self._stored_or_new, pod), settle)
+        except RuntimeFailureError:
+            raise
+        except H9sError as error:
+            if is_retriable(error):
+                raise RuntimeFailureError(f"cannot agree on its image: {error.message}") from error
+            if own is None and not is_unknown_kind(error):
+                raise RuntimeFailureError(f"cannot read which image it runs: {error.message}") from error
+            # As with older apiservers. The image is recorded as soon as that is possible.
+            own = own or await self._look_up(pod, container, logins, None)
+            return replace(own, warning=f"other pods may get another {container.image}: {error.message}")
+        image = await self._images.provide(entry, logins)
+        return own if own is not None and own.id == image.id else image
+
+    async def _look_up(
+        self, pod: Pod, container: Container, logins: Sequence[Login], before: ImagePin | None
+    ) -> Image:
+        """What the tag means for a new revision. `before`: the pin of the revision before it."""
+        name, policy = container.image, container.image_pull_policy
+        if loaded := await self._images.loaded(name):
+            return loaded
+        entry = before and entry_of(before, container)
+        if policy == NEVER or (entry is None and NEW_IMAGE not in pod.metadata.annotations):
+            return await self._puller.ensure(name, policy, logins)
+        since = before.metadata.creation_timestamp.seconds if before else 0
+        ran = entry and await self._images.find(entry)
+        here = _current(await self._puller.find(name), ran, since)
+        if here is None:
+            return await self._puller.ensure(name, policy, logins)
+        # A pull must not take the name from an image that was built or tagged here. With containerd's image
+        # store, such an image has a digest too, which is its id.
+        digest = digest_of(here, name)
+        is_tagged_anew = ran is not None and ran.id != here.id and here.tagged_at >= since
+        is_from_registry = self._was_pulled(here.id) if digest == here.id else digest and not is_tagged_anew
+        if "@" in name or not is_from_registry:
+            return here
+        try:
+            return await self._puller.pull(name, logins)
+        except ImagePullError as error:
+            return replace(here, warning=f"the image on this machine is used: {error.message}")
+
+    # -- pins
+
+    def _state(self, pod: Pod) -> _PodState:
+        uid = pod.metadata.uid
+        if uid not in self._states:
+            for gone in self._states.keys() - self._context.desired.uids():
+                del self._states[gone]
+            revision, key = None, None if is_helper(pod) else image_pins.pin_key(pod)
+            if key is not None:
+                # A workload that is deleted and created again has another pin under the same name.
+                owner = eventual_controller_of(pod)
+                revision = self._revisions.setdefault((key, owner.uid if owner else uid), _Revision())
+            self._states[uid] = _PodState(revision)
+        return self._states[uid]
+
+    async def _stored(self, pod: Pod) -> ImagePin | None:
+        namespace, name = image_pins.pin_key(pod) or ("", "")
+        return (await self._client.look_up(ImagePin, name, namespace))[0]
+
+    async def _stored_or_new(self, pod: Pod) -> tuple[ImagePin, ImagePin | None]:
+        """The pod's pin, and that of the revision before. A new pin takes over its images if nobody has asked
+        for the new revision: if a restore has changed the template, or a changed ConfigMap or Secret."""
+        new = image_pins.new_pin(pod)
+        if not image_pins.keeps_version(pod):
+            return await self._stored(pod) or new, None
+        selector = f"{image_pins.WORKLOAD_LABEL}={new.metadata.labels[image_pins.WORKLOAD_LABEL]}"
+        stored = await self._stored(pod)
+        if stored is not None and all(entry_of(stored, each) for each in image_pins.containers(pod)):
+            return stored, None
+        pins = (await self._client.list(ImagePin, new.metadata.namespace, label_selector=selector)).items
+        others = (each for each in pins if each.metadata.name != new.metadata.name)
+        before = max(others, key=image_pins.last_use, default=None)
+        if before and (before.spec.restored or new.spec.config_change not in ("", before.spec.config_change)):
+            for container in image_pins.containers(pod):
+                if (entry := entry_of(before, container)) and entry_of(new, container) is None:
+                    new.spec.images.append(entry)
+        return stored or new, before
+
+    async def _save(self, pod: Pod, pin: ImagePin, read: ImagePin) -> None:
+        revision = self._state(pod).revision
+        assert revision is not None
+        if pin != read or not pin.metadata.uid:
+            pin.spec.pod_name = pod.metadata.name
+            if any(each.loaded for each in pin.spec.images):
+                pin.metadata.labels[image_pins.LOADED_LABEL] = "true"
+            pin = await (self._client.update(pin) if pin.metadata.uid else self._client.create(pin))
+        revision.pin = pin
+
+    # -- recording what runs
+
+    def observe(self, observed: ObservedPod) -> None:
+        """Note the images that a pod runs, also if an earlier version has started it."""
+        pod = self._context.desired.get(observed.identity.uid)
+        if pod is None or not observed.containers or not pods.is_active(pod):
+            return
+        state = self._state(pod)
+        for container in image_pins.containers(pod) if state.revision else ():
+            run = observed.newest(container.name)
+            if run is not None and state.seen.get(run.name) != run.image_id:
+                state.seen[run.name] = run.image_id
+                self._unrecorded[pod.metadata.uid, run.name] = run
+                self._changed.set()
+
+    async def run(self) -> NoReturn:
+        """Record what `observe` has noted, until cancelled."""
+        problem = ""
+        while True:
+            await is_set_within(self._changed, _AGAIN_SECONDS if self._unrecorded else None)
+            self._changed.clear()
+            for key, run in list(self._unrecorded.items()):
+                try:
+                    await self._record(key[0], run)
+                except H9sError as error:
+                    if error.message != problem:
+                        logger.info("cannot record yet which images pods run: %s", problem := error.message)
+                else:
+                    if self._unrecorded[key] is run:
+                        del self._unrecorded[key]
+
+    async def _record(self, uid: str, run: ObservedContainer) -> None:
+        pod = self._context.desired.get(uid)
+        if pod is None or not pods.is_active(pod) or image_pins.pin_key(pod) is None:
+            return
+        container = next(each for each in image_pins.containers(pod) if each.name == run.name)
+        state, image = self._state(pod), await self._image_of(run, container)
+        if image is None or state.revision is None:
+            return
+        own, is_fresh = self._images.describe(container, image), state.fresh.get(run.name) == image.id
+
+        def is_recorded(pin: ImagePin) -> bool:
+            entry = entry_of(pin, container)
+            if entry is None or not covers(entry, self._images.platform):
+                return False
+            return not is_fresh or _are_same(entry, own)
+
+        async def write(read: tuple[ImagePin, ImagePin | None]) -> None:
+            pin = copy.deepcopy(read[0])
+            if not pin.metadata.uid:
+                # What runs counts, not what the revision before has run.
+                with suppress(ValueError):
+                    pin.spec.images.remove(entry_of(pin, container) or own)
+            if not is_recorded(pin):
+                _put(pin, container, own)
+            await self._save(pod, pin, read[0])
+
+        if state.revision.pin is None or not is_recorded(state.revision.pin):
+            await read_merge_write(self._client, partial(self._stored_or_new, pod), write)
+        entry = state.revision.pin and entry_of(state.revision.pin, container)
+        if (
+            entry
+            and image_pins.keeps_version(pod)
+            and own.pull_policy != ALWAYS
+            and not _are_same(entry, own)
+        ):
+            message = (
+                f"container {run.name} runs another {container.image} than its revision, whose image the next"
+                " pod gets; `howbectl rollout restart` gives all pods one image"
+            )
+            self._context.recorder.record(pod, "Warning", "ImageDiffers", message)
+
+
+def _current(tagged: Image | None, ran: Image | None, since: float) -> Image | None:
+    """The image that has the name on this node, unless that is a leftover: older than the one that ran, and
+    not given the name since then."""
+    if tagged is None or ran is None:
+        return tagged or ran
+    return ran if tagged.created_at < ran.created_at and tagged.tagged_at < since else tagged
+
+
+def _are_same(entry: PinnedImage, own: PinnedImage) -> bool:
+    here = own.platforms[0]
+    return bool(own.digest and own.digest == entry.digest) or any(
+        each.id == here.id or each.content == here.content or each in own.platforms
+        for each in entry.platforms
+    )
+
+
+def _put(pin: ImagePin, container: Container, own: PinnedImage) -> PinnedImage:
+    """Add this node's image to the pin, in place; return the entry."""
+    entry = entry_of(pin, container)
+    if entry is None:
+        pin.spec.images.append(own)
+        return own
+    if entry.pull_policy == ALWAYS and (own.digest or own.loaded or covers(entry, own.platforms[0].platform)):
+        entry.CopyFrom(own)
+    else:
+        entry.platforms.append(own.platforms[0])
+    return entry

@@ -1,0 +1,165 @@
+"""Gets and keeps the images of pods that this node would take over, as its StandbyImageSet says."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import NoReturn
+
+from h9s._pb.config_pb2 import Secret
+from h9s._pb.image_pins_pb2 import PinnedImage, StandbyImage, StandbyImageSet, StandbyImageSetStatus
+from h9s.api import image_pins
+from h9s.api.image_pins import FAILED, PRESENT, PULLING
+from h9s.api.kinds import is_unknown_kind
+from h9s.api.objects import Key
+from h9s.client.object_watches import ObjectWatches
+from h9s.concurrency.time_limit import is_set_within
+from h9s.errors import H9sError, InvalidError, RefusedError
+from h9s.kubelet.containers.pull_credentials import Login, logins_of
+from h9s.kubelet.context import NodeContext
+from h9s.kubelet.images.pinned import PinnedImages
+
+logger = logging.getLogger(__name__)
+
+#: How often the engine is asked whether it still has the images, and how soon a failed round is repeated.
+_CHECK_SECONDS, _AGAIN_SECONDS = 120.0, 5.0
+#: Few, so that pods that start do not have to share the network and the disk; but one that stalls holds up
+#: no others.
+_MOST_PULLS = 2
+
+
+@dataclass
+class _Entry:
+    """`image_id`: "" while the engine lacks it. `problem`: of the last attempt."""
+
+    wanted: StandbyImage
+    image_id: str = ""
+    checked_at: float = float("-inf")
+    pull: asyncio.Task[None] | None = None
+    problem: str = ""
+    failures: int = 0
+    retry_at: float = float("-inf")
+
+
+class StandbyImages:
+    """Pull secrets are read for one pull, and not kept."""
+
+    def __init__(
+        self, context: NodeContext, images: PinnedImages, *, make_room: Callable[[int], Awaitable[bool]]
+    ) -> None:
+        """`make_room`: whether the disk has room for so many more bytes."""
+        self._context, self._client, self._clock = context, context.client, context.clock
+        self._images, self._make_room = images, make_room
+        self._name = context.settings.node_name
+        self._changed = asyncio.Event()
+        self._watches = ObjectWatches(
+            context.client, node_name=self._name, on_change=lambda _: self._changed.set()
+        )
+        self._entries: dict[str, _Entry] = {}
+
+    def ids(self) -> set[str]:
+        """The engine's ids of the images."""
+        return {each.image_id for each in self._entries.values() if each.image_id}
+
+    def entries(self, pin: Key) -> list[PinnedImage]:
+        """What the node keeps for this ImagePin."""
+        wanted = (each.wanted for each in self._entries.values())
+        return [each.image for each in wanted if (each.namespace, each.pin) == pin]
+
+    async def run(self) -> NoReturn:
+        """Run until cancelled."""
+        await self._await_new_apiservers()
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._watches.run(), name="list of standby images")
+            while True:
+                self._changed.clear()
+                try:
+                    wait = await self._reconcile(group)
+                except H9sError as error:
+                    logger.info("cannot keep the images of other nodes' pods ready yet: %s", error.message)
+                    wait = _AGAIN_SECONDS
+                await is_set_within(self._changed, wait)
+
+    async def _await_new_apiservers(self) -> None:
+        while True:
+            try:
+                await self._client.look_up(StandbyImageSet, self._name)
+            except H9sError as error:
+                if not is_unknown_kind(error):
+                    return
+                await asyncio.sleep(_AGAIN_SECONDS)
+            else:
+                return
+
+    async def _reconcile(self, group: asyncio.TaskGroup) -> float | None:
+        """Return in how many seconds to look again."""
+        stored = await self._watches.get(StandbyImageSet, "", self._name, user=self._name)
+        wanted = {image_pins.standby_key(each): each for each in (stored.spec.images if stored else ())}
+        for key in self._entries.keys() - wanted.keys():
+            if pull := self._entries.pop(key).pull:
+                pull.cancel()
+        if stored is None:
+            return None
+        now, status = self._clock.monotonic(), StandbyImageSetStatus()
+        for key, each in wanted.items():
+            entry = self._entries.setdefault(key, _Entry(each))
+            entry.wanted = each
+            if now >= entry.checked_at + _CHECK_SECONDS and entry.pull is None:
+                found = await self._images.puller.find(entry.image_id) if entry.image_id else None
+                found = found or await self._images.find(each.image)
+                entry.image_id, entry.checked_at = found.id if found else "", now
+                entry.problem = "" if found else entry.problem
+            state = PRESENT if entry.image_id else FAILED if entry.problem else PULLING
+            status.images.add(key=key, state=state, message=entry.problem)
+        # First: the pull secrets are for nodes that lack the image.
+        if status != stored.status:
+            await self._client.update_status(StandbyImageSet(metadata=stored.metadata, status=status))
+        return self._start_pulls(group)
+
+    def _start_pulls(self, group: asyncio.TaskGroup) -> float:
+        now, entries = self._clock.monotonic(), self._entries.values()
+        free = _MOST_PULLS - sum(each.pull is not None for each in entries)
+        missing = [each for each in entries if not each.image_id and each.pull is None]
+        for entry in sorted((each for each in missing if each.retry_at <= now), key=lambda it: it.retry_at)[
+            :free
+        ]:
+            entry.pull = group.create_task(
+                self._pull(entry), name=f"standby image {entry.wanted.image.image}"
+            )
+        return min([_CHECK_SECONDS, *(each.retry_at - now for each in missing if each.retry_at > now)])
+
+    async def _pull(self, entry: _Entry) -> None:
+        wanted = entry.wanted
+        try:
+            image = await self._images.find(wanted.image)
+            if image is None:
+                if not wanted.image.loaded and not await self._make_room(wanted.image.size_bytes):
+                    raise RefusedError("the disk of the node's images has no room for it")
+                image = await self._images.provide(wanted.image, await self._logins(wanted))
+        except H9sError as error:
+            if not entry.problem:
+                message = f"{wanted.image.image} is not ready for a failover: {error.message}"
+                self._context.recorder.record(self._context.node, "Warning", "StandbyImageMissing", message)
+            # The same failure is worded anew each time, with another port for example.
+            entry.problem, entry.failures = entry.problem or error.message[:500], entry.failures + 1
+            entry.retry_at = self._clock.monotonic() + self._context.settings.worker.pull.delay(
+                entry.failures
+            )
+        else:
+            entry.image_id, entry.problem, entry.failures = image.id, "", 0
+        finally:
+            entry.pull = None
+            self._changed.set()
+
+    async def _logins(self, wanted: StandbyImage) -> list[Login]:
+        logins = []
+        for name in wanted.pull_secrets:
+            secret, _ = await self._client.look_up(Secret, name, wanted.namespace)
+            try:
+                logins += logins_of(secret) if secret else []
+            except InvalidError as error:
+                # As for the pod itself, whose events say so.
+                logger.info("%s is pulled without a secret: %s", wanted.image.image, error.message)
+        return logins

@@ -1,0 +1,43 @@
+"""Which nodes have the images of a pod, as far as StandbyImageSets tell."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from h9s._pb.core_pb2 import Pod
+from h9s._pb.image_pins_pb2 import StandbyImageSet
+from h9s.api import image_pins
+from h9s.api.objects import Key
+
+#: What it costs that a node has to pull the images: more than any difference in load, and less than an unmet
+#: preference of the pod.
+PULL_COST = 1.0
+
+
+class ImageLocality:
+    """Updated by `observe`."""
+
+    def __init__(self) -> None:
+        #: By pin and standby node: whether that has all images, and the nodes that have had them.
+        self._standbys: dict[Key, dict[str, tuple[bool, Sequence[str]]]] = {}
+
+    def observe(self, old: StandbyImageSet | None, new: StandbyImageSet | None) -> None:
+        """A StandbyImageSet has been created, changed or deleted."""
+        if old is not None:
+            for key in {(each.namespace, each.pin) for each in old.spec.images}:
+                del self._standbys[key][old.metadata.name]
+                if not self._standbys[key]:
+                    del self._standbys[key]
+        if new is not None:
+            states = image_pins.pin_states(new)
+            for each in new.spec.images:
+                key = each.namespace, each.pin
+                is_present = states[key] == image_pins.PRESENT
+                self._standbys.setdefault(key, {})[new.metadata.name] = is_present, each.recent_nodes[:]
+
+    def nodes_for(self, pod: Pod) -> tuple[list[str], list[str]]:
+        """The nodes that keep the pod's images, and those that have had them and may have them still."""
+        key = image_pins.pin_key(pod) if self._standbys else None
+        found = self._standbys.get(key, {}) if key else {}
+        recent = {name for _, names in found.values() for name in names}
+        return sorted(name for name, (is_present, _) in found.items() if is_present), sorted(recent)

@@ -1,0 +1,74 @@
+"""Names the images that nodes would have to pull before they could replace the pods of lost ones. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from h9s._pb.core_pb2 import Container, Pod
+from h9s._pb.image_pins_pb2 import ImagePin, PinnedImage, StandbyImageReport, StandbyImageSet
+from h9s._pb.images_pb2 import LoadedImage
+from h9s._pb.plans_pb2 import PlanFinding
+from h9s.api import image_pins, loaded_images, pods
+from h9s.api.objects import key_of
+from h9s.controllers.cluster import Cluster
+from h9s.diagnosis.verdict import listed
+from h9s.planning.workloads import Workload
+from h9s.presentation.plans import NOTICE, OUTAGE
+
+
+def pull_findings(cluster: Cluster, new_pods: Iterable[tuple[Workload, Pod]]) -> Iterator[PlanFinding]:
+    """One finding for each workload and node where a pod would not find all its images."""
+    seen = set()
+    for workload, pod in new_pods:
+        name = pod.spec.node_name
+        node = cluster.nodes.get("", name)
+        if node is None or not image_pins.has_images(node) or (workload, name) in seen:
+            continue
+        seen.add((workload, name))
+        key = image_pins.pin_key(pod)
+        pin = (cluster.cache.of(ImagePin).get(*key) if key else None) or ImagePin()
+        missing: dict[str, str] = {}
+        without_registry = []
+        for container in image_pins.containers(pod):
+            entry = image_pins.entry_of(pin, container)
+            report = _report(cluster, name, pin, entry)
+            if report.state != image_pins.PRESENT and not _is_there(cluster, pod, container, entry):
+                missing[container.image] = report.message
+                # Without a registry, a node that was not asked is no better off than one that was.
+                asked = (_report(cluster, each, pin, entry).state for each in pin.spec.standby_nodes)
+                if entry is not None and not entry.digest and image_pins.FAILED in asked:
+                    without_registry.append(container.image)
+        if without_registry:
+            message = f"does not start on {name}, which cannot get {listed(without_registry)}"
+            advice = "Put it on all nodes with `howbectl image load`, or use a registry."
+        elif missing:
+            message = f"waits on {name} until that has pulled {listed(list(missing))}"
+            why = next(filter(None, missing.values()), "")
+            advice = f"It could not do so beforehand: {why}" if why else ""
+        else:
+            continue
+        severity = OUTAGE if without_registry else NOTICE
+        yield PlanFinding(
+            severity=severity, reason="ImagePull", object=workload.key(), message=message, advice=advice
+        )
+
+
+def _report(cluster: Cluster, node: str, pin: ImagePin, entry: PinnedImage | None) -> StandbyImageReport:
+    images = cluster.cache.of(StandbyImageSet).get("", node) if node in pin.spec.standby_nodes else None
+    found = (report for wanted, report in image_pins.reports(images, key_of(pin)) if wanted.image == entry)
+    return next(found, StandbyImageReport())
+
+
+def _is_there(cluster: Cluster, pod: Pod, container: Container, entry: PinnedImage | None) -> bool:
+    """Whether the image is loaded, or a pod of the node has run it. Pods of the plan have no image ids."""
+    is_loaded = cluster.cache.of(LoadedImage).get("", loaded_images.object_name(container.image)) is not None
+    if is_loaded and (entry is None or entry.loaded):
+        return True
+    ids = None if entry is None else {each.id for each in entry.platforms}
+    key = image_pins.pin_key(pod)
+    return any(
+        ids is None or status.image_id in ids or image_pins.pin_key(other) == key
+        for other in cluster.pods_by_node.get(pod.spec.node_name)
+        for status in pods.container_statuses(other.status)
+        if status.image_id and status.image == container.image
+    )

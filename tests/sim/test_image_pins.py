@@ -1,0 +1,457 @@
+"""Which image the pods of a workload run, and which nodes have it beforehand, in whole simulated clusters."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import json
+from collections.abc import Callable
+
+import pytest
+
+from cluster.sim.whole import nodes as sim_nodes
+from cluster.sim.whole.cluster import CONTROLLERS, HOWBELET, SimCluster, simulate
+from h9s._pb.apps_pb2 import Deployment
+from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec
+from h9s._pb.config_pb2 import Secret
+from h9s._pb.core_pb2 import Event, Pod
+from h9s._pb.image_pins_pb2 import ImagePin, StandbyImageSet
+from h9s.api import pods
+from h9s.api.config_changes import CONFIG_CHANGE
+from h9s.api.stacks import STACK_LABEL
+from h9s.backups import objects as restored_objects
+from h9s.errors import ForbiddenError
+from h9s.kubelet.howbelet import Howbelet
+from tests.sim.engines import IMAGE, Engine, Registry
+from tests.sim.planning import NAMES, THREE, make, text, workload
+
+LOGIN = json.dumps({"auths": {"r.example": {"username": "bob", "password": "hush"}}})
+CLAIM = "volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]"
+
+
+class World:
+    """Three nodes with engines, and one workload, whose pods have the label `app=app`."""
+
+    def __init__(self, cluster: SimCluster) -> None:
+        self.cluster, self.admin, self.registry = cluster, cluster.admin, Registry()
+        self.engines = {
+            name: Engine(name, cluster.runtimes[name], self.registry, cluster.clock) for name in NAMES
+        }
+        self.howbelets: dict[str, Howbelet] = {}
+        #: Until then, the howbelets act as those of an earlier version.
+        self.is_upgraded = False
+
+    async def restart_howbelets(self) -> None:
+        self.is_upgraded = True
+        for name in NAMES:
+            await self.cluster.kill(name, HOWBELET)
+            await self.cluster.power_on(name)
+        await self.rest()
+
+    async def rest(self) -> None:
+        await self.cluster.rest(12)
+
+    async def run(self, *objects) -> None:
+        await self.cluster.create(objects)
+        await self.rest()
+
+    async def change(self, obj, change: Callable[..., object]) -> None:
+        await self.cluster.edit(obj, change)
+        await self.rest()
+
+    async def annotate(self, obj, **annotations: str) -> None:
+        """Give the template just these annotations."""
+
+        def change(stored) -> None:
+            stored.spec.template.metadata.annotations.clear()
+            stored.spec.template.metadata.annotations.update(annotations)
+
+        await self.change(obj, change)
+
+    async def lose(self, name: str) -> None:
+        await self.cluster.power_off(name)
+        await self.cluster.rest(25)
+
+    async def delete_pods(self) -> None:
+        for pod in self.pods():
+            await self.admin.delete(Pod, pod.metadata.name, pod.metadata.namespace)
+        await self.rest()
+
+    def pods(self) -> list[Pod]:
+        return [pod for pod in self.cluster.objects(Pod) if pods.is_active(pod)]
+
+    def node(self) -> str:
+        (pod,) = self.pods()
+        return pod.spec.node_name
+
+    def standby(self) -> str:
+        (images,) = self.cluster.objects(StandbyImageSet)
+        return images.metadata.name
+
+    def versions(self) -> list[int | str]:
+        """What each container runs, or why it does not."""
+        return [
+            status.state.waiting.message
+            or self.engines[pod.spec.node_name].images[status.image_id]["Version"]
+            for pod in self.pods()
+            for status in pods.container_statuses(pod.status)
+        ]
+
+    async def warnings(self) -> set[str]:
+        return {each.reason for each in (await self.admin.list(Event)).items if each.type == "Warning"}
+
+    async def loss_of(self, name: str) -> str:
+        return str(text((await self.admin.plan(without_nodes=[name])).losses[0]))
+
+
+@pytest.fixture
+def play(monkeypatch, tmp_path):
+    """Runs a story, by default on nodes of this version."""
+    worlds: list[World] = []
+
+    async def without_thread(function, *arguments):
+        return function(*arguments)
+
+    def howbelet(client, runtime, **options):
+        name = options["settings"].node_name
+        if not worlds or not worlds[0].is_upgraded:
+            return Howbelet(client, runtime, **options)
+        store = worlds[0].engines[name].new_store()
+        made = worlds[0].howbelets[name] = Howbelet(client, runtime, image_store=store, **options)
+        return made
+
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    monkeypatch.setattr(asyncio, "to_thread", without_thread)
+    monkeypatch.setattr(sim_nodes, "Howbelet", howbelet)
+
+    def run(story, *, upgrade=True):
+        async def whole(cluster):
+            worlds.append(world := World(cluster))
+            if upgrade:
+                await world.restart_howbelets()
+            await story(world)
+
+        simulate(whole, THREE)
+
+    return run
+
+
+def app(replicas=1, *, in_stack=True, policy="IfNotPresent", **options):
+    made = workload("app", replicas, image=IMAGE, **options)
+    template = made if isinstance(made, Pod) else made.spec.template
+    template.spec.containers[0].image_pull_policy = policy
+    if in_stack:
+        template.metadata.labels[STACK_LABEL] = "shop"
+    return made
+
+
+def test_a_replacement_runs_the_same_version_at_once_without_a_registry(play):
+    @play
+    async def _(world):
+        await world.run(app())
+        node, standby = world.node(), world.standby()
+        (third,) = set(NAMES) - {node, standby}
+        assert [world.engines[each].versions() for each in (node, standby, third)] == [{1}, {1}, set()]
+        assert "pull" not in await world.loss_of(node)
+        # By its load alone, the third node would be the better one.
+        await world.run(workload("other", kind="Pod", cpu="1", image=IMAGE, pod=f"nodeName: {standby}"))
+        world.registry.version, world.registry.state = 2, "off"
+        world.registry.asked.clear()
+        await world.lose(node)
+        assert {pod.spec.node_name for pod in world.pods()} == {standby}
+        assert world.versions() == [1, 1]
+        assert not world.registry.asked
+
+
+def test_a_node_that_has_had_the_image_stands_by_if_no_other_can_get_it(play):
+    @play
+    async def _(world):
+        await world.run(app())
+        first, second = world.node(), world.standby()
+        world.registry.state = "off"
+        await world.lose(first)
+        await asyncio.sleep(90)
+        assert world.standby() not in (first, second)
+        assert f"until that has pulled {IMAGE}" in await world.loss_of(second)
+        assert "connection refused" in await world.loss_of(second)
+        assert "StandbyImageMissing" in await world.warnings()
+        await world.cluster.power_on(first)
+        await world.rest()
+        assert world.standby() == first
+        await world.lose(second)
+        assert (world.node(), world.versions()) == (first, [1])
+
+
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet", "Job"])
+def test_replicas_that_start_at_once_agree_on_one_version_across_architectures(play, kind):
+    spec = {"StatefulSet": "podManagementPolicy: Parallel", "Job": "parallelism: 3"}.get(kind, "")
+    made = app(3, kind=kind, spec=spec, pod="restartPolicy: Never" * (kind == "Job"))
+
+    async def story(world):
+        world.engines["n2"].architecture = "arm64"
+        await world.restart_howbelets()
+        world.registry.is_restless = True
+        await world.run(made)
+        assert {pod.spec.node_name for pod in world.pods()} == set(NAMES)
+        assert world.registry.version > 3
+        assert world.versions() in ([1] * 3, [2] * 3, [3] * 3)
+        assert not await world.warnings()
+
+    play(story, upgrade=False)
+
+
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "Pod"])
+def test_a_claim_keeps_the_version_also_for_a_container_that_restarts(play, kind):
+    claim = "spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}"
+
+    @play
+    async def _(world):
+        await world.run(
+            make("v1 PersistentVolumeClaim", "data", claim), app(in_stack=False, kind=kind, pod=CLAIM)
+        )
+        assert not world.cluster.objects(StandbyImageSet), "no other node could use the volume"
+        engine = world.engines[world.node()]
+        engine.add(2)
+        await world.cluster.kill("server", "apiserver")
+        (before,) = engine.runtime.running()
+        engine.runtime.exit(before.id, 1)
+        await asyncio.sleep(15)
+        assert [(each.attempt, each.image_id) for each in engine.runtime.running()] == [(1, before.image_id)]
+        await world.cluster.power_on("server")
+        await world.rest()
+        await world.delete_pods()
+        assert world.versions() == ([] if kind == "Pod" else [1])
+
+
+def test_other_workloads_get_what_their_node_calls_the_tag(play):
+    @play
+    async def _(world):
+        await world.run(app(in_stack=False))
+        node = world.node()
+        world.engines[node].add(2)
+        await world.delete_pods()
+        assert world.versions() == [2 if world.node() == node else 1]
+        for engine in world.engines.values():
+            engine.add(3)
+        await world.delete_pods()
+        assert world.versions() == [3]
+
+
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet"])
+def test_only_a_deliberate_change_looks_the_tag_up_and_a_rollback_gets_the_old_image(play, kind):
+    made = app(kind=kind, spec="revisionHistoryLimit: 0")
+
+    @play
+    async def _(world):
+        await world.run(made)
+        world.registry.version = 2
+        await world.annotate(made, **{CONFIG_CHANGE: "secret/tls at revision 7"})
+        assert world.versions() == [1]
+        await world.annotate(made, restarted="now")
+        assert world.versions() == [2]
+        for engine in world.engines.values():
+            engine.images = {key: each for key, each in engine.images.items() if each["Version"] != 1}
+        await world.annotate(made)
+        assert world.versions() == [1]
+        world.registry.version, world.registry.state = 3, "off"
+        await world.annotate(made, restarted="later")
+        assert world.versions() in ([1], [2])
+        assert "ImageNotPulled" in await world.warnings()
+        stored = await world.admin.get(type(made), "app", "default")
+        assert {each.spec.containers[0].image for each in (stored.spec.template, *world.pods())} == {IMAGE}
+        await world.admin.delete(type(made), "app", "default")
+        await world.rest()
+        assert not world.cluster.objects(ImagePin) + world.cluster.objects(StandbyImageSet)
+
+
+def test_a_deploy_does_not_take_a_missing_or_stale_tag_for_a_new_image(play):
+    @play
+    async def _(world):
+        world.registry.version = 2
+        await world.run(app())
+        await world.lose(world.node())
+        world.registry.version = 3
+        (pod,), engine = world.pods(), world.engines[world.node()]
+
+        async def answer(suffix=""):
+            found = await world.howbelets[world.node()].image_id(pod.metadata.uid, f"main{suffix}")
+            return engine.images[found]["Version"]
+
+        assert await answer() == 2
+        engine.add(1, is_pulled=True)
+        assert await answer() == 2
+        assert await answer("/pull") == 3
+        engine.add(4)
+        assert await answer() == 4
+
+
+def test_pods_that_ran_before_an_upgrade_keep_their_version(play):
+    async def story(world):
+        await world.run(app())
+        node, containers = world.node(), world.engines[world.node()].runtime.running()
+        world.registry.version = 2
+        world.engines[node].add(2, is_pulled=True)
+        await world.restart_howbelets()
+        assert world.engines[node].runtime.running() == containers
+        await world.lose(node)
+        assert world.versions() == [1]
+
+    play(story, upgrade=False)
+
+
+@pytest.mark.parametrize("changes_template", [False, True])
+def test_a_restore_brings_the_version_back(play, changes_template):
+    made = app()
+
+    @play
+    async def _(world):
+        await world.run(made)
+        world.registry.version = 2
+        await world.annotate(made, restarted="now")
+        saved = [*world.cluster.objects(ImagePin), *world.cluster.objects(type(made))]
+        await world.admin.delete(type(made), "app", "default")
+        await world.rest()
+        for engine in world.engines.values():
+            engine.images.clear()
+        world.registry.version = 3
+        spec = BackupRestoreSpec(namespace="default")
+        *pins, deployment = (
+            restored_objects.renewed(each, spec, []) for each in restored_objects.select(saved, spec, [])
+        )
+        await world.run(*pins)
+        if changes_template:
+            assert isinstance(deployment, Deployment)
+            deployment.spec.template.metadata.annotations["copy"] = "true"
+        await world.run(deployment)
+        assert world.versions() == [2]
+        await world.annotate(made, restarted="later")
+        assert world.versions() == [3]
+
+
+@pytest.mark.parametrize("in_stack", [False, True])
+@pytest.mark.parametrize(
+    ("state", "expected"),
+    [("on", 2), ("off", 1), ("silent", 1), ("limited", 1), ("refusing", "unauthorized")],
+)
+def test_always_follows_the_tag_unless_the_registry_is_down(play, in_stack, state, expected):
+    @play
+    async def _(world):
+        await world.run(app(in_stack=in_stack, policy="Always"))
+        world.registry.version, world.registry.state = 2, state
+        await world.cluster.power_off(world.node())
+        await asyncio.sleep(25)
+        (found,) = world.versions()
+        assert str(expected) in str(found) if state == "refusing" else found == expected
+        (pin,) = world.cluster.objects(ImagePin)
+        ran = world.engines[world.node()].images[pin.spec.images[0].platforms[0].id]
+        assert ran["Version"] == (2 if state == "on" else 1)
+
+
+def test_always_does_not_lend_the_image_of_another_workload(play):
+    @play
+    async def _(world):
+        await world.run(app(kind="DaemonSet", policy="Always"))
+        world.registry.state = "off"
+        thief = app(policy="Always")
+        thief.metadata.name = "thief"
+        await world.run(thief)
+        assert sorted("cannot pull" in str(each) for each in world.versions()) == [False] * 3 + [True]
+
+
+def test_an_image_that_is_only_in_one_engine_is_not_replaced_by_another_of_its_name(play):
+    @play
+    async def _(world):
+        world.registry.state = "refusing"
+        for version, engine in enumerate(world.engines.values(), 1):
+            engine.add(version)
+        await world.run(app())
+        node, (version,) = world.node(), world.versions()
+        assert f"which cannot get {IMAGE}" in await world.loss_of(node)
+        await world.lose(node)
+        assert "this node lacks that" in str(world.versions())
+        world.engines[world.node()].add(version, tag=False)
+        await asyncio.sleep(60)
+        assert world.versions() == [version]
+
+
+def test_only_a_standby_that_lacks_the_image_reads_the_pull_secret(play):
+    @play
+    async def _(world):
+        async def readers():
+            found = set()
+            for name, howbelet in world.howbelets.items():
+                try:
+                    await howbelet.context.client.get(Secret, "login", "default")
+                except ForbiddenError:
+                    continue
+                found.add(name)
+            return found
+
+        world.registry.needs_login = True
+        login = {"type": "kubernetes.io/dockerconfigjson", "stringData": {".dockerconfigjson": LOGIN}}
+        await world.run(make("v1 Secret", "login", login), app(pod="imagePullSecrets: [{name: login}]"))
+        engine = world.engines[world.standby()]
+        assert (engine.versions(), await readers()) == ({1}, {world.node()})
+        world.registry.state = "off"
+        engine.images.clear()
+        await asyncio.sleep(130)
+        assert await readers() == {world.node(), world.standby()}
+        world.registry.state = "on"
+        await asyncio.sleep(200)
+        assert (engine.versions(), await readers()) == ({1}, {world.node()})
+
+
+def test_a_node_changes_no_pinned_image_and_makes_itself_no_standby(play):
+    @play
+    async def _(world):
+        await world.run(app())
+        (stored,) = world.cluster.objects(ImagePin)
+        stored = await world.admin.get(ImagePin, stored.metadata.name, "default")
+        entry, other = stored.spec.images[0], "sha256:" + "0" * 64
+        changes = [
+            lambda pin: setattr(pin.spec.images[0], "digest", other),
+            lambda pin: pin.spec.images[0].platforms.add(platform="linux/arm64", id=other),
+            lambda pin: pin.spec.images.append(entry),
+            lambda pin: pin.spec.images.pop(),
+            lambda pin: pin.spec.pull_secrets.append("any"),
+            lambda pin: pin.spec.standby_nodes.append("n9"),
+        ]
+        for change in changes:
+            change(pin := copy.deepcopy(stored))
+            with pytest.raises(ForbiddenError, match="may only add"):
+                await world.howbelets[world.node()].context.client.update(pin)
+        with pytest.raises(ForbiddenError, match="its own pods"):
+            await world.howbelets[world.standby()].context.client.update(stored)
+
+
+def test_a_standby_keeps_the_image_while_it_has_room(play):
+    @play
+    async def _(world):
+        await world.run(app())
+        engine = world.engines[world.standby()]
+        engine.others = 790
+        await asyncio.sleep(200)
+        assert engine.versions() == {1}
+        world.registry.asked.clear()
+        engine.others = 820
+        await asyncio.sleep(300)
+        assert (engine.versions(), world.registry.asked) == (set(), [])
+        assert "no room" in world.cluster.objects(StandbyImageSet)[0].status.images[0].message
+        assert f"until that has pulled {IMAGE}" in await world.loss_of(world.node())
+        engine.others = 0
+        await asyncio.sleep(310)
+        assert engine.versions() == {1}
+
+
+def test_a_first_pod_needs_no_controller_and_a_cluster_at_rest_writes_nothing(play):
+    @play
+    async def _(world):
+        await world.cluster.kill("server", CONTROLLERS)
+        await world.run(app(kind="Pod"))
+        assert world.versions() == [1]
+        await world.cluster.power_on("server")
+        await world.run(app(2))
+        await world.rest()
+        changed_at, asked = world.cluster.invariants.changed_at, len(world.registry.asked)
+        await asyncio.sleep(650)
+        assert (world.cluster.invariants.changed_at, len(world.registry.asked)) == (changed_at, asked)
