@@ -30,7 +30,7 @@ from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, earliest
 from h9s.placement.filters import has_capacity, passes_static_filters
 from h9s.placement.node import ObservedNode, observed_node
-from h9s.placement.node_affinity import matches_any
+from h9s.placement.node_affinity import NAME_FIELD, Terms, matches_any
 from h9s.placement.pod_requirements import held_by, requirements_of
 from h9s.placement.volume_matching import node_affinity_terms
 
@@ -210,9 +210,10 @@ class ImagePinController(Controller[Workload]):
         claims = (cluster.claims.get(pod.metadata.namespace, name) for name in storage.claim_names(pod))
         found = (cluster.volumes.get("", each.spec.volume_name) for each in claims if each is not None)
         volumes = [each for each in found if each is not None and not _is_ephemeral(each.spec.claim_ref, pod)]
-        if pods.is_pinned(pod) or any(map(storage.is_local_path, volumes)):
-            return None
         affinities = [terms for terms in map(node_affinity_terms, volumes) if terms is not None]
+        is_tied = pods.is_pinned(pod) or storage.HOSTNAME_LABEL in pod.spec.node_selector
+        if is_tied or any(map(_names_one_node, (requirements.node_terms or (), *affinities))):
+            return None
 
         def suits(name: str) -> bool:
             node = self._nodes.get(name)
@@ -295,6 +296,14 @@ def _workloads_of_pod(pod: Pod) -> tuple[Workload, ...]:
 
 def _what_matters(pod: Pod) -> tuple[object, ...]:
     return pod.status.phase, pod.metadata.HasField("deletion_timestamp"), eventual_controller_of(pod)
+
+
+def _names_one_node(terms: Terms) -> bool:
+    """Then no other node has to be tried."""
+    return len(terms) == 1 and any(
+        each.key in (storage.HOSTNAME_LABEL, NAME_FIELD) and each.operator == "In" and len(each.values) == 1
+        for each in (*terms[0].labels, *terms[0].fields)
+    )
 
 
 def _is_ephemeral(claim: Any, pod: Pod) -> bool:

@@ -1,0 +1,50 @@
+"""`stack deploy --pull`: which services it replaces, and that it never fails in silence."""
+
+import gzip
+from typing import Any
+
+import pytest
+
+from h9s._pb import api_pb2
+from h9s._pb.apps_pb2 import Deployment
+from h9s.api import stacks
+from h9s.errors import ForbiddenError, RefusedError
+from h9s.stacks.new_images import with_new_images
+from tests.unit.compose.projects import objects, web
+from tests.unit.compose.test_later_deploys import SHOP, Cluster
+
+
+async def is_replaced(cluster: Any) -> bool:
+    found, _ = await with_new_images(cluster, SHOP, objects(web()), pull=True)
+    (deployment,) = (each for each in found if isinstance(each, Deployment))
+    return stacks.NEW_IMAGE in deployment.spec.template.metadata.annotations
+
+
+@pytest.mark.parametrize(("pulled", "expected"), [("1", False), ("2", True)])
+async def test_it_waits_for_a_long_pull_and_replaces_only_another_image(pulled, expected):
+    cluster: Any = Cluster(objects(web()))
+    answers = [pulled, stacks.STILL_PULLING, stacks.STILL_PULLING]
+
+    async def inspect_node(node, path):
+        assert (node, path) == ("n1", "image-id/shop/web/web/pull")
+        return api_pb2.InspectNodeResponse(gzipped_body=gzip.compress(answers.pop().encode()))
+
+    cluster.inspect_node = inspect_node
+    assert (await is_replaced(cluster), answers) == (expected, [])
+
+
+async def test_a_service_without_pods_is_marked_so_that_its_first_one_asks_the_registry():
+    assert await is_replaced(Cluster([]))
+
+
+@pytest.mark.parametrize(
+    ("answer", "cause"),
+    [
+        (RefusedError("cannot pull image web: connection refused"), "connection refused"),
+        (RefusedError("this node has no container 'web/pull' of that pod"), "node n1 is too old"),
+        (ForbiddenError("no"), "you may not create pods"),
+    ],
+)
+async def test_a_pull_that_fails_refuses_the_deploy(answer, cause):
+    with pytest.raises(RefusedError, match=f"--pull fails for service web: .*{cause}"):
+        await is_replaced(Cluster(objects(web()), answer))

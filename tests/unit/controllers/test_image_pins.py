@@ -1,0 +1,128 @@
+"""Which nodes stand by for a workload, and how long its old pins stay."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from h9s._pb.core_pb2 import Node, Pod
+from h9s._pb.image_pins_pb2 import ImagePin
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api import image_pins
+from h9s.api.objects import from_any, key_of
+from h9s.controllers import image_pins as controllers
+from h9s.controllers.cluster import Cluster
+from h9s.placement.filters import passes_static_filters
+from tests.sim.planning import make, workload
+
+CLAIM = "volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]"
+
+
+class World:
+    """The cache of a controller, with so many nodes of 2 cores."""
+
+    def __init__(self, nodes: int) -> None:
+        self.now = 1e9
+        client: Any = SimpleNamespace(name="test", rng=None, clock=SimpleNamespace(wall=lambda: self.now))
+        self.cluster = Cluster(client)
+        self.controller = controllers.ImagePinController(self.cluster)
+        self.put(workload("db"))
+        for number in range(nodes):
+            node = Node()
+            node.metadata.name = node.metadata.labels["kubernetes.io/hostname"] = f"n{number}"
+            node.metadata.labels["pool"] = f"p{number}"
+            node.status.allocatable.update(cpu="2", memory="2Gi")
+            node.status.conditions.add(type="Ready", status="True")
+            node.status.node_info.container_runtime_version = "docker://28"
+            self.put(node)
+
+    def put(self, obj: Any) -> None:
+        obj.metadata.uid, obj.metadata.resource_version = obj.metadata.name, "1"
+        self.cluster.cache.of(type(obj)).apply(key_of(obj), obj)
+
+    def run(self, node: str, revision: str = "a", **options: Any) -> Pod:
+        pod: Pod = workload(f"db-{node}", kind="Pod", **options)
+        pod.metadata.labels["pod-template-hash"] = revision
+        pod.metadata.owner_references.add(kind="ReplicaSet", name=f"db-{revision}", controller=True)
+        pod.spec.node_name, pod.status.phase = node, "Running"
+        self.put(pod)
+        self.put(image_pins.new_pin(pod))
+        return pod
+
+    async def pins(self) -> list[ImagePin]:
+        """After a decision."""
+        decision = await self.controller.decide(image_pins.Workload("default", "Deployment", "db"))
+        for each in decision.operations:
+            if each.HasField("object"):
+                self.put(from_any(each.object))
+            else:
+                self.cluster.cache.of(ImagePin).apply(("default", each.key.name), None)
+        return self.cluster.cache.of(ImagePin).items()
+
+    async def standby(self) -> list[str]:
+        (pin,) = await self.pins()
+        return list(pin.spec.standby_nodes)
+
+
+async def test_the_node_of_the_second_copy_stands_by_and_no_other():
+    world = World(9)
+    claim = make("v1 PersistentVolumeClaim", "data", "spec: {volumeName: v}")
+    claim.status.phase = "Bound"
+    world.put(claim)
+    world.run("n0", pod=CLAIM)
+    for second in ("n7", "n3"):
+        record = ReplicatedVolume()
+        record.metadata.name = "v"
+        for name in ("n0", second):
+            record.status.copies.add(node_name=name)
+        world.put(record)
+        assert await world.standby() == [second]
+
+
+async def test_the_further_node_could_take_the_pod_and_has_no_replica():
+    world = World(4)
+    for name in ("n0", "n1"):
+        world.run(name, cpu="1")
+    world.put(workload("large", kind="Pod", cpu="1500m", pod="nodeName: n2"))
+    assert await world.standby() == ["n3"]
+    world.cluster.pods.apply(("default", "large"), None)
+    assert await world.standby() == ["n3"]
+    world.put(workload("large", kind="Pod", cpu="1500m", pod="nodeName: n3"))
+    assert await world.standby() == ["n2"]
+
+
+@pytest.mark.parametrize(
+    ("pod", "standbys", "most_tries"),
+    [
+        ("", 1, 10),
+        ("nodeSelector: {kubernetes.io/hostname: n0}", 0, 0),
+        ("nodeSelector: {pool: p0}", 0, 1000),
+    ],
+)
+async def test_a_workload_rarely_makes_it_look_at_all_nodes(monkeypatch, pod, standbys, most_tries):
+    world, tried = World(1000), []
+
+    def counted(requirements, node):
+        tried.append(node.name)
+        return passes_static_filters(requirements, node)
+
+    monkeypatch.setattr(controllers, "passes_static_filters", counted)
+    world.run("n0", pod=pod)
+    assert len(await world.standby()) == standbys
+    assert len(tried) <= most_tries
+
+
+async def test_a_workload_remembers_ten_revisions_and_has_a_standby_for_the_latest():
+    world = World(2)
+    for number in range(14):
+        world.now += 1
+        pod = world.run("n0", str(number))
+        pins = await world.pins()
+    assert len(pins) == 11
+    assert [key_of(each) for each in pins if each.spec.standby_nodes] == [image_pins.pin_key(pod)]
+    world.cluster.pods.apply(key_of(pod), None)
+    assert sum(len(each.spec.standby_nodes) for each in await world.pins()) == 1
+    world.now += 600
+    assert sum(len(each.spec.standby_nodes) for each in await world.pins()) == 0
