@@ -87,6 +87,23 @@ def test_a_seed_fails_without_the_rule(rule: str) -> None:
     assert not run_seed(failed.seed, STORIES[story]).failures
 
 
+@pytest.mark.parametrize("old", ["", "a", "b", "ab"], ids=lambda nodes: f"old metadata on {nodes or 'none'}")
+def test_a_new_volume_begins_alone_and_meets_its_peer_after_a_reboot(old: str) -> None:
+    for seed in range(3):
+        life = Life(seed)
+        world, data, nodes = life.world, life.cluster.volumes[0], life.cluster.nodes
+        world.troubles.update({("old", name): 10**6 for name in old})
+        world.troubles.update({("power", name): 500 for name in "bc"})
+        for fault in ("grow", "power"):
+            for _ in range(220):
+                world.advance()
+            inject(life.cluster, fault, nodes["a"], 2)
+        assert data.confirmed
+        life.settle()
+        assert not life.totals
+        assert len(current_nodes(world.records[data.name])) == 2
+
+
 def test_the_command_repeats_a_seed_exactly(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cluster.sim.__main__.silence_logs", lambda: None)
     result = CliRunner().invoke(main, ["--volumes", "--seeds", "5", "--processes", "1", "--trace"])
