@@ -139,6 +139,8 @@ class DockerClient:
         self._clock = clock
         #: Before each path: `/v1.41`. None: not connected yet.
         self._prefix: str | None = None
+        #: Whether the engine could not ask containerd for its version at the last `connect`. Podman has none.
+        self.misses_containerd = False
         self._changes = asyncio.Semaphore(_MAX_CHANGES)
         self._reads = asyncio.Semaphore(_MAX_READS)
         self._stats = asyncio.Semaphore(_MAX_STATS)
@@ -149,7 +151,11 @@ class DockerClient:
         """Agree on an API version, and return it. Raises RuntimeUnavailableError, also where the engine is
         too old."""
         try:
-            version = str((await self._exchange("GET", "/version", b""))["ApiVersion"])
+            answer = await self._exchange("GET", "/version", b"")
+            version, parts = (
+                str(answer["ApiVersion"]),
+                {each["Name"] for each in answer.get("Components") or ()},
+            )
             numbers = tuple(map(int, version.split(".")))
         except RuntimeFailureError as error:
             raise RuntimeUnavailableError(
@@ -163,6 +169,7 @@ class DockerClient:
                 f"and {'.'.join(map(str, _MINIMUM_API_VERSION))} is needed (Docker 19.03)"
             )
         self._prefix = f"/v{version}"
+        self.misses_containerd = "Engine" in parts and "containerd" not in parts
         return version
 
     async def call(

@@ -36,6 +36,8 @@ logger = logging.getLogger(__name__)
 _RUNNING = ("running", "paused")
 #: How long listing all pods waits for a container that is being started.
 _START_SECONDS = 5.0
+#: After a delay, containerd first works off what has piled up.
+_BACKLOG_SECONDS = 10.0
 #: Requests the containers of all pods.
 _ALL_PODS = ""
 
@@ -236,12 +238,12 @@ class ContainerCache:
         return health.TIMED_OUT in run.health_message and not was_unhealthy
 
     async def _is_held_up(self) -> bool:
-        """Whether containerd, without which no check runs, is late in answering. Waits until it does."""
+        """Whether containerd, without which no check runs, is away or late. Waits for a frozen one."""
         began = self._clock.monotonic()
         # For its version, the engine asks containerd.
         await self._engine.connect()
-        if is_late := self._clock.monotonic() - began > health.LATE_SECONDS:
-            self._held_up_until = self._clock.wall()
+        if is_late := self._engine.misses_containerd or self._clock.monotonic() - began > health.LATE_SECONDS:
+            self._held_up_until = self._clock.wall() + _BACKLOG_SECONDS
         return is_late
 
     def _with_known_health(self, run: ObservedContainer) -> ObservedContainer:

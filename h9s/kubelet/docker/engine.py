@@ -15,7 +15,7 @@ from h9s.kubelet.docker.cgroups import CgroupReader
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.container_cache import ContainerCache
 from h9s.kubelet.docker.processes import Process, find_processes
-from h9s.kubelet.runtime import RuntimeFailureError
+from h9s.kubelet.runtime import RuntimeFailureError, RuntimeUnavailableError
 
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
@@ -87,6 +87,8 @@ class DockerEngine:
         if thorough:
             # For its version, the engine asks containerd.
             await self._client.connect()
+            if self._client.misses_containerd:
+                raise RuntimeUnavailableError("the Docker Engine does not reach containerd")
             return
         had_answered, self.has_answered = self.has_answered, False
         if had_answered:

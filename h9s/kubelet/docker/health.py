@@ -23,7 +23,7 @@ TIMED_OUT = "Health check exceeded timeout"
 #: What the engine says in place of a command's output if it does not reach containerd, or not in time.
 _ENGINE_FAILURE = re.compile(
     r"timed out starting health check|containerd\.sock|transport is closing|error reading from server"
-    r"|grpc: the client connection is closing|context (canceled|deadline exceeded)"
+    r"|the client connection is closing|ttrpc: closed|context (canceled|deadline exceeded)"
 )
 
 

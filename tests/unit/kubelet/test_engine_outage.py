@@ -9,7 +9,9 @@ import pytest
 from h9s._pb import core_pb2
 from h9s.api import conditions, pods
 from h9s.api.components import RUNTIME_READY, RUNTIME_UNAVAILABLE
+from h9s.clock import SystemClock
 from h9s.kubelet.docker import health
+from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.processes import find_processes
 from h9s.kubelet.probes import manager
 from h9s.kubelet.probes.handlers import ProbeTimeoutError
@@ -191,3 +193,17 @@ def test_processes_are_found_by_their_container_or_by_the_message_file_of_their_
         (folder / "mountinfo").write_text(f"1 2 8:1 {mount} /mnt rw\n")
     assert {each.pid for each in find_processes([known], proc=tmp_path)} == {10, 12}
     assert {each.pid for each in find_processes([known], pod_uid="uid-1", proc=tmp_path)} == {10, 12, 13}
+
+
+@pytest.mark.parametrize(
+    ("parts", "is_missed"),
+    [(["Engine", "containerd"], False), (["Engine"], True), (["Podman Engine"], False)],
+)
+async def test_an_engine_without_containerd_leaves_it_out_of_its_version(monkeypatch, parts, is_missed):
+    async def answer(*_):
+        return {"ApiVersion": "1.41", "Components": [{"Name": name} for name in parts]}
+
+    client = DockerClient("unix:///nowhere", clock=SystemClock())
+    monkeypatch.setattr(client, "_exchange", answer)
+    await client.connect()
+    assert client.misses_containerd is is_missed
