@@ -19,6 +19,7 @@ from h9s.kubelet.context import NodeContext
 from h9s.kubelet.eviction.policy import Signal
 from h9s.kubelet.replication import drbd, fencing, guard, stack, support
 from h9s.kubelet.replication.files import MIB, CopyFiles
+from h9s.kubelet.replication.initialization import Initializer
 from h9s.kubelet.replication.observed import Device, Step
 from h9s.kubelet.replication.steps import JOB, LocalCopy
 from h9s.network.managed_table import ManagedTable
@@ -99,6 +100,7 @@ class ReplicationHost:
         async with asyncio.TaskGroup() as group:
             group.create_task(self.fences.run(), name="fence handlers")
             group.create_task(drbd.follow_events(on_event), name="events of DRBD")
+            group.create_task(Initializer(stack.LOOPS, self._context.clock).run(), name="initialization")
             try:
                 await self._install_helper()
             except (OSError, drbd.StepError) as error:

@@ -5,7 +5,8 @@ how a snapshot of the block device is taken.
 
 DRBD 8.4 never ends a flush without data if the disk answers it while the device is frozen: such a request is
 not in the list from which a thaw ends the others. Only a reboot helps then. So copies write through, and ext4
-is told to send no flushes.
+is told to send no flushes. That also closes a gap: DRBD ends such a flush without waiting for the peer's.
+`initialization` removes most of what writing through costs.
 
 Methods raise StepError and OSError, and may be repeated.
 """
@@ -24,7 +25,7 @@ from pathlib import Path
 
 from h9s.files.durable import replace_file
 from h9s.kubelet.images.threads import in_thread
-from h9s.kubelet.replication import drbd, files
+from h9s.kubelet.replication import drbd, files, initialization
 from h9s.kubelet.replication.drbd import StepError, run
 from h9s.kubelet.replication.files import DATA, MIB, SNAPSHOT, CopyFiles
 from h9s.kubelet.replication.observed import STAND_ALONE, Attachment, Device
@@ -34,12 +35,21 @@ logger = logging.getLogger(__name__)
 
 #: Has a file for each attachment, named as DRBD names the device to its handlers. Each boot empties it.
 RUN = Path("/run/h9s-replication")
+#: Has an entry for each copy that may be initialized.
+LOOPS = RUN / "loops"
 _BLOCK = Path("/sys/block")
 _SECTOR = 512
 #: For what takes longer with a volume's size, or with what its pods have left to write.
 _LONG_SECONDS = 3600.0
 #: With sectors of 4 KiB, direct I/O works on every disk.
-_NEW_LOOP = ("losetup", "--find", "--show", "--direct-io=on", "--sector-size=4096")
+_NEW_LOOP = ("losetup", "--find", "--show", "--sector-size=4096")
+_DIRECT = "--direct-io=on"
+#: The file is all zeros. The type gives a small volume the layout that it needs when it has grown.
+MKFS = (
+    *("mkfs.ext4", "-qF", "-T", "default", "-b", str(files.BLOCK_BYTES), "-m", "0"),
+    *("-E", "nodiscard,lazy_itable_init,lazy_journal_init"),
+)
+MOUNT_OPTIONS = ("errors=remount-ro", "noinit_itable")
 _NO_UDEV = ("--noudevsync", "--noudevrules")
 #: A snapshot copies pieces of 64 KiB, and lists them only in memory: nobody needs it after a reboot.
 _SNAPSHOT_OPTIONS = "N 128"
@@ -89,8 +99,8 @@ class DeviceStack:
         await self.remove_devices()
         if self.minor in drbd.minors():
             raise StepError(f"another program has the DRBD device {self.device}")
-        await self._write_through()
-        data, meta = [(await run(*_NEW_LOOP, self.folder / name)).strip() for name in (DATA, "meta")]
+        data = await self.attach_data()
+        meta = (await run(*_NEW_LOOP, _DIRECT, self.folder / "meta")).strip()
         table = _table(_size(data), f"linear {data} 0")
         await run("dmsetup", "create", *_NO_UDEV, self.resource, "--table", table)
         mapped = self._mapped()
@@ -101,6 +111,13 @@ class DeviceStack:
         await run("drbdsetup", "new-minor", self.resource, self.minor, 0)
         options = (*drbd.DISK_OPTIONS, drbd.rate_option(resync_rate))
         await self.setup("attach", f"/dev/{mapped}", meta, "flexible", *options)
+
+    async def attach_data(self, entries: Path = LOOPS) -> str:
+        """The first step of `attach`. Returns the loop device that has the data."""
+        entry = entries / self.folder.name if await self._write_through() else None
+        loop = (await run(*_NEW_LOOP, self.folder / DATA)).strip()
+        await in_thread(initialization.enroll, entry, loop)
+        return loop
 
     async def _write_through(self) -> bool:
         try:
@@ -128,10 +145,7 @@ class DeviceStack:
     async def format(self, skeleton: Path) -> None:
         """Make the file system, unless there is one."""
         if not (await asyncio.to_thread(files.superblock, self.folder)).size_bytes:
-            # The file is all zeros. The type gives a small volume the layout that it needs when it has grown.
-            lazy = "nodiscard,lazy_itable_init,lazy_journal_init"
-            options = ("-T", "default", "-b", files.BLOCK_BYTES, "-m", 0, "-E", lazy)
-            await run("mkfs.ext4", "-qF", *options, "-d", skeleton, self.device, seconds=_LONG_SECONDS)
+            await run(*MKFS, "-d", skeleton, self.device, seconds=_LONG_SECONDS)
 
     async def mount(self, options: Sequence[str]) -> None:
         """Mount the file system, unless it needs repair."""
@@ -140,7 +154,7 @@ class DeviceStack:
             raise StepError(f"its file system needs repair: run `e2fsck -f {self.device}` on that machine")
         await asyncio.to_thread(self.mount_point.mkdir, parents=True, exist_ok=True)
         flushes = "nobarrier" if await self._write_through() else "barrier"
-        wanted = ",".join(("errors=remount-ro", "noinit_itable", flushes, *options))
+        wanted = ",".join((*MOUNT_OPTIONS, flushes, *options))
         await run("mount", "-t", "ext4", "-o", wanted, self.device, self.mount_point, seconds=_LONG_SECONDS)
 
     async def unmount(self) -> None:
@@ -212,6 +226,8 @@ class DeviceStack:
         except OSError as error:
             # Its devices have gone first. A disk that has failed must not keep the others.
             logger.warning("the files of a snapshot of %s stay for now: %s", self.resource, error)
+        if (entry := LOOPS / self.folder.name).exists():
+            await asyncio.to_thread(initialization.withdraw, entry)
         if loops := self._loops():
             await run("drbdsetup", "down", self.resource)
             if self._mapped():
@@ -229,7 +245,7 @@ class DeviceStack:
         path, size_bytes = self.folder / f"{SNAPSHOT}{unique}", _size(self._mapped())
         self._snapshot, self.why_no_snapshot = drbd.PREFIX + path.name, ""
         store_bytes = await in_thread(self._store.allocate_snapshot, path, size_bytes)
-        await run(*_NEW_LOOP, path)
+        await run(*_NEW_LOOP, _DIRECT, path)
         await run("dmsetup", "create", *_NO_UDEV, self._snapshot, "--table", self._snapshot_table())
         return store_bytes
 

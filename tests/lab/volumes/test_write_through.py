@@ -32,10 +32,12 @@ def mounted(image: Path) -> Iterator[Path]:
         run("umount", folder)
 
 
+@pytest.mark.parametrize("direct", ["on", "off"])
 @pytest.mark.parametrize("writes_through", [True, False])
 def test_a_write_without_a_flush_outlives_a_power_cut_only_if_the_copy_writes_through(
-    tmp_path, writes_through
+    tmp_path, writes_through, direct
 ):
+    """While a copy is initialized, its loop device does no direct I/O."""
     disk, after_cut = tmp_path / "disk.img", tmp_path / "after-cut.img"
     run("mkfs.ext4", "-q", "-b", files.BLOCK_BYTES, disk, "16M")
     with mounted(disk) as folder:
@@ -43,7 +45,7 @@ def test_a_write_without_a_flush_outlives_a_power_cut_only_if_the_copy_writes_th
         run("sync", "--file-system", folder)
         if writes_through and (why := files.write_through(folder, kernel=os.uname().release)):
             pytest.skip(why)
-        loop = run("losetup", "--find", "--show", "--direct-io=on", folder / files.DATA).strip()
+        loop = run("losetup", "--find", "--show", f"--direct-io={direct}", folder / files.DATA).strip()
         try:
             run("dd", f"of={loop}", f"bs={len(BLOCK)}", "iflag=fullblock", "oflag=direct", data=BLOCK)
             run("cp", disk, after_cut)

@@ -1,0 +1,179 @@
+"""Writes the preallocated blocks of busy copies once, in the background, so that later writes cost less.
+
+The first write to a preallocated block also changes the records of the file system that holds the copy, and
+a copy that writes through waits for that each time. Writing all blocks when a copy is made would flood the
+disk. So only copies that are really written to get it, one at a time, for a tenth of the time.
+
+Nothing here supplies data, so nothing can overwrite a pod's. For the moment, the loop device goes through the
+page cache, which then has the only valid content of each block; the pages are marked as dirty, and the kernel
+writes them as they are. No write waits for the howbelet, and each is durable all the same. A howbelet that is
+killed meanwhile leaves a device that is slower, until the next one looks at it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+import errno
+import fcntl
+import logging
+import mmap
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import NoReturn
+
+from h9s.clock import Clock
+from h9s.kubelet.images.threads import in_thread
+from h9s.kubelet.replication.files import MIB
+
+logger = logging.getLogger(__name__)
+
+#: A copy is busy after so many writes. Making its file system takes a few hundred.
+BUSY_WRITES = 2000
+#: A turn of one copy ends after so many bytes or seconds. Other syncs on the disk wait for at most one step.
+_TURN_BYTES, _TURN_SECONDS, _STEP_BYTES = 64 * MIB, 0.25, 4 * MIB
+#: The pause after a turn, as a multiple of its time, and at least; and the pause while no copy needs one.
+_PAUSE_FACTOR, _PAUSE_SECONDS, _IDLE_SECONDS = 9, 1.5, 15.0
+#: From linux/loop.h and linux/mman.h.
+_LOOP_SET_DIRECT_IO, _MADV_POPULATE_WRITE = 0x4C08, 23
+_BLOCK = Path("/sys/block")
+
+
+def enroll(entry: Path | None, loop: str) -> None:
+    """Switch a new loop device to direct I/O, and with `entry` list it for an `Initializer`. Its file must
+    not have been opened for direct I/O: before Linux 6.15, it would then never use the cache. Blocks."""
+    with open(loop, "rb", buffering=0) as device:
+        _set_direct(device.fileno(), is_direct=True)
+    if entry is not None:
+        name = Path(loop).name
+        entry.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        entry.write_text(f"{name} {_sequence(name)} {_writes(name)}")
+
+
+def withdraw(entry: Path) -> None:
+    """Undo `enroll`, before the loop device is detached. Waits for the end of a turn."""
+    with suppress(FileNotFoundError), entry.open("r+b", buffering=0) as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        file.truncate()
+        entry.unlink()
+
+
+class Initializer:
+    """Gives turns to the copies that have an entry in the folder."""
+
+    def __init__(self, folder: Path, clock: Clock) -> None:
+        self._folder, self._clock = folder, clock
+        #: By the content of an entry: where its next turn begins; None after an error.
+        self._offsets: dict[str, int | None] = {}
+
+    async def run(self) -> NoReturn:
+        """Run until cancelled."""
+        while True:
+            await asyncio.sleep(_IDLE_SECONDS)
+            while entries := await asyncio.to_thread(self.waiting):
+                for entry in entries:
+                    began = self._clock.monotonic()
+                    await in_thread(self.take_turn, entry)
+                    seconds = self._clock.monotonic() - began
+                    await asyncio.sleep(max(seconds * _PAUSE_FACTOR, _PAUSE_SECONDS))
+
+    def waiting(self) -> list[Path]:
+        """The entries of busy copies that may have unwritten blocks. Blocks."""
+        found = []
+        for entry in sorted(self._folder.glob("*")):
+            # It may just be made or withdrawn.
+            with suppress(OSError, ValueError):
+                name, _, writes = (text := entry.read_text()).split()
+                offset = self._offsets.get(text, 0)
+                is_busy = offset is not None and _writes(name) - int(writes) >= BUSY_WRITES
+                if is_busy and (offset or 0) < int((_BLOCK / name / "size").read_bytes()) * 512:
+                    found.append(entry)
+        return found
+
+    def take_turn(self, entry: Path) -> None:
+        """Write the next blocks of one copy. After an error it gets no further turn. Blocks."""
+        text = ""
+        try:
+            with entry.open() as file:
+                fcntl.flock(file, fcntl.LOCK_EX)
+                if text := file.read():
+                    self._offsets[text] = self._write(*text.split()[:2], self._offsets.get(text) or 0)
+        except OSError as error:
+            if text:
+                logger.warning("the copy %s is not initialized any further: %s", entry.name, error)
+                self._offsets[text] = None
+
+    def _write(self, name: str, sequence: str, offset: int) -> int:
+        with open(f"/dev/{name}", "rb", buffering=0) as device:
+            if _sequence(name) != sequence:
+                raise OSError(errno.ESTALE, "another program has attached it anew")
+            path = (_BLOCK / name / "loop/backing_file").read_bytes().removesuffix(b"\n")
+            try:
+                with open(path, "r+b", buffering=0) as file:
+                    return self._write_holes(device.fileno(), file.fileno(), offset)
+            finally:
+                _set_direct(device.fileno(), is_direct=True)
+
+    def _write_holes(self, device: int, file: int, offset: int) -> int:
+        deadline, size = self._clock.monotonic() + _TURN_SECONDS, os.fstat(file).st_size
+        # A block that is in the cache does not count as a hole.
+        os.posix_fadvise(file, 0, 0, os.POSIX_FADV_DONTNEED)
+        for _ in range(_TURN_BYTES // _STEP_BYTES):
+            if offset >= size or (offset := os.lseek(file, offset, os.SEEK_HOLE)) >= size:
+                break
+            _set_direct(device, is_direct=False)
+            end = min(offset + _STEP_BYTES, size)
+            for start, stop in _holes(file, offset, end):
+                _make_dirty(file, start, stop)
+            os.fdatasync(file)
+            offset = end
+            if self._clock.monotonic() >= deadline:
+                break
+        os.posix_fadvise(file, 0, 0, os.POSIX_FADV_DONTNEED)
+        return offset
+
+
+def _holes(file: int, offset: int, end: int) -> Iterator[tuple[int, int]]:
+    while offset < end and (start := os.lseek(file, offset, os.SEEK_HOLE)) < end:
+        try:
+            offset = min(os.lseek(file, start, os.SEEK_DATA), end)
+        except OSError as error:
+            if error.errno != errno.ENXIO:
+                raise
+            offset = end
+        # A write may just have filled it.
+        if start < offset:
+            yield start, offset
+
+
+def _make_dirty(file: int, start: int, stop: int) -> None:
+    start -= start % mmap.PAGESIZE
+    with mmap.mmap(file, stop - start, offset=start) as pages:
+        # Reading ahead would make large pages, which would also write the blocks around a hole.
+        pages.madvise(mmap.MADV_RANDOM)
+        address = ctypes.c_void_p(ctypes.addressof(ctypes.c_char.from_buffer(pages)))
+        # Python's own call would hold up all other threads while it waits for the disk.
+        madvise = ctypes.CDLL(None, use_errno=True).madvise
+        if madvise(address, ctypes.c_size_t(stop - start), _MADV_POPULATE_WRITE):
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
+def _set_direct(device: int, *, is_direct: bool) -> None:
+    """The kernel first ends all requests that are under way."""
+    try:
+        fcntl.ioctl(device, _LOOP_SET_DIRECT_IO, int(is_direct))
+    except OSError as error:
+        # Not every file system has direct I/O.
+        if not is_direct or error.errno != errno.EINVAL:
+            raise
+
+
+def _sequence(name: str) -> str:
+    """Changes whenever the loop device gets another file."""
+    return (_BLOCK / name / "diskseq").read_text().strip()
+
+
+def _writes(name: str) -> int:
+    return int((_BLOCK / name / "stat").read_bytes().split()[4])
