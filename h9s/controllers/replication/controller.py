@@ -70,7 +70,9 @@ class ReplicatedVolumeController(Controller[str]):
             self._absent[key] = known if known is not None and known[0] == absent.id else (absent.id, now)
             observed = replace(observed, absent_seconds=now - self._absent[key][1])
         if record.spec.auto_grow and next_size(observed).size_bytes > record.spec.size_bytes:
-            observed = replace(observed, limits=await self._limits(record.spec.claim_namespace))
+            limits = await self._limits(record.spec.claim_namespace)
+            others = tuple(each for each in self._records.items() if each.metadata.name != key)
+            observed = replace(observed, limits=limits, others=others)
         decision = decide(observed)
         return replace(decision, requeue_after=_LIMITS_SECONDS) if observed.limits else decision
 

@@ -50,6 +50,8 @@ class ObservedVolume:
     has_quota: bool = False
     #: While it wants to grow by itself: the largest requests that the LimitRanges there allow a claim.
     limits: tuple[str, ...] = ()
+    #: Then also: the records of all other volumes.
+    others: tuple[ReplicatedVolume, ...] = ()
     is_wireguard: bool = False
     #: For how long this controller has seen its `absent_copy`.
     absent_seconds: float = 0.0

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import replication, storage
 from h9s.controllers.replication.observed import ObservedVolume
 from h9s.placement.volume_matching import requested_bytes
@@ -12,6 +13,11 @@ from h9s.syntax.quantity import byte_count, format_bytes
 #: A volume that fills up doubles, but grows by no more than this at a time.
 _LARGEST_STEP = 20 << 30
 _SMALLEST_STEP = 32 << 20
+#: A new volume that grows by itself begins with the first of these sizes after which its nodes still have so
+#: much room. A program may ask for a gigabyte or two at once, but twenty further volumes must fit.
+_FIRST_SIZES = ((4 << 30, 200 << 30), (2 << 30, 20 << 30))
+#: A claim that asks for less than a stack's default means it.
+_USUAL_BYTES = 1 << 30
 
 
 class Size(NamedTuple):
@@ -28,13 +34,11 @@ def next_size(observed: ObservedVolume) -> Size:
     if claim is None:
         return Size(size)
     wanted = replication.volume_bytes(requested_bytes(claim))
-    is_full = record.spec.auto_grow and any(
-        each.report.full_at_bytes == size for each in record.status.copies
-    )
+    is_full = _is_full(record)
     needed = storage.needed_bytes(claim) if record.spec.auto_grow else 0
     if wanted <= size and needed <= size and not is_full:
-        return Size(size)
-    if observed.storage_class.metadata.name and not observed.storage_class.allow_volume_expansion:
+        return Size(max(size, _first_size(observed)))
+    if not _may_expand(observed):
         return Size(size, f"{replication.CANNOT_GROW}: its class does not say `allowVolumeExpansion: true`")
     offers = {
         name: replication.offer_of(observed.nodes[name])
@@ -45,16 +49,55 @@ def next_size(observed: ObservedVolume) -> Size:
         if observed.has_quota:
             why = "a quota counts only what its claim requests, so raise that"
             return Size(size, f"{replication.CANNOT_GROW} by itself: {why}")
-        own = claim.spec.resources.limits.get("storage") or str(replication.LARGEST_BYTES)
-        limit = min(map(byte_count, (own, *observed.limits)))
-        if limit <= size:
+        if (limit := _limit(observed)) <= size:
             return Size(
                 size,
                 f"{replication.CANNOT_GROW} by itself: it has reached its limit of {format_bytes(limit)}",
             )
-        step = min(size, _LARGEST_STEP, *(offer.free_bytes // 2 for offer in offers.values()))
+        step = min(size, _LARGEST_STEP, *(_share(observed, *each) for each in offers.items()))
         wanted = replication.volume_bytes(min(size + max(step, _SMALLEST_STEP, needed - size), limit))
     for name, offer in offers.items():
         if why := offer.obstacle(wanted - size):
             return Size(size, f"{replication.CANNOT_GROW} to {format_bytes(wanted)} on {name}: {why}")
     return Size(wanted)
+
+
+def _is_full(record: ReplicatedVolume) -> bool:
+    size = record.spec.size_bytes
+    return record.spec.auto_grow and any(each.report.full_at_bytes == size for each in record.status.copies)
+
+
+def _may_expand(observed: ObservedVolume) -> bool:
+    return not observed.storage_class.metadata.name or observed.storage_class.allow_volume_expansion
+
+
+def _limit(observed: ObservedVolume) -> int:
+    own = observed.claim.spec.resources.limits.get("storage") if observed.claim is not None else ""
+    return min(map(byte_count, (own or str(replication.LARGEST_BYTES), *observed.limits)))
+
+
+def _share(observed: ObservedVolume, node: str, offer: replication.Offer) -> int:
+    """What the volume may take of the node's room. An offer does not yet show what others are about to take,
+    and a size cannot be taken back. Shares of 1/2, 1/6, 1/12 and so on never add up to more than all."""
+    growing = 1 + sum(
+        _is_full(each) or each.spec.size_bytes > each.status.size_bytes
+        for each in observed.others
+        if replication.copy_on(each, node) is not None
+    )
+    return offer.free_bytes // (growing * (growing + 1))
+
+
+def _first_size(observed: ObservedVolume) -> int:
+    """What a volume begins with before its copies are placed; 0 if its request decides."""
+    spec, status = observed.record.spec, observed.record.status
+    if status.copies or status.formatted or spec.size_bytes < _USUAL_BYTES:
+        return 0
+    if not spec.auto_grow or observed.has_quota or not _may_expand(observed):
+        return 0
+    rooms = {name: replication.offer_of(node).free_bytes for name, node in observed.nodes.items()}
+    own = rooms.pop(spec.node_name, 0)
+    room = min(own, max(rooms.values(), default=0) or own)
+    new = 1 + sum(not each.status.formatted for each in observed.others)
+    return next(
+        (size for size, rest in _FIRST_SIZES if room - new * size >= rest and size <= _limit(observed)), 0
+    )
