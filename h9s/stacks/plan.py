@@ -28,6 +28,7 @@ from h9s.conventions.ingresses import secrets_of
 from h9s.conventions.pod_templates import own_replica_sets
 from h9s.conventions.stack_volumes import CONTENT, FOLDER, IS_COPY, PENDING
 from h9s.errors import RefusedError
+from h9s.stacks.claim_sizes import without_shrinking
 from h9s.stacks.members import Stack, Workload, service_of, stack_of
 from h9s.stacks.ties import Ties
 
@@ -102,7 +103,7 @@ def plan_deploy(
             _require_own(stack, current)
             _require_whole(manifest, current)
         if not isinstance(current, Namespace):
-            steps.append(_step(manifest, current, ApplyOptions(now)))
+            steps.append(_step(without_shrinking(manifest, current), current, ApplyOptions(now)))
     named = {object_name(manifest) for manifest in manifests}
     left = [each for each in present.members if object_name(each) not in named]
     services = {service_of(manifest) for manifest in manifests}

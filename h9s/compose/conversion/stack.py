@@ -22,6 +22,7 @@ from h9s.compose.conversion.shared_network import join_pods
 from h9s.compose.conversion.traefik.ingresses import add_ingresses
 from h9s.compose.conversion.traefik.routers import read_routers
 from h9s.compose.conversion.volume_drivers import require_known_volumes
+from h9s.compose.conversion.volume_sizes import set_requests, stated_sizes
 from h9s.compose.project import SECTIONS, Model, Project
 from h9s.errors import InvalidError
 
@@ -84,11 +85,13 @@ def convert(
     for service in services.values():
         workloads.add_dependencies(service, services)
     tasks = {name for name, each in services.items() if workloads.is_task(each, awaited.get(name, set()))}
+    sizes = stated_sizes(services.values())
     services = join_pods(services, tasks)
     volumes.keep_together(list(services.values()))
     volumes.keep_writers_apart(list(services.values()))
     for name, service in services.items():
         workloads.add_workload(service, awaited.get(name, set()))
+    set_requests(context, sizes)
     objects = [_object(manifest, origin) for manifest, origin in context.manifests.values()]
     return Conversion(
         objects, [*project.warnings, *context.top.warnings()], list(services), list(folders.used.values())

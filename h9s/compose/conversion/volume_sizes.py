@@ -1,0 +1,63 @@
+"""The sizes that a Compose file states for its volumes. Docker Compose ignores keys that begin with x-."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterable, Iterator, Mapping
+
+from h9s.api.replication import LARGEST_BYTES
+from h9s.compose.conversion.context import Service, Stack
+from h9s.compose.conversion.keys import Keys, quantity_of
+from h9s.syntax.quantity import byte_count, format_bytes
+
+_KEY = "x-h9s-size"
+
+
+def stated_sizes(services: Iterable[Service]) -> dict[str, str]:
+    """By claim: the largest size that its named volume or any of its mounts states. Raises InvalidError."""
+    found: dict[str, str] = {}
+    for service in services:
+        for entry in service.keys.entries("volumes"):
+            claim, source = _claim_at(service, entry.peek("target")), entry.peek("source")
+            is_named = entry.peek("type") == "volume" and source
+            for keys in [entry, service.stack.entry("volumes", source)] if is_named else [entry]:
+                if claim:
+                    for size in _sizes(keys):
+                        found[claim] = max(size, found.get(claim, size), key=byte_count)
+                elif _KEY in keys:
+                    keys.note(_KEY, "ignored: only a claim that the stack makes on a node has a size")
+    return found
+
+
+def set_requests(stack: Stack, sizes: Mapping[str, str]) -> None:
+    """Let these claims of the stack ask for these sizes."""
+    for claim, size in sizes.items():
+        manifest, _ = stack.manifests["PersistentVolumeClaim", claim]
+        manifest["spec"]["resources"] = {"requests": {"storage": size}}
+
+
+def _claim_at(service: Service, target: str) -> str:
+    """The claim of a node's volume that is mounted there; "" if it is something else."""
+    mounts = service.container.get("volumeMounts", ())
+    names = {each["name"] for each in mounts if each["mountPath"] == posixpath.join("/", target)}
+    volumes = (each for each in service.pod.get("volumes", ()) if each["name"] in names)
+    claims = (each.get("persistentVolumeClaim", {}).get("claimName") for each in volumes)
+    return next((each for each in claims if each in service.local_volumes), "")
+
+
+def _sizes(keys: Keys) -> Iterator[str]:
+    options = {key: value for key, value in (keys.peek("driver_opts") or {}).items() if value != ""}
+    stated = {_KEY: keys.take(_KEY, "")}
+    if options.keys() == {"size"} and keys.peek("driver") in (None, "", "local"):
+        keys.note("driver_opts", "size is what the volume begins with, not a limit")
+        stated["driver_opts"] = options["size"]
+    for key, value in stated.items():
+        try:
+            # Files leave variables empty to get an ordinary volume.
+            size = quantity_of(str(value or 0))
+        except ValueError as error:
+            raise keys.error(key, str(error)) from error
+        if size and byte_count(size) > LARGEST_BYTES:
+            raise keys.error(key, f"a volume has at most {format_bytes(LARGEST_BYTES)}")
+        if size:
+            yield size
