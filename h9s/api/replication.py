@@ -33,6 +33,8 @@ NODE_FEATURE = "ReplicatedVolumes"
 CONDITION = "Replicated"
 #: In that message, if a node has no room for a larger copy.
 CANNOT_GROW = "it cannot grow"
+#: The reason of the event about a claim whose volume had no room left.
+RAN_FULL = "VolumeFull"
 
 #: Below the node ports and the kernel's ephemeral ports. Each volume of the cluster has one.
 PORTS = range(17400, 18400)

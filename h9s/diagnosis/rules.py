@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from h9s._pb.batch_pb2 import Job
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.extensions_pb2 import CustomObject
 from h9s.api.custom_kinds import content_of
@@ -12,6 +13,7 @@ from h9s.api.kinds import ApiObject, find_kind
 from h9s.api.objects import controller_of
 from h9s.diagnosis import limits, network, storage, workloads
 from h9s.diagnosis.deletion import of_deleted
+from h9s.diagnosis.full_volumes import with_full_claims
 from h9s.diagnosis.host_folders import folder_problem
 from h9s.diagnosis.nodes import of_node
 from h9s.diagnosis.pods import of_pod
@@ -49,7 +51,7 @@ _SURVEYED = (
 def diagnose(obj: ApiObject, snapshot: Snapshot) -> Verdict:
     """The verdict on an object of any kind. An unwell one has a next step. Raises UnreadError."""
     if isinstance(obj, Pod):
-        return of_pod(obj, snapshot)
+        return with_full_claims(of_pod(obj, snapshot), [obj], snapshot)
     key = obj.metadata.uid if isinstance(obj, CustomObject) else identity_of(obj)
     return snapshot.remembered(key, lambda: _judge(obj, snapshot))
 
@@ -88,6 +90,8 @@ def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict:
     # Only events tell of a port that a machine keeps or of a failed order, but not whether that is over.
     if kind in ("Service", "Ingress"):
         verdict = verdict._replace(evidence=verdict.evidence + quoted(snapshot.warnings(obj)))
+    if isinstance(obj, workloads.Replicated | Job) and not is_deleted(obj):
+        verdict = with_full_claims(verdict, workloads.pods_of(obj, snapshot), snapshot)
     return (
         verdict._replace(next_step=look_closer(obj))
         if verdict.is_unwell and not verdict.next_step

@@ -10,6 +10,7 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api import backups, replication, storage
 from h9s.conventions import volume_records
+from h9s.diagnosis.full_volumes import with_fullness
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.verdict import Level, Verdict, condition, count, listed, quoted
 from h9s.presentation.volume_copies import claim_of
@@ -44,7 +45,7 @@ def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
         if is_new and not snapshot.is_recent(replicated.last_transition_time, _CREATING_SECONDS):
             step = "see its copies with `howbectl volume ls`, and run `h9s doctor` on their machines"
             return Verdict("warning", replicated.reason, "its nodes have not made its volume yet", step)
-        return _of_copies(replicated.reason, replicated.message)
+        return with_fullness(_of_copies(replicated.reason, replicated.message), claim, snapshot)
     if claim.status.phase == "Bound":
         return Verdict("ok", "Bound")
     events = snapshot.events(claim, "involvedObject.kind=PersistentVolumeClaim")[:1]

@@ -95,7 +95,7 @@ _FORMATS = Step(
 _POWER_CUT = Step(
     "power-cut",
     "PostgreSQL through a power cut, on three guests",
-    (_volumes("write_through power_cut"),),
+    (_volumes("write_through initialization ran_full power_cut"),),
     _GUESTS,
 )
 
@@ -307,7 +307,9 @@ SLOW_AREAS = (
     Step("volume-many", "a dozen volumes at once", (_volumes("many"),), _GUESTS),
     Step("volume-chaos", "PostgreSQL under twenty faults in a row", (_volumes("random_faults"),), _GUESTS),
     Step("reboots", "kubectl's drains, and pods that end in order", (_volumes("reboots"),), _GUESTS),
-    Step("volume-operations", "what people do to replicated volumes", (_volumes("operations"),), _GUESTS),
+    Step(
+        "volume-operations", "what people do to replicated volumes", (_volumes("operations growth"),), _GUESTS
+    ),
     Step(
         "volume-moves", "moves, snapshots and replaced machines", (_volumes("snapshots machines"),), _GUESTS
     ),

@@ -292,7 +292,10 @@ def _tend_link(seen: Observed, record: ReplicatedVolume) -> Action:
     if device.connection == STAND_ALONE:
         if link == CLOSING:
             return _commit(records.with_link(record, CLOSED))
-        return Step.THAW if link == CLOSED and device.is_frozen else _connect(seen, record)
+        if link == CLOSED and device.is_frozen:
+            return Step.THAW
+        grows_first = _is_pressed(seen, record) and current_nodes(record) == [seen.node]
+        return None if grows_first and seen.waited < TIMEOUT_SECONDS else _connect(seen, record)
     if device.is_frozen:
         # This makes DRBD call the handler again, in case it was killed.
         return Step.DISCONNECT if seen.waited > TIMEOUT_SECONDS else None
@@ -323,7 +326,18 @@ def _serve(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> 
         return Step.STOP_COMPARISON
     if status.size_bytes < size and ((is_idle and len(grown) == 2) or (is_alone and seen.node in grown)):
         return Step.GROW_VOLUME
+    if seen.device.is_connected and seen.device.peer_disk == INCONSISTENT and _is_pressed(seen, record):
+        # Nor can it grow during a resync. That goes on afterwards.
+        return Step.DISCONNECT
     return _compare(seen, record, attachment) if is_idle and len(current_nodes(record)) == 2 else None
+
+
+def _is_pressed(seen: Observed, record: ReplicatedVolume) -> bool:
+    """Whether the volume fills up, and the primary's copy is ready for its next size."""
+    own, status = copy_on(record, seen.node), record.status
+    if own is None or own.report.problem or not seen.is_mounted or seen.device.is_frozen:
+        return False
+    return 0 < own.report.full_at_bytes == status.size_bytes < record.spec.size_bytes <= own.report.size_bytes
 
 
 def _compare(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> Action:

@@ -25,6 +25,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from h9s.clock import Clock
+from h9s.files.durable import sync_paths
 from h9s.kubelet.images.threads import in_thread
 from h9s.kubelet.replication.files import MIB
 
@@ -99,7 +100,8 @@ class Initializer:
             with entry.open() as file:
                 fcntl.flock(file, fcntl.LOCK_EX)
                 if text := file.read():
-                    self._offsets[text] = self._write(*text.split()[:2], self._offsets.get(text) or 0)
+                    name, sequence, _ = text.split()
+                    self._offsets[text] = self._write(name, sequence, self._offsets.get(text) or 0)
         except OSError as error:
             if text:
                 logger.warning("the copy %s is not initialized any further: %s", entry.name, error)
@@ -109,14 +111,14 @@ class Initializer:
         with open(f"/dev/{name}", "rb", buffering=0) as device:
             if _sequence(name) != sequence:
                 raise OSError(errno.ESTALE, "another program has attached it anew")
-            path = (_BLOCK / name / "loop/backing_file").read_bytes().removesuffix(b"\n")
+            path = Path(os.fsdecode((_BLOCK / name / "loop/backing_file").read_bytes().removesuffix(b"\n")))
             try:
-                with open(path, "r+b", buffering=0) as file:
-                    return self._write_holes(device.fileno(), file.fileno(), offset)
+                with path.open("r+b", buffering=0) as file:
+                    return self._write_holes(device.fileno(), path, file.fileno(), offset)
             finally:
                 _set_direct(device.fileno(), is_direct=True)
 
-    def _write_holes(self, device: int, file: int, offset: int) -> int:
+    def _write_holes(self, device: int, path: Path, file: int, offset: int) -> int:
         deadline, size = self._clock.monotonic() + _TURN_SECONDS, os.fstat(file).st_size
         # A block that is in the cache does not count as a hole.
         os.posix_fadvise(file, 0, 0, os.POSIX_FADV_DONTNEED)
@@ -127,7 +129,7 @@ class Initializer:
             end = min(offset + _STEP_BYTES, size)
             for start, stop in _holes(file, offset, end):
                 _make_dirty(file, start, stop)
-            os.fdatasync(file)
+            sync_paths(path)
             offset = end
             if self._clock.monotonic() >= deadline:
                 break

@@ -26,6 +26,7 @@ from h9s.kubelet.containers.run_options import VolumeError
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.replication import decide, turns
 from h9s.kubelet.replication.files import DATA
+from h9s.kubelet.replication.filling_watch import FillingWatch
 from h9s.kubelet.replication.host import ReplicationHost
 from h9s.kubelet.replication.observed import FEEDING, RESYNCING, Commit, Device, Observed, Step
 from h9s.kubelet.replication.snapshot import BlockSnapshot
@@ -38,8 +39,8 @@ logger = logging.getLogger(__name__)
 
 #: How often all volumes are decided on without any event: while one is restless, and otherwise.
 _RESTLESS_SECONDS, _IDLE_SECONDS = 0.5, 60.0
-#: How often a volume that grows by itself is measured; and the files of all, and the machine.
-_FILLING_SECONDS, _SURVEY_SECONDS = 1.0, 10.0
+#: How often the files of all copies are examined, and the machine.
+_SURVEY_SECONDS = 10.0
 #: The pods of a volume that is frozen for longer get no traffic: its peer may have taken over.
 _CUT_OFF_SECONDS = 4.0
 #: Meanwhile nothing else is done for the volume.
@@ -90,7 +91,8 @@ class ReplicationManager:
             group.create_task(self._follow_records(), name="records of volumes")
             group.create_task(self._records.synced.wait()).add_done_callback(lambda _: self._changed.set())
             group.create_task(self._host.run(self._changed.set), name="DRBD")
-            group.create_task(self._watch_filling(), name="volumes that fill up")
+            filling = FillingWatch(self._workers, self._context.recorder, self._context.clock)
+            group.create_task(filling.run(self._changed.set, self._next_round), name="volumes that fill up")
             try:
                 while True:
                     self._changed.clear()
@@ -234,6 +236,9 @@ class ReplicationManager:
             if status.primary in ("", self._node)
             else f"{status.primary} still has it"
         )
+
+    async def _next_round(self) -> None:
+        await self._round.wait()
 
     async def _until(self, holds: Callable[[], bool], seconds: float) -> bool:
         with suppress(TimeoutError):
@@ -429,10 +434,3 @@ class ReplicationManager:
         await self._host.renew_offer(
             {each.stack.minor for each in copies}, [each.stack.folder for each in unknown]
         )
-
-    async def _watch_filling(self) -> NoReturn:
-        while True:
-            growing = [each for each in self._workers.values() if each.may_fill_up]
-            if any([each.notice_filling() for each in growing]):  # noqa: C419  each must be asked
-                self._changed.set()
-            await (asyncio.sleep(_FILLING_SECONDS) if growing else self._round.wait())

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import random
 import socket
 from collections.abc import Awaitable, Callable, Collection
@@ -21,8 +20,6 @@ from h9s.kubelet.replication.stack import DeviceStack, remove_attachment, save_a
 
 #: How a user begins that is no pod.
 JOB = "job-"
-#: A volume that grows by itself does so when half of it is used, unless this much is free.
-_ENOUGH_BYTES = 10 << 30
 #: The steps that are one command of drbdsetup.
 _COMMANDS = {
     Step.PAUSE_RESYNC: ("pause-sync",),
@@ -78,16 +75,6 @@ class LocalCopy:
         """What `damage` and `needs_repair` should be. Blocks."""
         damage = (files.damage(self.stack.folder) or self._write_error) if self.files is not None else ""
         return damage, self.is_mounted and self.stack.has_errors()
-
-    def is_filling_up(self) -> bool:
-        """Whether the mounted volume should grow. ext4 answers from memory, even while it is frozen."""
-        try:
-            found = os.statvfs(self.stack.mount_point)
-        except OSError:
-            # It was just unmounted.
-            return False
-        is_short = found.f_bavail < min(found.f_blocks // 2, _ENOUGH_BYTES // found.f_frsize)
-        return is_short or found.f_ffree < found.f_files // 2
 
     def update(self, **changes: Any) -> None:
         """Change fields of the attachment. Raises OSError."""

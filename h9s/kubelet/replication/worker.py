@@ -44,7 +44,9 @@ class VolumeWorker:
         self._problem, self._failures = "", 0
         self._not_before: dict[Step, float] = {}
         self._waiting_since = self._progress_at = self._frozen_since = clock.monotonic()
-        self._connects = self._full_at_bytes = 0
+        self._connects = 0
+        #: For the report.
+        self.full_at_bytes = 0
 
     @property
     def problem(self) -> str:
@@ -89,18 +91,6 @@ class VolumeWorker:
             return False
         is_ending = self.hanging is Step.UNMOUNT or self.running in (Step.DEPOSE, Step.DETACH)
         return copy.is_mounted and record.status.primary == self._node and not is_ending
-
-    @property
-    def may_fill_up(self) -> bool:
-        """Whether it grows by itself, and is in use here."""
-        return bool(self.seen.stored and self.seen.stored.spec.auto_grow and self.copy.users)
-
-    def notice_filling(self) -> bool:
-        """Measure a volume that `may_fill_up`. Returns whether that changes its report."""
-        assert self.seen.stored is not None
-        before = self._full_at_bytes
-        self._full_at_bytes = self.seen.stored.status.size_bytes if self.copy.is_filling_up() else 0
-        return before != self._full_at_bytes
 
     def keep_waiting(self) -> None:
         """The volume's handler is alive, so DRBD need not call another."""
@@ -164,7 +154,7 @@ class VolumeWorker:
             needs_device = action in MAY_HANG or action is Step.DETACH
             if action in self._not_before or (needs_device and self.hanging is not None):
                 action = None
-        return action or decide.report(self.seen, problem=self.problem, full_at_bytes=self._full_at_bytes)
+        return action or decide.report(self.seen, problem=self.problem, full_at_bytes=self.full_at_bytes)
 
     def begin(self, step: Step) -> None:
         """The step runs until `step_done` or `step_failed`."""

@@ -1,0 +1,51 @@
+"""Replicated volumes that have run full. Only an event tells of it: they may have room again."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from h9s._pb.core_pb2 import Event, Pod
+from h9s._pb.meta_pb2 import ObjectMeta
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api import replication, storage
+from h9s.api.stacks import STACK_LABEL
+from h9s.diagnosis.snapshot import Snapshot
+from h9s.diagnosis.verdict import Verdict
+
+#: For so long, a failed write is worth a warning.
+_RECENT_SECONDS = 3600
+
+
+def with_fullness(verdict: Verdict, claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
+    """The verdict on a replicated claim, with a warning if it has run full."""
+    if (event := _ran_full(claim.metadata.namespace, claim.metadata.name, snapshot)) is None:
+        return verdict
+    cause = "; ".join(filter(None, (f"{event.message}, so writes may have failed", verdict.cause)))
+    if verdict.level == "error":
+        return verdict._replace(evidence=(*verdict.evidence, event.message))
+    step = "raise the claim's request"
+    if STACK_LABEL in claim.metadata.labels:
+        step = "give the volume a larger `x-h9s-size` in the Compose file and deploy again, or " + step
+    return Verdict("warning", "Ran full", cause, f"if it needs more at once, {step}")
+
+
+def with_full_claims(verdict: Verdict, pods: Iterable[Pod], snapshot: Snapshot) -> Verdict:
+    """A verdict on these pods, with each of their claims that has run full as evidence."""
+    claims = sorted({(pod.metadata.namespace, name) for pod in pods for name in storage.claim_names(pod)})
+    found = [
+        f"claim {name}: {event.message}"
+        for namespace, name in claims
+        if (event := _ran_full(namespace, name, snapshot))
+    ]
+    return verdict._replace(evidence=(*verdict.evidence, *found)) if found else verdict
+
+
+def _ran_full(namespace: str, name: str, snapshot: Snapshot) -> Event | None:
+    named = PersistentVolumeClaim(metadata=ObjectMeta(namespace=namespace, name=name))
+    for event in snapshot.warnings(named):
+        if event.reason == replication.RAN_FULL and snapshot.is_recent(event.last_timestamp, _RECENT_SECONDS):
+            # A node knows only the claim's name, which an earlier one may have had.
+            claim = snapshot.get(PersistentVolumeClaim, namespace, name)
+            created = claim.metadata.creation_timestamp.seconds if claim else 0
+            return event if created <= event.last_timestamp.seconds else None
+    return None

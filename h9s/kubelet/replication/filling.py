@@ -1,0 +1,122 @@
+"""Notices that a mounted volume fills up or has run full, and slows writers that would outrun its growth.
+
+Growing takes some commits and programs on two machines, while the page cache takes gigabytes a second. So
+the kernel is told to cache no writes for the volume until it has grown, which leaves them a few megabytes a
+second. That blocks nothing for good, whatever happens to the howbelet.
+"""
+
+from __future__ import annotations
+
+import itertools
+import math
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from h9s.kubelet.replication.drbd import MAJOR
+
+#: A volume grows when half of it is used, unless this much is free.
+_ENOUGH_BYTES = 10 << 30
+#: Once a quarter is used, it also grows if the rest would last no longer than this at the present rate; and
+#: its writers are slowed if it would last no longer than that.
+_HURRY_SECONDS, _BRAKE_SECONDS = 10.0, 4.0
+#: Either holds until it has grown, or for so long.
+_HOLD_SECONDS = 30.0
+#: With less, a write fails or is about to.
+_FULL_BYTES = 256 << 10
+#: Enough for a volume of 256 GiB.
+_MOST_GROUPS = 2048
+
+
+class Usage(NamedTuple):
+    """A file system at one time. What is only in the page cache so far counts as used."""
+
+    time: float
+    size_bytes: int
+    free_bytes: int
+    inodes: int
+    free_inodes: int
+    #: The free blocks that ext4 keeps for itself.
+    reserved_blocks: int = 0
+
+    @property
+    def is_full(self) -> bool:
+        """Whether it takes no more data, or no more files."""
+        return self.free_bytes < _FULL_BYTES or not self.free_inodes
+
+
+class Gauge:
+    """Follows the usage of one volume. Pure."""
+
+    def __init__(self, usage: Usage) -> None:
+        self.usage = usage
+        self._hurry_until = self._brake_until = -math.inf
+
+    def add(self, usage: Usage) -> None:
+        """Take the next measurement."""
+        before, self.usage = self.usage, usage
+        if usage.size_bytes != before.size_bytes:
+            self._hurry_until = self._brake_until = -math.inf
+        seconds = usage.time - before.time
+        left = seconds * min(
+            _intervals_left(before.size_bytes - before.free_bytes, usage.size_bytes, usage.free_bytes),
+            _intervals_left(before.inodes - before.free_inodes, usage.inodes, usage.free_inodes),
+        )
+        if left < _HURRY_SECONDS:
+            self.hurry()
+        if left < _BRAKE_SECONDS:
+            self._brake_until = usage.time + _HOLD_SECONDS
+
+    def hurry(self) -> None:
+        """It is to grow, however much is free now."""
+        self._hurry_until = self.usage.time + _HOLD_SECONDS
+
+    @property
+    def should_grow(self) -> bool:
+        """Whether it is short of room or of inodes, or soon will be."""
+        usage = self.usage
+        is_short = usage.free_bytes < min(usage.size_bytes // 2, _ENOUGH_BYTES)
+        return is_short or usage.free_inodes < usage.inodes // 2 or usage.time < self._hurry_until
+
+    @property
+    def should_brake(self) -> bool:
+        """Whether it might be full before it has grown."""
+        return self.usage.time < self._brake_until
+
+
+def _intervals_left(used_before: int, total: int, free: int) -> float:
+    """A short burst is no reason to enlarge a volume that is nearly empty, or has plenty left."""
+    taken = total - free - used_before
+    return free / taken if taken > 0 and free < min(total * 3 // 4, 2 * _ENOUGH_BYTES) else math.inf
+
+
+def measure(mount_point: Path, time: float) -> Usage:
+    """ext4 answers from memory, even while it is frozen. Raises OSError."""
+    found = os.statvfs(mount_point)
+    size, free = found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize
+    return Usage(time, size, free, found.f_files, found.f_ffree, found.f_bfree - found.f_bavail)
+
+
+def was_just_full(device: str, usage: Usage) -> bool:
+    """Whether all blocks were taken a moment ago. ext4's allocator gets those of a deleted file back only
+    with the next commit of the journal, which takes up to 5 s unless a program syncs. Blocks."""
+    room = usage.reserved_blocks + _FULL_BYTES // 4096
+    with suppress(OSError, ValueError), open(f"/proc/fs/ext4/{device}/mb_groups", "rb", 1024) as groups:
+        for line in itertools.islice(groups, 1, _MOST_GROUPS + 1):
+            if (room := room - int(line.partition(b":")[2].split()[0])) < 0:
+                return False
+        return not groups.read(1)
+    return False
+
+
+def set_brake(minor: int, *, is_on: bool, folder: Path = Path("/sys/class/bdi")) -> None:
+    """Linux can do this since 6.2. Limits that an administrator has set stay."""
+    device = folder / f"{MAJOR}:{minor}"
+    with suppress(OSError):
+        if (device / "max_ratio").read_text().strip() == ("100" if is_on else "0"):
+            # In this order, since the ratio tells the next howbelet that the brake is on.
+            names = ("max_ratio", "strict_limit") if is_on else ("strict_limit", "max_ratio")
+            values = {"max_ratio": "0" if is_on else "100", "strict_limit": "1" if is_on else "0"}
+            for name in names if (device / "strict_limit").exists() else ():
+                (device / name).write_text(values[name])

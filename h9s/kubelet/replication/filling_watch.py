@@ -1,0 +1,117 @@
+"""Measures the volumes that are in use on a node, and acts as `filling` says."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from typing import NoReturn
+
+from h9s._pb.meta_pb2 import ObjectMeta
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api.replication import CANNOT_GROW, RAN_FULL
+from h9s.client.events import EventRecorder
+from h9s.clock import Clock
+from h9s.kubelet.replication import filling
+from h9s.kubelet.replication.filling import Gauge
+from h9s.kubelet.replication.worker import VolumeWorker
+from h9s.syntax.quantity import format_bytes
+
+#: How often volumes are measured, how often they are asked whether they were full in between, and how often
+#: the event about one that stays full is repeated.
+_MEASURE_SECONDS, _LOOK_BACK_SECONDS, _EVENT_SECONDS = 0.25, 2.0, 300.0
+
+
+@dataclass
+class _Watched:
+    worker: VolumeWorker
+    gauge: Gauge
+    #: None at first: an earlier howbelet may have left it on.
+    is_braked: bool | None = None
+    #: The last event, and its time.
+    told: str = ""
+    told_at: float = -math.inf
+
+    def brake(self, *, is_on: bool) -> None:
+        if is_on != self.is_braked:
+            filling.set_brake(self.worker.copy.stack.minor, is_on=is_on)
+            self.is_braked = is_on
+
+
+class FillingWatch:
+    """Sets `full_at_bytes` of the workers, and records an event about each claim whose volume runs full."""
+
+    def __init__(self, workers: Mapping[str, VolumeWorker], recorder: EventRecorder, clock: Clock) -> None:
+        self._workers, self._recorder, self._clock = workers, recorder, clock
+        self._watched: dict[str, _Watched] = {}
+
+    async def run(
+        self, on_change: Callable[[], None], next_round: Callable[[], Awaitable[object]]
+    ) -> NoReturn:
+        """Run until cancelled. While no volume is in use, it only wakes with `next_round`."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._look_back(next_round), name="volumes that were full")
+            try:
+                while True:
+                    if self.measure():
+                        on_change()
+                    await (asyncio.sleep(_MEASURE_SECONDS) if self._watched else next_round())
+            finally:
+                for each in self._watched.values():
+                    each.brake(is_on=False)
+
+    def measure(self) -> bool:
+        """Measure all volumes that are in use. Returns whether that changes a report."""
+        before, self._watched, has_changed = self._watched, {}, False
+        for name, worker in self._workers.items():
+            if (record := worker.seen.record) is None or not (worker.copy.users and worker.copy.is_mounted):
+                continue
+            try:
+                usage = filling.measure(worker.copy.stack.mount_point, self._clock.monotonic())
+            except OSError:
+                # It was just unmounted.
+                continue
+            if (watched := before.pop(name, None)) is None:
+                watched = _Watched(worker, Gauge(usage))
+            else:
+                watched.gauge.add(usage)
+            self._watched[name], gauge, grows = watched, watched.gauge, record.spec.auto_grow
+            if usage.is_full:
+                self._tell(watched)
+            watched.brake(is_on=grows and gauge.should_brake and CANNOT_GROW not in record.status.message)
+            full_at_bytes = record.status.size_bytes if grows and gauge.should_grow else 0
+            has_changed |= full_at_bytes != worker.full_at_bytes
+            worker.full_at_bytes = full_at_bytes
+        for each in before.values():
+            each.brake(is_on=False)
+        return has_changed
+
+    async def _look_back(self, next_round: Callable[[], Awaitable[object]]) -> NoReturn:
+        def were_full(candidates: list[_Watched]) -> list[_Watched]:
+            return [
+                each
+                for each in candidates
+                if filling.was_just_full(f"drbd{each.worker.copy.stack.minor}", each.gauge.usage)
+            ]
+
+        while True:
+            await asyncio.sleep(_LOOK_BACK_SECONDS)
+            if not self._watched:
+                await next_round()
+            # The kernel may have to read from the device.
+            elif thawed := [each for each in self._watched.values() if not each.worker.frozen_seconds]:
+                for each in await asyncio.to_thread(were_full, thawed):
+                    self._tell(each)
+                    each.gauge.hurry()
+
+    def _tell(self, watched: _Watched) -> None:
+        record, now = watched.worker.seen.record, self._clock.monotonic()
+        if record is None or not record.spec.claim_name:
+            return
+        claim = ObjectMeta(namespace=record.spec.claim_namespace, name=record.spec.claim_name)
+        what = "ran full" if watched.gauge.usage.free_inodes else "ran out of inodes for further files"
+        message = f"its volume {what} at a size of {format_bytes(record.status.size_bytes)}"
+        if message != watched.told or now - watched.told_at >= _EVENT_SECONDS:
+            watched.told, watched.told_at = message, now
+            self._recorder.record(PersistentVolumeClaim(metadata=claim), "Warning", RAN_FULL, message)
