@@ -1,7 +1,7 @@
 """Benchmark volumes: replicated volumes under faults, their speed, and their cost while nothing happens.
 
 Only guests have DRBD, and they are slower than real machines. Faults hit three guests that are servers and
-workers. The part `share` shows h9s' decisions at full speed.
+workers. The parts `share` and `writes` show h9s' decisions, and the layers below DRBD, at full speed.
 """
 
 from __future__ import annotations
@@ -9,17 +9,17 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from benchmarks.report import Result
-from benchmarks.volumes.costs import measure_idle, measure_speed
+from benchmarks.volumes.costs import measure_idle, measure_pgbench, measure_speed, measure_writes
 from benchmarks.volumes.faults import TRIALS, measure_faults
 from benchmarks.volumes.share import measure_share
 from cluster.lab.bare.volume_cluster import volume_cluster
 
-PARTS = ("idle", "speed", *TRIALS, "share")
+PARTS = ("idle", "speed", "writes", "pgbench", *TRIALS, "share")
 
 
 @dataclass(frozen=True)
 class VolumesSettings:
-    """`rounds`: of each fault. `seconds`: of each measurement of the idle cost."""
+    """`rounds`: of each fault, and of pgbench. `seconds`: of each measurement of the idle cost."""
 
     parts: tuple[str, ...] = PARTS
     rounds: int = 3
@@ -31,13 +31,17 @@ class VolumesSettings:
 async def run_volumes(settings: VolumesSettings) -> list[Result]:
     """Measure in new laboratories. Raises H9sError."""
     results = await measure_share(settings.rounds) if "share" in settings.parts else []
-    if {"idle", "speed"} & set(settings.parts):
+    if "writes" in settings.parts:
+        results += await measure_writes()
+    if {"idle", "speed", "pgbench"} & set(settings.parts):
         with volume_cluster() as cluster:
             # First, since a howbelet keeps memory that earlier volumes have needed.
             if "idle" in settings.parts:
                 results += await measure_idle(cluster, settings.idle_volumes, settings.seconds)
             if "speed" in settings.parts:
                 results += await measure_speed(cluster, settings.speed_rounds)
+            if "pgbench" in settings.parts:
+                results += measure_pgbench(cluster, settings.rounds)
     if trials := [name for name in TRIALS if name in settings.parts]:
         with volume_cluster(3, guests_are_servers=True) as cluster:
             results += await measure_faults(cluster, trials, settings.rounds)

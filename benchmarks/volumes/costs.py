@@ -81,7 +81,7 @@ async def measure_writes() -> list[Result]:
     requests on. Raises H9sError, OSError."""
     if shutil.which("fio") is None:
         raise H9sError("the part `writes` needs fio: apt-get install fio")
-    clock, results = SystemClock(), []
+    clock, results = SystemClock(), list[Result]()
     async with AsyncExitStack() as cleanup:
         root = Path(cleanup.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))
         folders = {_LOCAL: root}
