@@ -171,6 +171,7 @@ async def test_an_update_that_fails_goes_back_to_the_image_that_has_lost_its_tag
         return "" if "RolledBack" in reasons else str(reasons)
 
     await until(missing, "the rollback")
+    await shop.howbectl("rollout", "status", "deployment/app")
     await shop.drive_away()
     assert (await shop.pod(but=first)).status.container_statuses[0].restart_count == 0
     assert await shop.version() == 1
