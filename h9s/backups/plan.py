@@ -190,7 +190,7 @@ class Plan:
         spec = self._spec
         for namespace in sorted({namespace for namespace, _ in self._deliveries}):
             parts = (each.part for key, each in self._deliveries.items() if key[0] == namespace)
-            delivered = set(map(restored_data.place_of, parts))
+            delivered = {place for part in parts for place in restored_data.places_of(part)}
             users = [it for it in self._present.pods if it.metadata.namespace == (spec.copy_to or namespace)]
             users += [it for it in saved_pods if it.metadata.namespace == namespace and not spec.copy_to]
             kept = restored_data.beside(users, delivered)

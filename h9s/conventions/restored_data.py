@@ -16,16 +16,14 @@ def claim_place(name: str) -> str:
     return f"claim {name}"
 
 
-def place_of(part: BackupPart) -> str:
-    """What `data_of` calls a part of a backup."""
+def places_of(part: BackupPart) -> Iterator[str]:
+    """What `data_of` calls a part of a backup. A stack's host folder is both a claim and a path."""
     if "/" not in part.name:
-        return claim_place(part.name)
-    source = part.source
-    return (
-        f"NFS {storage.nfs_export(source.nfs)}"
-        if source.HasField("nfs")
-        else f"host path {source.host_path.path}"
-    )
+        yield claim_place(part.name)
+    if part.source.HasField("nfs"):
+        yield f"NFS {storage.nfs_export(part.source.nfs)}"
+    elif part.source.HasField("host_path"):
+        yield f"host path {part.source.host_path.path}"
 
 
 def data_of(pod: Pod) -> Iterator[str]:
@@ -45,9 +43,14 @@ def data_of(pod: Pod) -> Iterator[str]:
 
 
 def beside(namespace_pods: Iterable[Pod], restored: Collection[str]) -> set[str]:
-    """The other data of the pods that write to any of `restored`."""
-    places = [set(data_of(pod)) for pod in namespace_pods]
-    return {place for own in places if not own.isdisjoint(restored) for place in own}.difference(restored)
+    """The other data of the pods that write to any of `restored`, or to a folder in one."""
+    folders = tuple(f"{each.rstrip('/')}/" for each in restored)
+    found: set[str] = set()
+    for pod in namespace_pods:
+        own = set(data_of(pod))
+        kept = {place for place in own if not f"{place}/".startswith(folders)}
+        found |= kept if kept != own else set()
+    return found
 
 
 def mixture(kept: Iterable[str]) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb.api_pb2 import Operation
-from h9s._pb.cluster_backups_pb2 import BackupRestore, ClusterBackup
+from h9s._pb.cluster_backups_pb2 import BackupPart, BackupRestore, ClusterBackup
 from h9s._pb.networking_pb2 import NetworkPolicy
 from h9s._pb.services_pb2 import Endpoints
 from h9s._pb.volumes_pb2 import PersistentVolume
@@ -19,6 +19,7 @@ from h9s.backups import objects
 from h9s.backups.inventory import Inventory
 from h9s.backups.plan import Plan, Present
 from h9s.controllers.storage.classes import local_path_class
+from h9s.conventions import restored_data
 from h9s.errors import RefusedError
 from tests.unit.backups.test_inventory import State, claim, node, pod
 
@@ -197,3 +198,13 @@ def test_a_plan_names_the_data_that_stays(only, kept):
     restore = BackupRestore(spec={"namespace": "shop", "claim_name": only, "existing": backups.REPLACE})
     plan = Plan(restore, backup, state, list(claims.values()), present)
     assert plan.steps[-1].endswith(f"may not fit the restored data: {kept}")
+
+
+def test_a_folder_inside_a_restored_one_does_not_stay():
+    paths = {"a": "/srv/app/logs", "b": "/srv/application"}
+    web = pod("web", volumes=[{"name": name, "host_path": {"path": path}} for name, path in paths.items()])
+    for name in paths:
+        web.spec.containers[0].volume_mounts.add(name=name)
+    part = BackupPart(name="folder", source={"host_path": {"path": "/srv/app"}})
+    assert restored_data.beside([web], {*restored_data.places_of(part)}) == {"host path /srv/application"}
+    assert not restored_data.beside([web], {"claim other"})
