@@ -108,6 +108,8 @@ class Image:
     volumes: tuple[str, ...] = ()
     #: Its names in registries: `repository@sha256:...`.
     digests: tuple[str, ...] = ()
+    #: As with containerd's image store, where an image loses its digests with its tag.
+    id_is_digest: bool = False
     #: A checksum of its layers and settings, which is the same in every engine.
     content: str = ""
     size_bytes: int = 0

@@ -181,6 +181,8 @@ class Images:
             user=str(config.get("User") or ""),
             volumes=volumes,
             digests=tuple(inspected.get("RepoDigests") or ()),
+            id_is_digest="Descriptor" in inspected
+            or (inspected.get("GraphDriver") or {}).get("Name") == "overlayfs",
             content=hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()[:32],
             size_bytes=int(inspected.get("Size") or 0),
             created_at=_seconds(inspected.get("Created")),

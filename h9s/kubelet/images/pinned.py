@@ -39,7 +39,9 @@ def digest_of(image: Image, name: str) -> str:
     repository, _, given = usual_name(name).partition("@")
     prefix = f"{repository if given else repository.rpartition(':')[0]}@"
     found = (each.removeprefix(prefix) for each in map(usual_name, image.digests) if each.startswith(prefix))
-    return next((each for each in (given, *found) if each.startswith("sha256:")), "")
+    return next(
+        (each for each in (given, *found, image.id * image.id_is_digest) if each.startswith("sha256:")), ""
+    )
 
 
 class PinnedImages:

@@ -209,7 +209,7 @@ class ImagePins:
         # store, such an image has a digest too, which is its id.
         digest = digest_of(here, name)
         is_tagged_anew = ran is not None and ran.id != here.id and here.tagged_at >= since
-        is_from_registry = self._was_pulled(here.id) if digest == here.id else digest and not is_tagged_anew
+        is_from_registry = self._was_pulled(here.id) if here.id_is_digest else digest and not is_tagged_anew
         if "@" in name or not is_from_registry:
             return here
         try:

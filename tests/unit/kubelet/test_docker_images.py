@@ -2,12 +2,14 @@
 
 import asyncio
 from contextlib import asynccontextmanager
+from unittest.mock import AsyncMock
 
 import pytest
 
 from h9s.clock import SystemClock
 from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.docker.images import Images
+from h9s.kubelet.images.pinned import digest_of
 from h9s.kubelet.runtime import GoneError, Image, ImagePullError, RuntimeFailureError, RuntimeUnavailableError
 from tests.unit.client.virtual import virtual
 from tests.unit.kubelet.world import ManualClock
@@ -224,3 +226,21 @@ async def test_only_a_pull_that_makes_progress_goes_on(speed, fallback, seconds,
     pull = images.ensure("r.example/shop", "Always", LOGINS[:1], fallback=fallback)
     assert outcome in str(await asyncio.gather(pull, return_exceptions=True))
     assert loop.time() - began == pytest.approx(seconds, abs=1)
+
+
+@pytest.mark.parametrize(
+    ("inspected", "expected"),
+    [
+        ({"RepoDigests": ["other@sha256:1", "docker.io/library/shop@sha256:2"]}, "sha256:2"),
+        ({"RepoDigests": ["other@sha256:1"], "GraphDriver": {"Name": "overlay2"}}, ""),
+        ({"GraphDriver": {"Name": "overlayfs"}}, "sha256:id"),
+        ({"Descriptor": {}}, "sha256:id"),
+    ],
+)
+async def test_the_digest_of_an_image_is_known_in_both_image_stores_after_its_tag_has_moved(
+    inspected, expected
+):
+    found = await images_of(AsyncMock(call=AsyncMock(return_value={"Id": "sha256:id", **inspected}))).find(
+        "shop"
+    )
+    assert digest_of(found, "shop:1") == expected
