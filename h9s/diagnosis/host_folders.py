@@ -1,8 +1,9 @@
-"""Services of a stack that run, but may not have the data of their host folders."""
+"""Host folders that are lost, and services of a stack that may not have the right one."""
 
 from __future__ import annotations
 
 from h9s._pb.apps_pb2 import Deployment
+from h9s._pb.core_pb2 import Node
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import host_folders
 from h9s.api.kinds import ApiObject
@@ -38,3 +39,13 @@ def folder_problem(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
                 f"choose its machine in the Compose file, as with the constraint `node.hostname == {home}`",
             ).through(claim)
     return None
+
+
+def lost_folder(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict | None:
+    """The verdict on the claim of a host folder whose node is no longer in the cluster."""
+    node = host_folders.node_of(claim) if host_folders.is_tie(claim) else ""
+    if not node or snapshot.get(Node, "", node) is not None or not snapshot.sees(Query(Node)):
+        return None
+    cause = f"{host_folders.folder_of(claim)} is on node {node}, which has left the cluster"
+    step = "restore the stack from a backup, or copy the files to another machine and deploy it again"
+    return Verdict("error", "Lost", cause, step)

@@ -11,6 +11,7 @@ from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, Storage
 from h9s.api import backups, replication, storage
 from h9s.conventions import volume_records
 from h9s.diagnosis.full_volumes import with_fullness
+from h9s.diagnosis.host_folders import lost_folder
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.verdict import Level, Verdict, condition, count, listed, quoted
 from h9s.presentation.volume_copies import claim_of
@@ -40,6 +41,8 @@ def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
         return Verdict(
             "error", "Lost", cause, "restore its data from a snapshot or a backup: `howbectl backup ls`"
         )
+    if lost := lost_folder(claim, snapshot):
+        return lost
     if replicated := condition(claim, replication.CONDITION):
         is_new = replicated.reason == replication.CREATING and not replicated.message
         if is_new and not snapshot.is_recent(replicated.last_transition_time, _CREATING_SECONDS):

@@ -60,6 +60,9 @@ def test_a_deploy_ties_pods_without_changing_their_template(howbectl, run):
     assert spec["volumes"][2]["persistentVolumeClaim"] == {"claimName": "host-srv-notes"}
     assert not any("tolerationSeconds" in each for each in spec["tolerations"])
 
+    run("annotate -n tied pvc/host-srv-notes volume.kubernetes.io/selected-node=gone")
+    assert "/srv/notes is on node gone, which has left" in run("why stack/tied")
+
 
 def test_an_adopted_folder_stays_so_even_if_printed_manifests_are_applied(howbectl, run):
     assert "Warning" not in howbectl("stack deploy -d -c - adopted", stdin=NOTES).stderr

@@ -161,7 +161,7 @@ def test_services_wait_for_a_lost_machine_and_it_never_counts_as_empty(site):
     assert site.nodes("waits") == {"app": "h3"}
     site.run("howbectl delete node h3")
     block_until(lambda: site.nodes("waits") == {"app": None})
-    print(site.run("howbectl why stack/waits"))
+    assert "/srv/waits is on node h3, which has left" in site.run("howbectl why stack/waits")
     assert "would lose the files" in site.deploy("waits", services, fails=True)
     site.put("h2", "/srv/waits/note", "copied")
     site.deploy("waits", services)
