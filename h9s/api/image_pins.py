@@ -22,6 +22,8 @@ WORKLOAD_LABEL = "h9s.io/workload"
 #: Of an ImagePin: `true` if one of its images was loaded.
 LOADED_LABEL = "h9s.io/loaded"
 PRESENT, PULLING, FAILED = STATES = ("Present", "Pulling", "Failed")
+#: The message of one reason for Failed, which other nodes may not have.
+NO_ROOM = "the disk of the node's images has no room for it"
 ALWAYS, NEVER = "Always", "Never"
 #: A CronJob names its Jobs after the minute for which they are due.
 _SCHEDULED = re.compile(r"(.+)-([0-9]{8})")

@@ -17,11 +17,11 @@ from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.image_pins_pb2 import ImagePin, StandbyImageSet, StandbyImageSetSpec
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import conditions, image_pins, pods, storage
+from h9s.api import conditions, image_pins, pods, replication, storage
 from h9s.api.image_pins import Workload
 from h9s.api.kinds import ApiObject
 from h9s.api.loaded_images import platform_of
-from h9s.api.objects import eventual_controller_of, key_of, new_owner_ref
+from h9s.api.objects import Key, eventual_controller_of, key_of, new_owner_ref
 from h9s.client import operations
 from h9s.client.informer import Index
 from h9s.clock import now_timestamp
@@ -42,11 +42,13 @@ _ORPHAN_SECONDS, _LOOK_SECONDS = 24 * 3600.0, 60.0
 _IDLE_SECONDS = 600.0
 #: How long a node that is not ready stays a standby. So no pulls compete with the pods that replace its own.
 _AWAY_SECONDS = 60.0
-#: How often a standby node is checked for room, if the pods request any.
+#: How often a standby node is checked for room, and how long a full disk counts against a node.
 _ROOM_SECONDS = 600.0
 _RECENT_NODES = 4
 #: Among how many suitable nodes a new standby is chosen.
 _SAMPLE = 6
+#: A decision reads all pods of the workload. With many, the next one waits so long for each of them.
+_MANY_PODS, _SECONDS_PER_POD = 100, 0.001
 
 
 class ImagePinController(Controller[Workload]):
@@ -74,6 +76,10 @@ class ImagePinController(Controller[Workload]):
         self._nodes: dict[str, ObservedNode] = {}
         #: For workloads that could use another standby: whether a node would do.
         self._wishes: dict[Workload, Callable[[str], bool]] = {}
+        #: For workloads with many pods: the earliest time of the next decision.
+        self._not_before: dict[Workload, float] = {}
+        #: For nodes whose disk had no room for an image: until when others are preferred.
+        self._full_until: dict[str, float] = {}
         cluster.nodes.add_handler(self._observe_node)
 
     def watches(self) -> Sequence[Watch[Workload]]:
@@ -88,11 +94,17 @@ class ImagePinController(Controller[Workload]):
         )
 
     async def decide(self, key: Workload) -> Decision:
+        now = self._clock.monotonic()
+        if (left := self._not_before.get(key, now) - now) > 0:
+            return Decision(requeue_after=left)
+        self._not_before.pop(key, None)
         self._wishes.pop(key, None)
         pins = sorted(self._by_workload.get(key), key=image_pins.last_use, reverse=True)
         members = defaultdict[object, list[Pod]](list)
         for pod in self._pods.get(key) if pins else ():
             members[image_pins.pin_key(pod)].append(pod)
+        if (count := sum(map(len, members.values()))) > _MANY_PODS:
+            self._not_before[key] = now + count * _SECONDS_PER_POD
         owner = self._owner(key)
         is_used = any(key_of(pin) in members for pin in pins)
         spare = max(_HISTORY, getattr(getattr(owner, "spec", None), "revision_history_limit", 0))
@@ -158,11 +170,12 @@ class ImagePinController(Controller[Workload]):
         return image_pins.pin_states(self._sets.get("", node), key_of(pin)).get(key_of(pin), "")
 
     def _second_copies(self, own: Iterable[Pod]) -> list[str] | None:
-        """The other nodes with copies of the pods' replicated volumes; None if they have no such volumes."""
+        """The other nodes with copies of the pods' replicated volumes; None if they cannot move with any."""
         found = {
             (pod.spec.node_name, each.node_name)
             for pod in own
             for record in self._cluster.records_of(pod)
+            if not self._is_tied(pod)
             for each in record.status.copies
         }
         return sorted({other for node, other in found if other != node}) if found else None
@@ -171,9 +184,14 @@ class ImagePinController(Controller[Workload]):
         self, pin: ImagePin, pod: Pod, used: Collection[str], recent: Sequence[str], states: dict[str, str]
     ) -> tuple[list[str], float | None]:
         """One node that could take the pod, if there is any, and when to look again."""
-        key, suits = _workload_of(pin), self._test_for(pod)
-        if suits is None or key.kind in ("Pod", "DaemonSet"):
+        key = _workload_of(pin)
+        if key.kind in ("Pod", "DaemonSet") or pods.is_pinned(pod) or self._is_tied(pod):
             return [], None
+        suits, now = self._test_for(pod), self._clock.monotonic()
+        for name in states:
+            reports = image_pins.reports(self._sets.get("", name), key_of(pin))
+            if any(report.message == image_pins.NO_ROOM for _, report in reports):
+                self._full_until[name] = now + _ROOM_SECONDS
         known = [name for name in (*states, *recent) if name not in used]
         requirements, platform = requirements_of(pod), self._platform(pod.spec.node_name)
 
@@ -182,7 +200,8 @@ class ImagePinController(Controller[Workload]):
                 held_by(each) for each in self._cluster.pods_by_node.get(name) if not pods.is_terminal(each)
             )
             has_room = has_capacity(requirements, self._nodes[name].with_pods(held))
-            # A node that cannot get the images gives way only to one that has had them.
+            has_room &= states.get(name) == image_pins.PRESENT or self._full_until.get(name, now) <= now
+            # A node that has room but cannot get the images gives way only to one that has had them.
             place = (
                 (2 if states[name] == image_pins.FAILED else 0)
                 if name in states
@@ -202,18 +221,28 @@ class ImagePinController(Controller[Workload]):
             self._wishes[key] = lambda name: name not in used and suits(name)
         elif states.get(best[0]) == image_pins.FAILED:
             self._wishes[key] = recent.__contains__
-        return best, _ROOM_SECONDS if best and any(requirements.requests) else None
+        return best, _ROOM_SECONDS if best and (any(requirements.requests) or ranks[best[0]][0]) else None
 
-    def _test_for(self, pod: Pod) -> Callable[[str], bool] | None:
-        """Says whether a node could take the pod if it had no others. None: the pod is tied to its own."""
-        cluster, requirements = self._cluster, requirements_of(pod)
+    def _affinities(self, pod: Pod) -> list[Terms]:
+        """Where the volumes are that stay behind if the pod moves."""
+        cluster = self._cluster
         claims = (cluster.claims.get(pod.metadata.namespace, name) for name in storage.claim_names(pod))
-        found = (cluster.volumes.get("", each.spec.volume_name) for each in claims if each is not None)
-        volumes = [each for each in found if each is not None and not _is_ephemeral(each.spec.claim_ref, pod)]
-        affinities = [terms for terms in map(node_affinity_terms, volumes) if terms is not None]
-        is_tied = pods.is_pinned(pod) or storage.HOSTNAME_LABEL in pod.spec.node_selector
-        if is_tied or any(map(_names_one_node, (requirements.node_terms or (), *affinities))):
-            return None
+        volumes = (cluster.volumes.get("", each.spec.volume_name) for each in claims if each is not None)
+        found = (
+            node_affinity_terms(each)
+            for each in volumes
+            if each and not (replication.is_replicated(each) or _is_ephemeral(each.spec.claim_ref, pod))
+        )
+        return [terms for terms in found if terms is not None]
+
+    def _is_tied(self, pod: Pod) -> bool:
+        """Whether its placement or a volume names one node."""
+        affinities = requirements_of(pod).node_terms or (), *self._affinities(pod)
+        return storage.HOSTNAME_LABEL in pod.spec.node_selector or any(map(_names_one_node, affinities))
+
+    def _test_for(self, pod: Pod) -> Callable[[str], bool]:
+        """Says whether a node could take the pod if it had no others."""
+        requirements, affinities = requirements_of(pod), self._affinities(pod)
 
         def suits(name: str) -> bool:
             node = self._nodes.get(name)
@@ -249,6 +278,7 @@ class ImagePinController(Controller[Workload]):
             self._nodes[new.metadata.name] = observed_node(new)
         elif old is not None:
             self._nodes.pop(old.metadata.name, None)
+            self._full_until.pop(old.metadata.name, None)
 
     def _keys_of_node(self, old: Node | None, new: Node | None) -> Iterator[Workload]:
         node = new or old
@@ -280,8 +310,7 @@ class ImagePinController(Controller[Workload]):
         return [key for pod in self._pods_by_claim.get((namespace, claim)) for key in _workloads_of_pod(pod)]
 
     def _keys_of_set(self, old: StandbyImageSet | None, new: StandbyImageSet | None) -> Iterable[Workload]:
-        before, after = image_pins.pin_states(old), image_pins.pin_states(new)
-        failed = (key for key, state in after.items() if state == image_pins.FAILED != before.get(key))
+        failed = sorted(key for key, _ in _failures(new) - _failures(old))
         return [_workload_of(pin) for key in failed if (pin := self._pins.get(*key)) is not None]
 
 
@@ -294,12 +323,19 @@ def _workloads_of_pod(pod: Pod) -> tuple[Workload, ...]:
     return () if found is None else (found,)
 
 
+def _failures(images: StandbyImageSet | None) -> set[tuple[Key, str]]:
+    return {
+        ((wanted.namespace, wanted.pin), report.message)
+        for wanted, report in image_pins.reports(images)
+        if report.state == image_pins.FAILED
+    }
+
+
 def _what_matters(pod: Pod) -> tuple[object, ...]:
     return pod.status.phase, pod.metadata.HasField("deletion_timestamp"), eventual_controller_of(pod)
 
 
 def _names_one_node(terms: Terms) -> bool:
-    """Then no other node has to be tried."""
     return len(terms) == 1 and any(
         each.key in (storage.HOSTNAME_LABEL, NAME_FIELD) and each.operator == "In" and len(each.values) == 1
         for each in (*terms[0].labels, *terms[0].fields)

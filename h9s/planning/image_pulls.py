@@ -38,7 +38,9 @@ def pull_findings(cluster: Cluster, new_pods: Iterable[tuple[Workload, Pod]]) ->
                 asked = (_report(cluster, each, pin, entry).state for each in pin.spec.standby_nodes)
                 if entry is not None and not entry.digest and image_pins.FAILED in asked:
                     without_registry.append(container.image)
-        if without_registry:
+        # Other pods take whichever image has that name on their node.
+        is_stuck = bool(without_registry) and image_pins.keeps_version(pod)
+        if is_stuck:
             message = f"does not start on {name}, which cannot get {listed(without_registry)}"
             advice = "Put it on all nodes with `howbectl image load`, or use a registry."
         elif missing:
@@ -47,7 +49,7 @@ def pull_findings(cluster: Cluster, new_pods: Iterable[tuple[Workload, Pod]]) ->
             advice = f"It could not do so beforehand: {why}" if why else ""
         else:
             continue
-        severity = OUTAGE if without_registry else NOTICE
+        severity = OUTAGE if is_stuck else NOTICE
         yield PlanFinding(
             severity=severity, reason="ImagePull", object=workload.key(), message=message, advice=advice
         )

@@ -25,7 +25,7 @@ def digest(*parts: object) -> str:
 
 
 class Registry:
-    """Has one tag, which means `version`. `state`: on, off, silent, limited or refusing."""
+    """Each tag means `version`. `state`: on, off, silent, limited or refusing."""
 
     def __init__(self) -> None:
         self.version, self.state, self.needs_login = 1, "on", False
@@ -82,7 +82,7 @@ class Engine:
     def versions(self) -> set[int]:
         return {each["Version"] for each in self.images.values()}
 
-    def add(self, version: int, *, tag: bool = True, is_pulled: bool = False) -> None:
+    def add(self, version: int, *, tag: bool = True, is_pulled: bool = False, name: str = IMAGE) -> None:
         """As `docker build` does, or a pull."""
         key = digest(version, self.architecture)
         image = self.images.setdefault(key, {"Id": key, "RepoTags": [], "RepoDigests": [], "Size": SIZE})
@@ -90,7 +90,7 @@ class Engine:
         if is_pulled:
             image["RepoDigests"] = [f"{REPOSITORY}@{digest(version)}"]
         for each in self.images.values() if tag else ():
-            each["RepoTags"] = [IMAGE] * (each is image)
+            each["RepoTags"] = [it for it in each["RepoTags"] if it != name] + [name] * (each is image)
 
     async def call(self, operation: str, method: str, path: str, query: Any = None) -> Any:
         if operation == "list_images":
@@ -110,6 +110,7 @@ class Engine:
         async def json_lines():
             yield {"status": "Pulling"}
             await asyncio.sleep(3)
-            self.add(version, tag=not query["tag"].startswith("sha256:"), is_pulled=True)
+            tag = query["tag"]
+            self.add(version, tag=not tag.startswith("sha256:"), is_pulled=True, name=f"{REPOSITORY}:{tag}")
 
         yield SimpleNamespace(json_lines=json_lines)

@@ -19,10 +19,11 @@ from h9s._pb.image_pins_pb2 import ImagePin, StandbyImageSet
 from h9s.api import pods
 from h9s.api.config_changes import CONFIG_CHANGE
 from h9s.api.stacks import STACK_LABEL
+from h9s.apiserver.auth import authorizer
 from h9s.backups import objects as restored_objects
-from h9s.errors import ForbiddenError
+from h9s.errors import ForbiddenError, RefusedError
 from h9s.kubelet.howbelet import Howbelet
-from tests.sim.engines import IMAGE, Engine, Registry
+from tests.sim.engines import IMAGE, REPOSITORY, Engine, Registry
 from tests.sim.planning import NAMES, THREE, make, text, workload
 
 LOGIN = json.dumps({"auths": {"r.example": {"username": "bob", "password": "hush"}}})
@@ -374,6 +375,76 @@ def test_an_image_that_is_only_in_one_engine_is_not_replaced_by_another_of_its_n
         assert world.versions() == [version]
 
 
+def test_other_workloads_may_have_an_image_of_their_own_on_each_node(play):
+    @play
+    async def _(world):
+        world.registry.state = "refusing"
+        for version, engine in enumerate(world.engines.values(), 1):
+            engine.add(version)
+        await world.run(app(in_stack=False))
+        assert "does not start" not in await world.loss_of(world.node())
+        await world.lose(world.node())
+        assert world.versions() == [NAMES.index(world.node()) + 1]
+
+
+def test_nodes_that_were_given_the_same_image_need_no_registry(play):
+    @play
+    async def _(world):
+        world.registry.state = "off"
+        for engine in world.engines.values():
+            engine.add(7)
+        await world.run(app())
+        await world.lose(world.node())
+        assert (world.versions(), world.registry.asked) == ([7], [])
+
+
+@pytest.mark.parametrize("init_image", [IMAGE, f"{REPOSITORY}:setup"])
+def test_an_init_container_keeps_its_version_too(play, init_image):
+    made = app(pod=f"initContainers: [{{name: init, image: '{init_image}'}}]")
+
+    async def initialize(world):
+        runtime = world.engines[world.node()].runtime
+        (init,) = runtime.running()
+        runtime.exit(init.id, 0)
+        await world.rest()
+
+    @play
+    async def _(world):
+        await world.run(made)
+        world.registry.version = 2
+        await initialize(world)
+        before = world.versions()
+        assert sorted(before) == [1, 1 if init_image == IMAGE else 2]
+        world.registry.version, world.registry.state = 3, "off"
+        await world.lose(world.node())
+        await initialize(world)
+        assert world.versions() == before
+
+
+def test_pods_start_below_the_feature_level_and_are_pinned_once_it_is_reached(play, monkeypatch):
+    @play
+    async def _(world):
+        refused = []
+
+        def refuse(_caller, new, *_arguments, **_options):
+            refused.append(new)
+            raise RefusedError("imagepins cannot be stored until every replica has been started anew")
+
+        with monkeypatch.context() as patch:
+            patch.setattr(authorizer, "restrict_pin", refuse)
+            await world.run(app(12))
+            assert (world.versions(), world.cluster.objects(ImagePin)) == ([1] * 12, [])
+            refused.clear()
+            await asyncio.sleep(10)
+            assert len(refused) == len(NAMES)
+        world.registry.version = 2
+        await world.rest()
+        for engine in world.engines.values():
+            engine.add(2, is_pulled=True)
+        await world.delete_pods()
+        assert world.versions() == [1] * 12
+
+
 def test_only_a_standby_that_lacks_the_image_reads_the_pull_secret(play):
     @play
     async def _(world):
@@ -429,7 +500,8 @@ def test_a_standby_keeps_the_image_while_it_has_room(play):
     async def _(world):
         await world.run(app())
         engine = world.engines[world.standby()]
-        engine.others = 790
+        (third,) = (each for each in world.engines.values() if not each.images)
+        engine.others, third.others = 790, 900
         await asyncio.sleep(200)
         assert engine.versions() == {1}
         world.registry.asked.clear()
@@ -439,8 +511,11 @@ def test_a_standby_keeps_the_image_while_it_has_room(play):
         assert "no room" in world.cluster.objects(StandbyImageSet)[0].status.images[0].message
         assert f"until that has pulled {IMAGE}" in await world.loss_of(world.node())
         engine.others = 0
-        await asyncio.sleep(310)
+        await asyncio.sleep(610)
         assert engine.versions() == {1}
+        engine.others, third.others = 900, 0
+        await asyncio.sleep(750)
+        assert (world.standby(), third.versions()) == (third.node, {1})
 
 
 def test_a_first_pod_needs_no_controller_and_a_cluster_at_rest_writes_nothing(play):

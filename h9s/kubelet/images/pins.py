@@ -292,9 +292,11 @@ class ImagePins:
                 except H9sError as error:
                     if error.message != problem:
                         logger.info("cannot record yet which images pods run: %s", problem := error.message)
-                else:
-                    if self._unrecorded[key] is run:
-                        del self._unrecorded[key]
+                    # The others would probably fail too. They come first in the next round.
+                    self._unrecorded[key] = self._unrecorded.pop(key)
+                    break
+                if self._unrecorded[key] is run:
+                    del self._unrecorded[key]
 
     async def _record(self, uid: str, run: ObservedContainer) -> None:
         pod = self._context.desired.get(uid)

@@ -122,9 +122,8 @@ class StandbyImages:
         now, entries = self._clock.monotonic(), self._entries.values()
         free = _MOST_PULLS - sum(each.pull is not None for each in entries)
         missing = [each for each in entries if not each.image_id and each.pull is None]
-        for entry in sorted((each for each in missing if each.retry_at <= now), key=lambda it: it.retry_at)[
-            :free
-        ]:
+        due = sorted((each for each in missing if each.retry_at <= now), key=lambda each: each.retry_at)
+        for entry in due[:free]:
             entry.pull = group.create_task(
                 self._pull(entry), name=f"standby image {entry.wanted.image.image}"
             )
@@ -136,14 +135,16 @@ class StandbyImages:
             image = await self._images.find(wanted.image)
             if image is None:
                 if not wanted.image.loaded and not await self._make_room(wanted.image.size_bytes):
-                    raise RefusedError("the disk of the node's images has no room for it")
+                    raise RefusedError(image_pins.NO_ROOM)
                 image = await self._images.provide(wanted.image, await self._logins(wanted))
         except H9sError as error:
             if not entry.problem:
                 message = f"{wanted.image.image} is not ready for a failover: {error.message}"
                 self._context.recorder.record(self._context.node, "Warning", "StandbyImageMissing", message)
-            # The same failure is worded anew each time, with another port for example.
-            entry.problem, entry.failures = entry.problem or error.message[:500], entry.failures + 1
+            # A failed pull is worded anew each time, with another port for example.
+            if not entry.problem or image_pins.NO_ROOM in (entry.problem, error.message):
+                entry.problem = error.message[:500]
+            entry.failures += 1
             entry.retry_at = self._clock.monotonic() + self._context.settings.worker.pull.delay(
                 entry.failures
             )

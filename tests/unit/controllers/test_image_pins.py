@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from types import SimpleNamespace
 from typing import Any
 
@@ -10,7 +11,7 @@ import pytest
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api import image_pins
+from h9s.api import image_pins, replication, storage
 from h9s.api.objects import from_any, key_of
 from h9s.controllers import image_pins as controllers
 from h9s.controllers.cluster import Cluster
@@ -25,7 +26,8 @@ class World:
 
     def __init__(self, nodes: int) -> None:
         self.now = 1e9
-        client: Any = SimpleNamespace(name="test", rng=None, clock=SimpleNamespace(wall=lambda: self.now))
+        clock = SimpleNamespace(wall=lambda: self.now, monotonic=lambda: self.now)
+        client: Any = SimpleNamespace(name="test", rng=None, clock=clock)
         self.cluster = Cluster(client)
         self.controller = controllers.ImagePinController(self.cluster)
         self.put(workload("db"))
@@ -79,6 +81,45 @@ async def test_the_node_of_the_second_copy_stands_by_and_no_other():
             record.status.copies.add(node_name=name)
         world.put(record)
         assert await world.standby() == [second]
+
+
+@pytest.mark.parametrize(("has_folder", "expected"), [(False, ["n1"]), (True, [])])
+async def test_the_second_copy_needs_no_image_while_another_volume_ties_the_pod(has_folder, expected):
+    world, record = World(3), ReplicatedVolume()
+    term = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["n0"]}]}
+    on_n0 = {"spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}}
+    for name in ("data", "folder"):
+        claim = make("v1 PersistentVolumeClaim", name, f"spec: {{volumeName: {name}}}")
+        volume = make("v1 PersistentVolume", name, on_n0, namespace="")
+        claim.status.phase = "Bound"
+        if name == "data":
+            volume.metadata.annotations[storage.PROVISIONED_BY] = replication.PROVISIONER
+        world.put(claim)
+        world.put(volume)
+    record.metadata.name = "data"
+    for name in ("n0", "n1"):
+        record.status.copies.add(node_name=name)
+    world.put(record)
+    folder = "{name: f, persistentVolumeClaim: {claimName: folder}}, "
+    world.run("n0", pod=CLAIM.replace("[", "[" + folder * has_folder))
+    assert await world.standby() == expected
+
+
+async def test_the_pods_of_a_large_workload_are_not_read_anew_for_each_that_changes():
+    world = World(3)
+    pod = world.run("n0")
+    for number in range(1000):
+        another = copy.deepcopy(pod)
+        another.metadata.name = f"db-{number}"
+        world.put(another)
+    (first,) = await world.standby()
+    another = copy.deepcopy(another)
+    another.spec.node_name = first
+    world.put(another)
+    decision = await world.controller.decide(image_pins.Workload("default", "Deployment", "db"))
+    assert (decision.operations, decision.requeue_after) == ((), pytest.approx(1, abs=0.1))
+    world.now += 2
+    assert await world.standby() == sorted({"n1", "n2"} - {first})
 
 
 async def test_the_further_node_could_take_the_pod_and_has_no_replica():
