@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -185,10 +184,9 @@ class Inventory:
             part.type = backups.FOLDER
             if host_folders.is_folder(volume):
                 # Without its node affinity: a restore may tie it to another machine.
-                part.source.host_path.path, part.node_name = (
-                    volume.spec.host_path.path,
-                    host_folders.node_of(claim),
-                )
+                part.source.host_path.path = volume.spec.host_path.path
+                # The volume's node, since the claim's annotations are anybody's to write.
+                part.node_name = volume.metadata.labels.get(storage.HOSTNAME_LABEL, "")
                 part.volume_name, part.live = volume.metadata.name, wish == backups.LIVE
             else:
                 part.source.CopyFrom(volume.spec)
@@ -294,18 +292,14 @@ def _listed(pod: Pod, *annotations: str) -> set[str]:
 def _words(pod: Pod, *annotations: str) -> set[str]:
     texts = (pod.metadata.annotations.get(each, "") for each in annotations)
     words = {word.strip() for text in texts for word in text.split(",")} - {""}
-    return {_plain(word) if word.startswith("/") else word for word in words}
-
-
-def _plain(path: str) -> str:
-    return posixpath.normpath("/" + path.lstrip("/"))
+    return {host_folders.plain(word) if word.startswith("/") else word for word in words}
 
 
 def _spellings(pod: Pod, volume: Volume) -> list[str]:
     """How an annotation can name it: by its path on the host, its paths in containers, or its name."""
     mounts = (mount for each in pods.all_containers(pod) for mount in each.volume_mounts)
     inside = [mount.mount_path for mount in mounts if mount.name == volume.name]
-    return [*map(_plain, filter(None, (volume.host_path.path, *inside))), volume.name]
+    return [*map(host_folders.plain, filter(None, (volume.host_path.path, *inside))), volume.name]
 
 
 def _word(pod: Pod, volume: Volume) -> str:

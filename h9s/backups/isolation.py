@@ -17,7 +17,7 @@ from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Node, Pod, PodSpec
 from h9s._pb.networking_pb2 import Ingress, NetworkPolicy, NetworkPolicyPeer
-from h9s._pb.services_pb2 import Endpoints
+from h9s._pb.services_pb2 import Endpoints, Service
 from h9s._pb.volumes_pb2 import Volume
 from h9s.api import backups, conditions, pods, storage
 from h9s.api.components import SERVICE_PROXY_READY
@@ -29,6 +29,7 @@ from h9s.backups.records import at_most
 from h9s.conventions.stack_volumes import may_hold_data
 from h9s.errors import RefusedError
 from h9s.stacks.members import plain_name, stack_of
+from h9s.stacks.ports import published_ports
 
 _POLICY = "h9s-copy"
 _NAMESPACE_LABEL = "kubernetes.io/metadata.name"
@@ -139,7 +140,7 @@ def summary(spec: BackupRestoreSpec) -> str:
 
 def gaps(nodes: Iterable[Node], others: Iterable[NetworkPolicy], original: Sequence[ApiObject]) -> list[str]:
     """Warnings about the ways around the copy's policy. `others`: the policies in its namespace that the
-    restore does not write. `original`: the Ingresses and pods of the original."""
+    restore does not write. `original`: the Ingresses, Services and pods of the original."""
     unprotected = [
         node.metadata.name
         for node in nodes
@@ -148,21 +149,22 @@ def gaps(nodes: Iterable[Node], others: Iterable[NetworkPolicy], original: Seque
             conditions.get(node.status.conditions, it) for it in (SERVICE_PROXY_READY, "NetworkUnavailable")
         )
     ]
-    on_machines = [
-        each
-        for each in original
-        if isinstance(each, Ingress) or (isinstance(each, Pod) and each.spec.host_network)
-    ]
     found = {
         "nothing keeps the copy from the original on nodes that cannot enforce network policies": unprotected,
         "these policies of the copy's namespace may let it reach more": [
             each.metadata.name for each in others if _leads_out(each) and not is_policy(each)
         ],
         "a pod always reaches its own machine, where the original may answer through": [
-            *map(object_name, on_machines)
+            object_name(each) for each in original if _answers_on_machines(each)
         ],
     }
     return [f"warning: {text}: {_some(names)}" for text, names in found.items() if names]
+
+
+def _answers_on_machines(obj: ApiObject) -> bool:
+    if isinstance(obj, Pod):
+        return obj.spec.host_network or any(port.host_port for it in obj.spec.containers for port in it.ports)
+    return isinstance(obj, Ingress) or (isinstance(obj, Service) and bool(published_ports(obj)))
 
 
 def ties(new: ApiObject, specs: Iterable[PodSpec], namespace: str) -> Iterator[str]:

@@ -181,7 +181,7 @@ class Plan:
         staying = (
             it for it in present.policies if spec.existing == backups.KEEP or it.metadata.name not in copied
         )
-        original: list[ApiObject] = [*self._state.of(Ingress), *self._state.of(Pod)]
+        original: list[ApiObject] = [*self._state.of(Ingress), *self._state.of(Service), *self._state.of(Pod)]
         original = [it for it in original if it.metadata.namespace == spec.namespace]
         self._warnings += isolation.gaps(present.nodes.values(), staying, original)
 
@@ -313,10 +313,8 @@ class Plan:
                     self._refuse_to_start_without(part)
                 self.steps.append(f"leave out {lack}")
             if current is None and host_folders.is_tie(saved):
-                new.spec.volume_name, new.metadata.annotations[storage.SELECTED_NODE] = (
-                    "",
-                    host_folders.node_of(saved),
-                )
+                new.spec.volume_name = ""
+                new.metadata.annotations[storage.SELECTED_NODE] = host_folders.node_of(saved)
                 self._ties.append(new)
             elif current is None:
                 self._create(new, saved)

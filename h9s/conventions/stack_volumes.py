@@ -33,6 +33,8 @@ FOLDER = "h9s.io/folder"
 IS_COPY = "h9s.io/is-copy"
 #: Of a claim: `PUSHED,PULLED`, the last fingerprints of local files; `pending` before the first push ends.
 CONTENT, PENDING = "h9s.io/content", "pending"
+#: In place of `PUSHED` while a later push writes among the old files. It stays if howbectl is killed.
+PARTIAL = "partial"
 #: Of a claim: `true` if it stands for a single file, which it has under the name `file`.
 IS_FILE, FILE = "h9s.io/is-file", "file"
 

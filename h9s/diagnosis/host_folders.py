@@ -1,4 +1,4 @@
-"""Host folders that are lost, and services of a stack that may not have the right one."""
+"""Host folders that are lost, services that may not have the right one, and half-pushed folders."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import host_folders
 from h9s.api.kinds import ApiObject
 from h9s.api.stacks import SERVICE_LABEL
+from h9s.conventions.stack_volumes import CONTENT, PARTIAL
 from h9s.conventions.untied_paths import has_one_pod, names_its_node, untied_paths
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.verdict import Verdict, listed
@@ -39,6 +40,20 @@ def folder_problem(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
                 f"choose its machine in the Compose file, as with the constraint `node.hostname == {home}`",
             ).through(claim)
     return None
+
+
+def partial_push(obj: ApiObject) -> Verdict | None:
+    """A warning about a claim into which a push has begun to write, and has not ended."""
+    if not (
+        isinstance(obj, PersistentVolumeClaim)
+        and obj.metadata.annotations.get(CONTENT, "").startswith(PARTIAL)
+    ):
+        return None
+    cause = "a push into it has not finished, so it may have a mixture of old and new files"
+    step = (
+        f"unless that push still runs, push again; or restore the claim and remove its annotation {CONTENT}"
+    )
+    return Verdict("warning", "Partly pushed", cause, step)
 
 
 def lost_folder(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict | None:

@@ -14,7 +14,7 @@ from h9s.api.objects import controller_of
 from h9s.diagnosis import limits, network, storage, workloads
 from h9s.diagnosis.deletion import of_deleted
 from h9s.diagnosis.full_volumes import with_full_claims
-from h9s.diagnosis.host_folders import folder_problem
+from h9s.diagnosis.host_folders import folder_problem, partial_push
 from h9s.diagnosis.nodes import of_node
 from h9s.diagnosis.pods import of_pod
 from h9s.diagnosis.snapshot import Query, Snapshot, identity_of
@@ -86,7 +86,7 @@ def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict:
     kind = type(obj).__name__
     verdict = (of_deleted if is_deleted(obj) else _RULES.get(kind, _by_conditions))(obj, snapshot)
     if verdict.level == "ok":
-        verdict = folder_problem(obj, snapshot) or verdict
+        verdict = folder_problem(obj, snapshot) or partial_push(obj) or verdict
     # Only events tell of a port that a machine keeps or of a failed order, but not whether that is over.
     if kind in ("Service", "Ingress"):
         verdict = verdict._replace(evidence=verdict.evidence + quoted(snapshot.warnings(obj)))

@@ -50,7 +50,9 @@ class HostFolders:
         if (await client.cluster_status()).feature_level < host_folders.LEVEL:
             return self._untied("the servers are not all upgraded yet")
         present = (await client.list(PersistentVolumeClaim, self._stack.namespace)).items
-        self._read_claims(present)
+        existing = [each for each in present if not each.metadata.HasField("deletion_timestamp")]
+        folders = list(filter(host_folders.folder_of, existing))
+        self._claims = [each for each in folders if stack_of(each) == self._stack.name]
         asked = {name: self._pod(each) for name, each in self._workloads.items()}
         asked = {name: pod for name, pod in asked.items() if host_folders.data_paths(pod.spec)}
         try:
@@ -70,6 +72,8 @@ class HostFolders:
         services = [self._service(name, asked.get(name), shared) for name in sorted(self._workloads)]
         kept = [each for each in tied if each not in freed]
         planned = ties.Planner(self._stack, services, kept, found, may_lose=may_lose).plan()
+        for claim in (each for each in folders if each not in self._claims):
+            self._give_way(planned, claim)
         self._require_free_names(planned, present)
         planned.steps += [Step(Action.PRUNE, each, before=each) for each in freed]
         planned.notes += [
@@ -77,12 +81,6 @@ class HostFolders:
         ]
         planned.warnings += _doubts(found, shared)
         return planned
-
-    def _read_claims(self, present: Sequence[PersistentVolumeClaim]) -> None:
-        for claim in present:
-            is_deleted = claim.metadata.HasField("deletion_timestamp")
-            if host_folders.folder_of(claim) and stack_of(claim) == self._stack.name and not is_deleted:
-                self._claims.append(claim)
 
     def _pod(self, workload: Workload) -> Pod:
         """As admission will make it, but for the ties."""
@@ -181,6 +179,27 @@ class HostFolders:
         self._mark({path for own in paths for path in own if self._was_shared(path)})
         text = "each machine has its own, and a new pod may start on any of them, because"
         return Ties(warnings=[f"{path}: {text} {cause}" for path in self._untied_paths()])
+
+    def _give_way(self, planned: Ties, other: PersistentVolumeClaim) -> None:
+        """A namespace has one claim for a path. If another stack has it, that folder ties nothing here."""
+        folder = host_folders.folder_of(other)
+        if not any(step.message.metadata.name == other.metadata.name for step in planned.steps):
+            return
+        problem = (
+            f"{folder}: stack {stack_of(other)} has its claim in this namespace, so a new pod may start on"
+            " any machine: choose one with the constraint `node.hostname == NAME`, or another namespace"
+        )
+        if any(host_folders.is_inside(path, folder) for path in self._untied_paths(only_new=True)):
+            raise RefusedError(problem)
+        planned.steps = [
+            step
+            for step in planned.steps
+            if not host_folders.is_inside(step.message.metadata.annotations[host_folders.FOLDER], folder)
+        ]
+        planned.notes = [note for note in planned.notes if not note.startswith(f"{folder}: ")]
+        specs = (each.spec.template.spec for each in self._workloads.values())
+        if any(host_folders.mounts(spec, folder) and not names_its_node(spec) for spec in specs):
+            planned.warnings.append(problem)
 
     def _require_free_names(self, planned: Ties, present: Sequence[PersistentVolumeClaim]) -> None:
         named = (each for each in (*self.manifests, *present) if isinstance(each, PersistentVolumeClaim))

@@ -357,10 +357,8 @@ class Planner:
 
     def _new_claim(self, folder: _Folder) -> PersistentVolumeClaim:
         metadata = ObjectMeta(name=host_folders.claim_name(folder.path), namespace=self._stack.namespace)
-        metadata.labels[STACK_LABEL], metadata.annotations[host_folders.FOLDER] = (
-            self._stack.name,
-            folder.path,
-        )
+        metadata.labels[STACK_LABEL] = self._stack.name
+        metadata.annotations[host_folders.FOLDER] = folder.path
         wishes = list(filter(None, (it.metadata.annotations.get(backups.INCLUDE) for it in folder.earlier)))
         # Backups that have run without a folder must not grow by its size unasked.
         writers = [each for each in folder.joined if each.writes(folder.path)]

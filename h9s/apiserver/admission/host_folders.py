@@ -24,7 +24,10 @@ _PLATFORM = {"kubernetes.io/os", "kubernetes.io/arch"}
 def tie(pod: Pod, keys: ReadWriteSet) -> None:
     """Change a stack's pod in place. Nothing is guarded: a pod that just misses an adoption is replaced."""
     labels, spec = pod.metadata.labels, pod.spec
-    if STACK_LABEL not in labels or SERVICE_LABEL not in labels or not spec.volumes:
+    has_data = any(
+        each.HasField("host_path") or each.HasField("persistent_volume_claim") for each in spec.volumes
+    )
+    if STACK_LABEL not in labels or SERVICE_LABEL not in labels or not has_data:
         return
     service = labels[SERVICE_LABEL]
     for claim in _folder_claims(pod.metadata.namespace, keys):
@@ -32,10 +35,8 @@ def tie(pod: Pod, keys: ReadWriteSet) -> None:
             continue
         apart = host_folders.services_apart(claim)
         if not host_folders.mounts(spec, host_folders.folder_of(claim)):
-            is_placed_with = service in claim.metadata.annotations.get(host_folders.PLACED_WITH, "").split(
-                ","
-            )
-            if is_placed_with and _gets_new_volume(pod, keys):
+            placed_with = claim.metadata.annotations.get(host_folders.PLACED_WITH, "").split(",")
+            if service in placed_with and _gets_new_volume(pod, keys):
                 _add(spec, claim)
             continue
         if host_folders.is_adopted(claim):

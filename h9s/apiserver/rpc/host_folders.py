@@ -67,6 +67,8 @@ class HostFoldersService(Service, host_folders_pb2_grpc.HostFoldersServicer):
         setting = find(view, StorageClass, "", storage.LOCAL_PATH_CLASS) or StorageClass()
         shared = [path for path in paths if host_folders.is_shared(path, setting.metadata.annotations)]
         paths = [path for path in paths if path not in shared]
+        if not paths:
+            return FindFoldersResponse(shared_paths=shared)
         # A node without a version has no howbelet.
         nodes = [each for each in DecodedObjects(Node).at(view) if each.status.node_info.kubelet_version]
         answers = await asyncio.gather(*(self._ask(node, paths) for node in nodes))
@@ -102,8 +104,6 @@ class HostFoldersService(Service, host_folders_pb2_grpc.HostFoldersServicer):
             return
 
     async def _ask(self, node: Node, paths: Sequence[str]) -> NodeFolders:
-        if not paths:
-            return NodeFolders()
         if not conditions.is_true(node.status.conditions, "Ready"):
             problem = "is not ready"
         elif host_folders.NODE_FEATURE not in node.status.declared_features:

@@ -79,6 +79,7 @@ class Transfer:
                 if replace:
                     await self._replace(far, feed)
                 else:
+                    await self._record(stack_volumes.PARTIAL)
                     with _unless_whole(f"claim {self.claim}", f"push again, or run {cure}"):
                         await far.send((ARCHIVE, UNPACK, PARENT), feed, listing.take)
         if not replace and await asyncio.to_thread(path.is_dir):
@@ -226,6 +227,9 @@ class Transfer:
             annotations = claim.metadata.annotations
             pushed = annotations.get(stack_volumes.CONTENT, "").partition(",")[0]
             if is_pulled and (pushed == stack_volumes.PENDING or stack_volumes.FOLDER not in annotations):
+                return
+            if (pushed, fingerprint) == (stack_volumes.PENDING, stack_volumes.PARTIAL):
+                # The next deploy repeats a first push.
                 return
             annotations[stack_volumes.CONTENT] = f"{pushed},{fingerprint}" if is_pulled else fingerprint
             await self.client.update(claim)

@@ -60,19 +60,15 @@ def _is_astray(pod: Pod, claim: PersistentVolumeClaim, movable: Container[str]) 
     wanted = host_folders.services_apart(claim).get(
         pod.metadata.labels[SERVICE_LABEL], host_folders.node_of(claim)
     )
-    actual, owner = (
-        pod.spec.node_name or pod.spec.node_selector.get(storage.HOSTNAME_LABEL),
-        controller_of(pod),
-    )
+    actual = pod.spec.node_name or pod.spec.node_selector.get(storage.HOSTNAME_LABEL)
+    owner = controller_of(pod)
     return bool(wanted and actual) and actual != wanted and owner is not None and owner.uid in movable
 
 
 def _new_volume(claim: PersistentVolumeClaim) -> PersistentVolume:
     volume, folder = PersistentVolume(), host_folders.folder_of(claim)
-    volume.metadata.name, volume.metadata.annotations[host_folders.FOLDER] = (
-        host_folders.volume_name(claim),
-        folder,
-    )
+    volume.metadata.name = host_folders.volume_name(claim)
+    volume.metadata.annotations[host_folders.FOLDER] = folder
     spec = volume.spec
     spec.host_path.path, spec.persistent_volume_reclaim_policy = folder, "Retain"
     spec.storage_class_name = claim.spec.storage_class_name

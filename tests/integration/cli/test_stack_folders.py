@@ -7,6 +7,8 @@ import json
 import pytest
 import yaml
 
+from h9s.cli.commands import volume
+
 NOTES = "services: {notes: {image: a, volumes: ['/srv/notes:/data', '/srv/notes/logs/:/logs:ro']}}"
 QUOTA = "{apiVersion: v1, kind: ResourceQuota, metadata: {name: full}, spec: {hard: {pods: '0'}}}"
 BASELINE = "pod-security.kubernetes.io/enforce=baseline"
@@ -94,8 +96,45 @@ def test_looking_needs_the_right_to_mount_but_no_room_in_a_quota(howbectl, run):
     run("label namespace strict pod-security.kubernetes.io/enforce-")
     run("stack deploy -d -c - strict", stdin=NOTES)
     # A folder that is tied already needs no look.
-    run(f"label namespace strict {BASELINE}")
+    assert "read the hostPath /srv/notes" in howbectl(f"label namespace strict {BASELINE}").stderr
     run("stack deploy -d -c - strict", stdin=NOTES)
+
+
+def test_a_confined_namespace_points_no_claim_at_a_folder_or_at_another_node(howbectl, run):
+    run("stack deploy -d -c - team", stdin=NOTES)
+    run("label namespace team h9s.io/confined=true")
+    annotate = "annotate -n team pvc/host-srv-notes --overwrite"
+    assert (
+        "hostPath /srv/notes of node n2"
+        in howbectl(f"{annotate} volume.kubernetes.io/selected-node=n2").stderr
+    )
+    run(f"{annotate} h9s.io/backup=false")
+    run(f"{annotate} h9s.io/host-folder-")
+    assert "violates PodSecurity" in howbectl(f"{annotate} h9s.io/host-folder=/srv/notes").stderr
+
+
+def test_why_names_a_push_that_has_not_finished(howbectl, run):
+    run(
+        "stack deploy -d -c - pushed",
+        stdin="{services: {a: {image: a, volumes: ['db:/db']}}, volumes: {db: }}",
+    )
+    run("patch -n pushed pvc/db -p", '{"spec": {"volumeName": "pvc-db"}}')
+    run("patch -n pushed pvc/db --subresource=status -p", '{"status": {"phase": "Bound"}}')
+    run("annotate -n pushed pvc/db h9s.io/content=partial")
+    assert "A push into it has not finished" in howbectl("why -n pushed pvc/db").stdout
+
+
+def test_a_restore_of_one_claim_names_the_other_data_of_its_pods(howbectl, run, monkeypatch):
+    async def carry_out(_, order):
+        return order
+
+    monkeypatch.setattr(volume, "carry_out", carry_out)
+    pod = """{apiVersion: v1, kind: Pod, metadata: {name: db}, spec: {
+      containers: [{name: a, image: a, volumeMounts: [{name: a, mountPath: /a}, {name: b, mountPath: /b}]}],
+      volumes: [{name: a, persistentVolumeClaim: {claimName: db}}, {name: b, hostPath: {path: /srv/wal}}]}}"""
+    run("create -f -", stdin=pod)
+    assert "may not fit the restored data: host path /srv/wal" in howbectl("volume restore monday db").stderr
+    assert "Warning" not in howbectl("volume restore monday other").stderr
 
 
 def test_a_shared_prefix_ties_nothing_and_frees_what_was_tied(howbectl, run):

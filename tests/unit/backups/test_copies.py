@@ -5,19 +5,25 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
+from click.testing import CliRunner
 
 from h9s._pb.api_pb2 import Operation
 from h9s._pb.cluster_backups_pb2 import BackupPart, BackupRestore, ClusterBackup
+from h9s._pb.core_pb2 import Pod
 from h9s._pb.networking_pb2 import NetworkPolicy
-from h9s._pb.services_pb2 import Endpoints
+from h9s._pb.services_pb2 import Endpoints, Service
 from h9s._pb.volumes_pb2 import PersistentVolume
 from h9s.api import backups, validation
 from h9s.api.components import SERVICE_PROXY_READY
 from h9s.api.manifests.codec import load_manifests, to_dict
-from h9s.backups import objects
+from h9s.backups import isolation, objects
 from h9s.backups.inventory import Inventory
 from h9s.backups.plan import Plan, Present
+from h9s.cli.commands.backup import restore as command
+from h9s.cli.root import howbectl
 from h9s.controllers.storage.classes import local_path_class
 from h9s.conventions import restored_data
 from h9s.errors import RefusedError
@@ -208,3 +214,31 @@ def test_a_folder_inside_a_restored_one_does_not_stay():
     part = BackupPart(name="folder", source={"host_path": {"path": "/srv/app"}})
     assert restored_data.beside([web], {*restored_data.places_of(part)}) == {"host path /srv/application"}
     assert not restored_data.beside([web], {"claim other"})
+
+
+def test_the_published_ports_of_the_original_are_named():
+    original = [
+        Service(metadata={"name": "web"}, spec={"type": "LoadBalancer", "ports": [{"port": 80}]}),
+        Service(metadata={"name": "db"}, spec={"type": "ClusterIP", "ports": [{"port": 5432}]}),
+        Pod(metadata={"name": "mail"}, spec={"containers": [{"ports": [{"host_port": 25}]}]}),
+    ]
+    (warning,) = isolation.gaps((), (), original)
+    assert warning.endswith("may answer through: service/web, pod/mail")
+
+
+@pytest.mark.parametrize(("options", "is_made"), [("", False), ("--reach all", True)])
+def test_a_server_that_cannot_isolate_makes_a_copy_only_if_told(options, is_made, monkeypatch):
+    confirmed = []
+
+    async def plan(_, spec, *, joins):
+        return BackupRestore(spec=spec, status={"phase": backups.PLANNED, "steps": ["create service/db"]})
+
+    async def finish(_, restore, *, goes_on):
+        confirmed.append(goes_on)
+        return restore
+
+    monkeypatch.setattr(command, "run", lambda _session, work, _runner: asyncio.run(work(None)))
+    monkeypatch.setattr(command, "_plan", plan)
+    monkeypatch.setattr(command, "_finish", finish)
+    done = CliRunner().invoke(howbectl, f"backup restore monday -n shop --as copy {options}")
+    assert (confirmed, "too old to keep the copy" in done.output) == ([is_made], not is_made)

@@ -271,3 +271,18 @@ async def test_a_tie_ends_when_its_own_machine_has_the_folder_from_the_network_o
     assert await cluster.deploy(app=WRITER) == {}
     labelled = WRITER | {"deploy": {"labels": {host_folders.SHARED: "/srv"}}}
     assert await Cluster(n1=FILLED, n2=FILLED).deploy(app=labelled) == {}
+
+
+async def test_a_second_stack_of_the_namespace_with_the_same_path_can_still_be_deployed():
+    cluster = Cluster(n1=FILLED)
+    await cluster.deploy(app=WRITER)
+    cluster.claims["host-srv-a"].metadata.labels["h9s.io/stack"], cluster.members = "first", []
+    with pytest.raises(RefusedError, match="stack first has its claim"):
+        await cluster.deploy(app=WRITER)
+    await cluster.deploy(app=on("n1", WRITER))
+    assert (cluster.ties.steps, cluster.ties.notes, cluster.warnings) == ([], [], "")
+    assert "/b" in await cluster.deploy(app={"volumes": ["/srv/a:/a:ro", "/b:/b"]})
+    assert "stack first has its claim" in cluster.warnings
+    cluster.ran_before({"app": WRITER}, app="n2")
+    assert (await cluster.deploy(app=WRITER))["/srv/a"] == "n1"
+    assert "stack first has its claim" in cluster.warnings

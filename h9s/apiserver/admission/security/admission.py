@@ -7,7 +7,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from h9s._pb import api_pb2, config_pb2, core_pb2, networking_pb2, services_pb2
+from h9s._pb import api_pb2, config_pb2, core_pb2, networking_pb2, services_pb2, volumes_pb2
+from h9s.api import host_folders
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import decode
 from h9s.apiserver import errors
@@ -33,6 +34,7 @@ from h9s.errors import FieldError, ForbiddenError
 from h9s.syntax.caches import bounded_cache
 
 _EXPOSING = (networking_pb2.Ingress, services_pb2.Service)
+_CLAIM = kind_of(volumes_pb2.PersistentVolumeClaim)
 #: Of each kind, when a namespace gets stricter: the leader does nothing else meanwhile.
 _MAX_EXISTING = 200
 _MAX_WARNINGS = 20
@@ -48,6 +50,7 @@ class Security:
         self._keys = draft.keys
         self._warnings = draft.warnings
         self._annotations = draft.context.annotations
+        self._caller = draft.context.caller
 
     def admit(self, new: ApiObject, old: ApiObject | None, index: int, *, is_whole: bool = True) -> None:
         """Raises ForbiddenError, and InvalidError for the labels of a namespace. Not `is_whole`: only a
@@ -60,6 +63,10 @@ class Security:
         elif isinstance(new, config_pb2.Secret):
             if isinstance(old, config_pb2.Secret):
                 _require_same_provider(new, old)
+        elif isinstance(new, volumes_pb2.PersistentVolumeClaim):
+            # A server's restore of a backup may have to put a folder on another node.
+            if _host_folder(new) not in ("", _host_folder(old)) and not self._caller.is_machine_controller:
+                self._admit_host_folder(new, index)
         elif isinstance(new, _EXPOSING):
             if not isinstance(old, _EXPOSING) or _exposes_differently(new, old):
                 self._admit_exposing(new, old, index)
@@ -78,6 +85,12 @@ class Security:
             raise _forbidden(pod, found)
         if policy.is_confined and (problems := confinement.pod_problems(pod)):
             raise _forbidden(pod, f"{CONFINED}: {_listed(problems)}")
+
+    def _admit_host_folder(self, claim: volumes_pb2.PersistentVolumeClaim, index: int) -> None:
+        """Pods and snapshots can read the folder through its claim, on whichever node that names."""
+        policy = _policy(self._keys.read_object(NAMESPACE, "", claim.metadata.namespace, index).value)
+        if policy.enforce.level != PRIVILEGED:
+            raise _forbidden(claim, f'PodSecurity "{policy.enforce}": {_host_folder(claim)}')
 
     def _note(self, policy: Policy, pod: core_pb2.Pod | core_pb2.PodTemplateSpec, index: int) -> None:
         if found := _verdict(policy.audit, pod):
@@ -117,10 +130,16 @@ class Security:
         policy, earlier = policy_of(new.metadata), policy_of(before)
         now, then = policy.enforce, earlier.enforce
         if now.level != PRIVILEGED and (now.level > then.level or now.version != then.version):
-            self._warn(index, *self._existing_pods(name, now))
+            self._warn(index, *self._existing_host_folders(name), *self._existing_pods(name, now))
         has_changed = policy.hosts != earlier.hosts or policy.auth_urls != earlier.auth_urls
         if policy.is_confined and (not earlier.is_confined or has_changed):
             self._warn(index, *self._existing_unconfined(name, policy))
+
+    def _existing_host_folders(self, namespace: str) -> Iterator[str]:
+        for _, value in sorted(self._keys.scan_unguarded(_CLAIM, namespace))[:_MAX_EXISTING]:
+            claim = volumes_pb2.PersistentVolumeClaim.FromString(value)
+            if folder := _host_folder(claim):
+                yield f'existing {_CLAIM.singular} "{claim.metadata.name}" lets the namespace read {folder}'
 
     def _existing_pods(self, namespace: str, standard: Standard) -> Iterator[str]:
         stored = sorted(self._keys.scan_unguarded(POD, namespace))
@@ -174,6 +193,14 @@ def _policy(namespace: bytes | None) -> Policy:
 def _verdict(standard: Standard, pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> str:
     found = standard.level != PRIVILEGED and violations(standard, pod.metadata.annotations, pod.spec)
     return f'PodSecurity "{standard}": {", ".join(map(str, found))}' if found else ""
+
+
+def _host_folder(claim: ApiObject | None) -> str:
+    """The folder and the node that a stack's claim gives access to; "" for other claims."""
+    if not (isinstance(claim, volumes_pb2.PersistentVolumeClaim) and host_folders.is_tie(claim)):
+        return ""
+    node = host_folders.node_of(claim)
+    return f"the hostPath {host_folders.folder_of(claim)}" + (f" of node {node}" if node else "")
 
 
 def _require_same_provider(new: config_pb2.Secret, old: config_pb2.Secret) -> None:

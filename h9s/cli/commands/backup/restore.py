@@ -13,7 +13,7 @@ from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupRestoreSpec, Cluste
 from h9s.api import backups
 from h9s.cli.commands.backup.waiting import run, until
 from h9s.cli.completion import complete_nodes
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import CommandError
 from h9s.cli.options import command, pass_session
 from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
@@ -82,16 +82,21 @@ def restore_command(
     for step in planned.status.steps:
         click.echo(printable(step))
     is_known = any(step.startswith(backups.REACHES) for step in planned.status.steps)
-    if has_pods and planned.status.phase != backups.FAILED and not is_known:
-        print_warning("the server that restores is too old to keep the copy from the original: upgrade it")
+    is_exposed = has_pods and backups.REACH_ALL not in spec.reach and not is_known
     asks = replace and not yes and sys.stdin.isatty()
-    goes_on = planned.status.phase != backups.FAILED and not dry_run and (not asks or click.confirm("Go on?"))
+    stops = planned.status.phase == backups.FAILED or is_exposed or dry_run
+    goes_on = not stops and (not asks or click.confirm("Go on?"))
     ended = run(session, lambda client: _finish(client, planned, goes_on=goes_on), runner)
     for step in ended.status.steps:
         if step not in planned.status.steps:
             click.echo(printable(step))
     if ended.status.phase == backups.FAILED:
         raise CommandError(printable(ended.status.message))
+    if is_exposed:
+        raise CommandError(
+            "the server that restores is too old to keep the copy from the original, so nothing was changed:"
+            f" upgrade it, or say --reach {backups.REACH_ALL}"
+        )
     click.echo(f"restored from {spec.backup_name}" if goes_on else "nothing was changed")
 
 

@@ -13,10 +13,13 @@ from pathlib import Path
 import pytest
 
 from h9s._pb.api_pb2 import ExecRequest
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import replication, storage
+from h9s.cli.archives import RemoteContainer
 from h9s.cli.errors import CommandError
 from h9s.cli.resources.transfers import Transfer
 from h9s.concurrency.tasks import cancel_and_wait
+from h9s.conventions.stack_volumes import CONTENT, PARTIAL
 from h9s.errors import DiskFullError, RefusedError
 from h9s.kubelet.replication.manager import ReplicationManager
 from h9s.kubelet.server.streaming import whole_input
@@ -83,6 +86,21 @@ async def test_a_full_disk_leaves_the_content_and_stops_no_pod(
         await push(world, folder)
     assert (content(world), world.n1.files()) == (["note"], [])
     assert before <= world.n1.running()
+
+
+async def test_a_plain_push_marks_the_claim_until_it_has_ended(
+    world: World, folder: Path, monkeypatch: pytest.MonkeyPatch
+):
+    marks = []
+
+    async def note_mark(*_: object) -> None:
+        claim = await world.client.get(PersistentVolumeClaim, "data", "default")
+        marks.append(claim.metadata.annotations[CONTENT])
+
+    monkeypatch.setattr(RemoteContainer, "send", note_mark)
+    await Transfer(world.client, *DATA, 0).push(folder)
+    await note_mark()
+    assert [each == PARTIAL for each in marks] == [True, False]
 
 
 async def test_an_interrupted_push_leaves_the_content(world: World):
