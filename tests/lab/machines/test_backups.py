@@ -65,6 +65,15 @@ spec:
         volumeMounts: [{name: photos, mountPath: /photos}]
       volumes: [{name: photos, hostPath: {path: /srv/photos, type: DirectoryOrCreate}}]
 """
+DIARY = """
+services:
+  diary:
+    image: busybox
+    pull_policy: never
+    stop_grace_period: 0s
+    command: [sh, -c, 'ls /diary; exec sleep 1d']
+    volumes: ["/srv/diary:/diary"]
+"""
 #: These make new pods by themselves.
 METERS = PHOTOS.replace("Deployment", "DaemonSet").replace("photos", "meters")
 THUMBNAILS = """
@@ -401,6 +410,7 @@ def test_one_server_comes_back_from_sftp_and_notifies_after_a_reboot(tmp_path):
         target = f"{site.sftp} --password-file pw --ssh-key id --known-hosts known"
         site.run("h9s server --install")
         site.run("howbectl apply -f -; howbectl rollout status deployment/photos", text=PHOTOS)
+        site.run("mkdir /srv/diary; touch /srv/diary/monday; howbectl stack deploy -c - diary", text=DIARY)
         site.show(f"echo http://{site.address}:8080 >hook; howbectl notify --webhook-file hook --save")
         site.show(f"howbectl backup target add nas {target}; howbectl backup create monday")
         lab.lose_power("h1")
@@ -408,6 +418,10 @@ def test_one_server_comes_back_from_sftp_and_notifies_after_a_reboot(tmp_path):
         site.server = "h2"
         site.show(f"h9s server --install --restore {target}; howbectl backup restore monday --lost")
         assert block_until(lambda: site.run("howbectl logs deployment/photos || true")) == "found started\n"
+        diary = "howbectl logs -n diary deployment/diary 2>/dev/null || true"
+        assert block_until(lambda: site.run(diary)) == "monday\n"
+        site.run("howbectl delete pods -n diary --all; howbectl rollout status -n diary deployment/diary")
+        assert block_until(lambda: site.run(diary)) == "monday\n"
         lab.lose_power("h2")
         lab.start_host("h2")
         block_until(lambda: site.run("howbectl apply -f - || true", text=FAILING_JOB))
