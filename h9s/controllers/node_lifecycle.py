@@ -29,6 +29,7 @@ from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote, first_batch
 from h9s.conventions.last_copies import can_do_without
+from h9s.conventions.single_pods import may_be_replaced
 from h9s.placement import taints
 
 _NODE_NOT_READY = "NodeNotReady"
@@ -417,10 +418,14 @@ class NodeLifecycleController(Controller[str]):
         """The uids of the active pods that no other node could run."""
         cluster, nodes = self._cluster, self._cluster.nodes.items()
         active = list(filter(pods.is_active, members))
+        # While its howbelet runs, a pod that nobody would replace can only start again where it is.
+        found = cluster.nodes.get("", node)
+        has_howbelet = found is not None and (is_ready(found) or why_not_ready(found) == RUNTIME_UNAVAILABLE)
         staying = {
             pod.metadata.uid
             for pod in active
-            if lost_pods.tied_folder(pod, cluster.claims)
+            if (has_howbelet and not may_be_replaced(pod))
+            or lost_pods.tied_folder(pod, cluster.claims)
             or not lost_pods.can_move(pod, self._volumes_of([pod]), nodes)
         }
         # A howbelet that runs hands a volume over only to a current copy, and with all that belong to it.

@@ -13,6 +13,7 @@ from h9s.api import conditions, pods, stacks
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import controller_of
 from h9s.controllers.lost_pods import can_move, is_only_on, tied_folder
+from h9s.conventions.drain_guards import is_guard
 from h9s.diagnosis.scheduling import change_after, failed_constraints, room_for_rollout
 from h9s.diagnosis.verdict import sentence
 from h9s.placement.schedule import Unschedulable
@@ -136,7 +137,7 @@ class Workloads:
     def observe(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> None:
         """A pod has been created, changed or deleted."""
         for pod, sign in ((new, 1), (old, -1)):
-            if pod is None:
+            if pod is None or is_guard(pod):
                 continue
             workload, uid = self.of(pod), pod.metadata.uid
             members = self._pods[workload]

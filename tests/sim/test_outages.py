@@ -13,6 +13,7 @@ from cluster.sim.whole.generator import generate_nodes, generate_objects
 from h9s._pb.core_pb2 import Node, Pod
 from h9s.api import conditions, pods
 from h9s.client import operations
+from h9s.conventions.drain_guards import new_guard
 from h9s.diagnosis.nodes import of_node
 from h9s.diagnosis.pods import of_pod
 from tests.sim.planning import THREE, make, said, serving, workload
@@ -160,6 +161,37 @@ def test_a_pod_that_stays_goes_when_another_node_can_run_it_or_a_person_says_so(
         )
         await cluster.rest(5)
         assert not set(uids(cluster).values()) & set(before.values())
+
+    simulate(story, NODES)
+
+
+@pytest.mark.parametrize("survivors", [[], ["well"]])
+def test_a_pod_without_an_owner_waits_for_the_engine(survivors):
+    async def story(cluster):
+        before = await fill_n1(cluster, workload("bare", kind="Pod"), *map(workload, survivors))
+        stop_engine(cluster)
+        kill_processes(cluster, *TIES, "free", "bare")
+        await asyncio.sleep(60)
+        start_engine(cluster)
+        await cluster.rest()
+        assert (uids(cluster)["bare"], serving(cluster)["bare", "n1"]) == (before["bare"], 1)
+
+    simulate(story, NODES)
+
+
+def test_a_drain_guard_troubles_nobody_and_goes_with_the_cordon():
+    async def story(cluster):
+        await cordon(cluster, "n1")
+        guard = new_guard(node(cluster, "n1"))
+        plan = await cluster.admin.plan([operations.create(guard)], without_nodes=["n1"])
+        assert not any(each.pods or said(each).get("n1") for each in (plan.change, *plan.losses))
+        await cluster.admin.commit([operations.create(guard), operations.update_status(guard)])
+        await cluster.rest(30)
+        (stored,) = cluster.objects(Pod)
+        assert (stored.status, cluster.runtimes["n1"].running()) == (guard.status, [])
+        assert of_pod(stored, snapshot_of([*cluster.objects(Node), stored])).level not in ("warning", "error")
+        await cordon(cluster, "n1", is_on=False)
+        await until(lambda: not cluster.objects(Pod), seconds=2)
 
     simulate(story, NODES)
 

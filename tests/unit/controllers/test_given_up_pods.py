@@ -13,6 +13,7 @@ from tests.unit.controllers.test_node_lifecycle import Harness, make_node, make_
 
 def user(name, *, has_failed):
     pod = make_pod(name)
+    pod.metadata.owner_references.add(kind="ReplicaSet", name=name, controller=True)
     pod.spec.volumes.add(name="data").persistent_volume_claim.claim_name = "data"
     pod.status.conditions.add(
         type="Ready", status=str(not has_failed), reason=RUNTIME_UNAVAILABLE * has_failed
