@@ -372,7 +372,7 @@ class Engine(Protocol):
 
     async def stop(self, pod_uid: str, container_ids: Collection[str], *, kill: bool) -> bool:
         """Send these and all other containers of the pod their stop signal, once, or SIGKILL. Returns whether
-        they had no process left. Only if `ended` can see them."""
+        they had no process left, which proves something only if `ended` can see them."""
         ...
 
 

@@ -235,7 +235,8 @@ class ContainerCache:
 
     def _begins_to_time_out(self, run: ObservedContainer) -> bool:
         was_unhealthy = self._health.get(run.id, ("", ""))[0] == UNHEALTHY
-        return health.TIMED_OUT in run.health_message and not was_unhealthy
+        is_excused = self._clock.wall() < self._held_up_until
+        return health.TIMED_OUT in run.health_message and not was_unhealthy and not is_excused
 
     async def _is_held_up(self) -> bool:
         """Whether containerd, without which no check runs, is away or late. Waits for a frozen one."""

@@ -15,6 +15,7 @@ from h9s.kubelet.docker.cgroups import CgroupReader
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.container_cache import ContainerCache
 from h9s.kubelet.docker.processes import Process, find_processes
+from h9s.kubelet.docker.request_coalescer import RequestCoalescer
 from h9s.kubelet.runtime import RuntimeFailureError, RuntimeUnavailableError
 
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
@@ -67,6 +68,8 @@ class DockerEngine:
         #: The stop signals of running containers, which outlast their inspections.
         self._stop_signals: dict[str, str] = {}
         self._told_to_stop: set[str] = set()
+        #: All pods ask at about the same time, and share one walk through the machine's processes.
+        self._ends = RequestCoalescer(_ended, name="ended containers")
 
     async def learn(self, info: Mapping[str, Any]) -> None:
         """Note what is needed later from the containers that were inspected."""
@@ -101,18 +104,30 @@ class DockerEngine:
     async def ended(self, container_ids: Collection[str]) -> set[str] | None:
         if not self.sees_processes:
             return None
-        return set(container_ids) - {each.container_id for each in await _find(container_ids)}
+        return await self._ends.get(frozenset(container_ids))
 
     async def stop(self, pod_uid: str, container_ids: Collection[str], *, kill: bool) -> bool:
         found = await _find(container_ids, pod_uid)
         pids = {each.pid for each in found}
+        if kill:
+            new = pids
+            while new:
+                for pid in new:
+                    _send(pid, "SIGKILL")
+                # Again, for the children that were born meanwhile.
+                new = {each.pid for each in await _find(container_ids, pod_uid)} - pids
+                pids = pids | new
+            return not found
         for each in found:
-            if kill:
-                _send(each.pid, "SIGKILL")
-            elif each.parent not in pids and each.container_id not in self._told_to_stop:
+            if each.parent not in pids and each.container_id not in self._told_to_stop:
                 _send(each.pid, self._stop_signals.get(each.container_id, "SIGTERM"))
         self._told_to_stop.update(each.container_id for each in found)
         return not found
+
+
+async def _ended(questions: frozenset[frozenset[str]]) -> dict[frozenset[str], set[str]]:
+    living = {each.container_id for each in await _find({one for ids in questions for one in ids})}
+    return {ids: set(ids) - living for ids in questions}
 
 
 async def _find(container_ids: Collection[str], pod_uid: str = "") -> list[Process]:

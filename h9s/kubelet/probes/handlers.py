@@ -30,6 +30,8 @@ logger = logging.getLogger(__name__)
 _OUTPUT_BYTES = 10 * 1024
 #: How long the runtime may take to start a probe's command. This does not count towards the probe's timeout.
 _START_SECONDS = 10.0
+#: A runtime that needs longer to kill a command was held up, and may have kept the command's answer back.
+_KILL_SECONDS = 3.0
 #: Raised by system calls for an invalid host, port or command.
 _NONSENSE = (ValueError, OverflowError)
 #: Probes never use the host's HTTP proxy settings.
@@ -108,7 +110,7 @@ async def run_command(
     """Run a command in the container. Raises ProbeError unless it exits with 0, and TimeoutError if it
     runs too long. Raises GoneError or RuntimeUnavailableError if it could not run, also if a command with
     a time limit does not start soon. The command never stays behind."""
-    code = None
+    code, is_held_up = None, False
     try:
         session = await _begin(runtime, target, action, is_bounded=timeout_seconds is not None)
         try:
@@ -118,9 +120,13 @@ async def run_command(
             try:
                 if code is None:
                     # The command has timed out. If it stayed, every probe would add another one.
-                    await _kill(session)
+                    is_held_up = await _kill(session)
             finally:
                 await session.close()
+    except TimeoutError:
+        if is_held_up:
+            raise RuntimeUnavailableError("the runtime was held up while a command ran") from None
+        raise
     except (GoneError, RuntimeUnavailableError):
         raise
     except RuntimeFailureError as error:
@@ -177,11 +183,16 @@ def _not_started() -> RuntimeUnavailableError:
     return RuntimeUnavailableError(f"the runtime has not started a command within {_START_SECONDS:g}s")
 
 
-async def _kill(session: ExecSession) -> None:
+async def _kill(session: ExecSession) -> bool:
+    """Returns whether the runtime was late. A command that cannot be killed is not its fault."""
+    now = asyncio.get_running_loop().time
+    began = now()
     try:
         await session.kill()
     except RuntimeFailureError as error:
         logger.warning("cannot kill a probe's command: %s", error.message)
+        return False
+    return now() - began > _KILL_SECONDS
 
 
 async def http_get(target: Target, action: probes_pb2.HTTPGetAction) -> HttpAnswer:

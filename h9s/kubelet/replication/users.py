@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-import asyncio
-import os
-import signal
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from pathlib import Path
 
+from h9s._pb import core_pb2
+from h9s.concurrency.time_limit import time_limit
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.pods.claim_holds import ClaimKey, Hold
+from h9s.kubelet.pods.observed import ObservedPod, PodIdentity
 from h9s.kubelet.pods.pod_worker import PodWorker
-from h9s.kubelet.runtime import GoneError
+from h9s.kubelet.runtime import GoneError, RuntimeUnavailableError
+from h9s.kubelet.status.outage_status import last_seen
+
+#: How long to wait for the engine's list of a pod's containers.
+_OBSERVE_SECONDS = 1.0
 
 
 class VolumeUsers:
@@ -50,27 +53,21 @@ class VolumeUsers:
     async def kill(self, uids: Collection[str]) -> None:
         """On return, no process of these pods runs another instruction. A thaw completes writes that only the
         deposed copy has, and nobody may confirm them. Raises RuntimeFailureError."""
-        ids = [each.id for uid in uids for each in (await self._runtime.observe(uid)).running]
-        if self._runtime.name == "docker":
-            # The engine signals only the first process, and waits for its end, which waits for the thaw.
-            await asyncio.to_thread(kill_control_groups, ids)
-            return
-        for container_id in ids:
-            with suppress(GoneError):
-                await self._runtime.kill_container(container_id)
+        for uid in uids:
+            if (engine := self._runtime.engine) is not None:
+                # Docker signals only the first process, and waits for its end, which waits for the thaw.
+                await engine.stop(uid, await self._container_ids(uid), kill=True)
+                continue
+            for run in (await self._runtime.observe(uid)).running:
+                with suppress(GoneError):
+                    await self._runtime.kill_container(run.id)
 
-
-def kill_control_groups(names: Collection[str], proc: Path = Path("/proc")) -> None:
-    """Send SIGKILL to every process whose control group has one of these in its path."""
-    seen: set[str] = set()
-    has_killed = bool(names)
-    # Again, for the children that were born meanwhile.
-    while has_killed:
-        has_killed = False
-        for pid in set(filter(str.isdigit, os.listdir(proc))) - seen:
-            seen.add(pid)
-            with suppress(FileNotFoundError, ProcessLookupError):
-                groups = (proc / pid / "cgroup").read_text(errors="replace")
-                if any(name in groups for name in names):
-                    has_killed = True
-                    os.kill(int(pid), signal.SIGKILL)
+    async def _container_ids(self, uid: str) -> set[str]:
+        """As far as they are known: the engine may be away."""
+        observed = (
+            self._workers[uid].observed if uid in self._workers else ObservedPod(PodIdentity(uid, "", ""))
+        )
+        with suppress(TimeoutError, RuntimeUnavailableError):
+            async with time_limit(_OBSERVE_SECONDS):
+                observed = await self._runtime.observe(uid)
+        return {run.id for run in last_seen(self._desired.get(uid) or core_pb2.Pod(), observed).running}

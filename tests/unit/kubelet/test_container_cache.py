@@ -255,3 +255,19 @@ async def test_an_image_that_arrives_during_an_inspection_is_found_by_the_next()
         late = asyncio.create_task(images.ensure("app", "Never"))
     assert (await late).id == "id of app"
     await asyncio.wait([early])
+
+
+async def test_a_container_that_failed_its_checks_before_containerd_left_is_unhealthy(node):
+    await node.runtime.prepare()
+    container = await made(node, PODS[0])
+    await node.runtime.start_container(container)
+    failed = {"ExitCode": 1, "Output": "", "Start": "2026-01-02T03:04:05Z"}
+    timed_out = {**failed, "ExitCode": -1, "Output": "Health check exceeded timeout (5s)"}
+    inspected = node.engine.inspect(container)
+    inspected["State"]["Health"] = {
+        "Status": "unhealthy",
+        "FailingStreak": 4,
+        "Log": [*[failed] * 3, timed_out],
+    }
+    node.engine.inspect, node.engine.misses_containerd = lambda _: inspected, True
+    assert (await inspections_of(node).inspect(container)).found.health == "unhealthy"

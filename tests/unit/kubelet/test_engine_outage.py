@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
-from h9s._pb import core_pb2
+from h9s._pb import core_pb2, probes_pb2
 from h9s.api import conditions, pods
 from h9s.api.components import RUNTIME_READY, RUNTIME_UNAVAILABLE
 from h9s.clock import SystemClock
-from h9s.kubelet.docker import health
+from h9s.kubelet.docker import engine, health
 from h9s.kubelet.docker.client import DockerClient
-from h9s.kubelet.docker.processes import find_processes
+from h9s.kubelet.docker.processes import Process, find_processes
 from h9s.kubelet.probes import manager
-from h9s.kubelet.probes.handlers import ProbeTimeoutError
+from h9s.kubelet.probes.handlers import ProbeTimeoutError, Target, run_probe
+from h9s.kubelet.replication.users import VolumeUsers
+from h9s.kubelet.runtime import RuntimeUnavailableError
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node
 from tests.unit.kubelet.world import make_pod
@@ -148,6 +152,56 @@ async def test_a_deleted_pod_that_has_failed_is_confirmed_only_when_it_has_no_pr
         assert node.pod("web") is not None
         await until(lambda: node.pod("web") is None, seconds=4)
         assert not node.running()
+
+
+@pytest.mark.parametrize(("seconds", "error"), [(0.1, ProbeTimeoutError), (13, RuntimeUnavailableError)])
+@virtual
+async def test_a_command_has_not_timed_out_if_the_engine_froze_under_it(seconds, error):
+    async def output():
+        yield await asyncio.Event().wait()
+
+    session = AsyncMock(output=output, kill=lambda: asyncio.sleep(seconds))
+    runtime = SimpleNamespace(exec=AsyncMock(return_value=session))
+    probe = probes_pb2.Probe(exec=probes_pb2.ExecAction(command=["true"]))
+    with pytest.raises(error):
+        await run_probe(
+            runtime, Target(container=None, container_id="c", address=""), probe, timeout_seconds=4
+        )
+
+
+@pytest.mark.parametrize("how", ["stopped", "frozen"])
+@virtual
+async def test_the_pods_of_a_deposed_volume_are_killed_without_the_engine(tmp_path, monkeypatch, how):
+    Probes(monkeypatch)
+    async with Node(tmp_path) as node:
+        await run_probed(node, "readiness_probe")
+        hinder(node, how)
+        monkeypatch.setattr(node.runtime, "stop", stop := AsyncMock())
+        await asyncio.wait_for(VolumeUsers(node.howbelet.context, {}).kill(["uid-1"]), 2)
+        stop.assert_awaited_once_with("uid-1", {"main-uid-1-0"}, kill=True)
+
+
+def docker_engine(monkeypatch, *walks):
+    """Also returns the walks through the processes that are left."""
+    left = [[Process(pid, 1, "a") for pid in pids] for pids in walks]
+    monkeypatch.setattr(engine, "find_processes", lambda *_, **__: left.pop(0))
+    made = engine.DockerEngine(None, None, reconnect=None, memory_file=None, connects_pods=False)
+    made.sees_processes = True
+    return made, left
+
+
+async def test_all_pods_share_one_walk_through_the_processes(monkeypatch):
+    made, left = docker_engine(monkeypatch, [10])
+    assert await asyncio.gather(made.ended(["a"]), made.ended(["b"]), made.ended([])) == [set(), {"b"}, set()]
+    assert not left
+
+
+async def test_a_kill_reaches_late_children_and_does_not_wait_for_a_frozen_process(monkeypatch):
+    made, _ = docker_engine(monkeypatch, [10], [10, 11], [10, 11])
+    sent = []
+    monkeypatch.setattr(engine, "_send", lambda *arguments: sent.append(arguments))
+    assert not await made.stop("uid-1", ["a"], kill=True)
+    assert sent == [(10, "SIGKILL"), (11, "SIGKILL")]
 
 
 TIMEOUT = "Health check exceeded timeout (5s)"
