@@ -320,11 +320,11 @@ def _serve(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> 
         return None if attachment.users else Step.UNMOUNT
     is_idle = seen.device.is_level and seen.device.connection == "Connected"
     grown = {each.node_name for each in status.copies if each.report.size_bytes >= size}
-    is_alone = not seen.device.is_connected and current_nodes(record) == [seen.node]
+    has_no_peer = not seen.device.is_connected and current_nodes(record) == [seen.node]
     if status.size_bytes < size and seen.device.connection == "VerifyS" and len(grown) == 2:
         # DRBD cannot grow meanwhile, and a comparison may take hours.
         return Step.STOP_COMPARISON
-    if status.size_bytes < size and ((is_idle and len(grown) == 2) or (is_alone and seen.node in grown)):
+    if status.size_bytes < size and ((is_idle and len(grown) == 2) or (has_no_peer and seen.node in grown)):
         return Step.GROW_VOLUME
     if seen.device.is_connected and seen.device.peer_disk == INCONSISTENT and _is_pressed(seen, record):
         # Nor can it grow during a resync. That goes on afterwards.

@@ -89,7 +89,7 @@ class Initializer:
                 name, _, writes = (text := entry.read_text()).split()
                 offset = self._offsets.get(text, 0)
                 is_busy = offset is not None and _writes(name) - int(writes) >= BUSY_WRITES
-                if is_busy and (offset or 0) < int((_BLOCK / name / "size").read_bytes()) * 512:
+                if is_busy and (offset or 0) < _size(name):
                     found.append(entry)
         return found
 
@@ -114,12 +114,14 @@ class Initializer:
             path = Path(os.fsdecode((_BLOCK / name / "loop/backing_file").read_bytes().removesuffix(b"\n")))
             try:
                 with path.open("r+b", buffering=0) as file:
-                    return self._write_holes(device.fileno(), path, file.fileno(), offset)
+                    # What the file has beyond the device is taken back if the disk has no room for all of it.
+                    size = min(_size(name), os.fstat(file.fileno()).st_size)
+                    return self._write_holes(device.fileno(), path, file.fileno(), offset, size)
             finally:
                 _set_direct(device.fileno(), is_direct=True)
 
-    def _write_holes(self, device: int, path: Path, file: int, offset: int) -> int:
-        deadline, size = self._clock.monotonic() + _TURN_SECONDS, os.fstat(file).st_size
+    def _write_holes(self, device: int, path: Path, file: int, offset: int, size: int) -> int:
+        deadline = self._clock.monotonic() + _TURN_SECONDS
         # A block that is in the cache does not count as a hole.
         os.posix_fadvise(file, 0, 0, os.POSIX_FADV_DONTNEED)
         for _ in range(_TURN_BYTES // _STEP_BYTES):
@@ -175,6 +177,10 @@ def _set_direct(device: int, *, is_direct: bool) -> None:
 def _sequence(name: str) -> str:
     """Changes whenever the loop device gets another file."""
     return (_BLOCK / name / "diskseq").read_text().strip()
+
+
+def _size(name: str) -> int:
+    return int((_BLOCK / name / "size").read_bytes()) * 512
 
 
 def _writes(name: str) -> int:

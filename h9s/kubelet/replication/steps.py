@@ -232,6 +232,8 @@ class LocalCopy:
             raise StepError(f"{own.address}:{port}: {error.strerror}") from None
         addresses = tuple(f"ipv4:{each.address}:{port}" for each in (own, peer))
         self.update(endpoints=endpoints_of(record), addresses=addresses)
+        # Whoever has left it, it must not be there once the peer can become current.
+        fencing.leave_file(self.stack.resource).unlink(missing_ok=True)
         options = (*drbd.NET_OPTIONS, *([] if own.state == CURRENT else ["--discard-my-data"]))
         await run(
             "drbdsetup", "connect", self.stack.resource, *addresses, *options, f"--shared-secret={secret}"

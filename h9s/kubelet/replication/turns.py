@@ -21,8 +21,6 @@ from h9s.kubelet.replication.observed import FEEDING, RESYNCING, Device
 
 #: So little is not worth a pause, and the next one begins while it ends.
 _TRIFLE_BYTES = 4 << 20
-#: DRBD cannot grow a volume during a resync. That of one which has to grow counts as at most this much.
-_URGENT_BYTES = 1 << 30
 _ROUND_SECONDS, _LOTTERY_SECONDS = 60, 15
 _COMPARE_SECONDS = 7 * 24 * 3600
 #: The kinds of work, the most urgent first.
@@ -92,8 +90,6 @@ def _work_of(record: ReplicatedVolume, node: str, devices: Mapping[int, Device],
         kind, left = _RESYNC, max(each.bytes_left for each in reports) or known
         if min(left, known) <= _TRIFLE_BYTES:
             return None
-        if status.size_bytes < size:
-            left = min(left, _URGENT_BYTES)
     else:
         return None
     nodes = frozenset(each.node_name for each in status.copies)

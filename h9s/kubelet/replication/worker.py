@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api.replication import INCONSISTENT
 from h9s.clock import Clock, now_timestamp
 from h9s.kubelet.replication import decide
 from h9s.kubelet.replication.observed import (
@@ -148,7 +149,9 @@ class VolumeWorker:
         now = self._clock.monotonic()
         self._not_before = {step: time for step, time in self._not_before.items() if time > now}
         action = decide.decide(self.seen, group)
-        if action is None:
+        # Or growth that keeps failing would interrupt the resync again and again.
+        awaits_resync = self._failed is Step.GROW_VOLUME and self.seen.device.peer_disk == INCONSISTENT
+        if action is None and not (awaits_resync and self._problem):
             self._forget_failure()
         if isinstance(action, Step):
             needs_device = action in MAY_HANG or action is Step.DETACH

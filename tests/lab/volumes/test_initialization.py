@@ -96,6 +96,14 @@ def test_only_a_busy_copy_is_initialized_and_later_also_what_it_has_grown_by(cop
     assert copy.is_direct()
 
 
+def test_what_a_file_has_beyond_its_device_is_left_alone(copy):
+    copy.write(range(BUSY_WRITES))
+    run("fallocate", "-l", SIZE + 8 * MIB, copy.file)
+    copy.initialize()
+    with copy.file.open("rb") as file:
+        assert os.lseek(file.fileno(), 0, os.SEEK_HOLE) == SIZE
+
+
 def test_no_write_is_lost_that_meets_the_initialization(copy):
     blocks = random.Random(1).sample(range(SIZE // BLOCK_BYTES), 3 * BUSY_WRITES)
     copy.write(blocks[:BUSY_WRITES])

@@ -14,8 +14,9 @@ import pytest
 
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.kubelet.replication import decide, drbd, turns
-from h9s.kubelet.replication.observed import Attachment, Device, Files, Observed, Step, endpoints_of
+from h9s.kubelet.replication.observed import Attachment, Commit, Device, Files, Observed, Step, endpoints_of
 from h9s.kubelet.replication.strain import Strain
+from h9s.kubelet.replication.worker import VolumeWorker
 
 MI, GI, WEEK = 1 << 20, 1 << 30, 7 * 24 * 3600
 #: A second outside the lottery.
@@ -87,13 +88,6 @@ def test_weekly_comparisons_begin_one_by_one_and_after_all_else():
     assert running(due, 2 * WEEK + NOW) == {"1"}
     for now in range(2 * WEEK, 2 * WEEK + 600, 10):
         assert running([*due, volume("resync", "cb")], now) == {"resync"}
-
-
-def test_a_volume_that_has_to_grow_gets_its_resync_done():
-    full = volume("full", "ab", left=500 * GI)
-    full.spec.size_bytes *= 2
-    assert running([full, volume("large", "ab", left=2 * GI)]) == {"full"}
-    assert running([full, volume("small", "ab", left=90 * MI)]) == {"small"}
 
 
 def test_the_last_report_of_a_lost_node_holds_nothing_back():
@@ -173,6 +167,46 @@ def test_a_comparison_makes_way_for_growth():
         each.report.size_bytes = record.spec.size_bytes
     device = Device("VerifyS", True, "UpToDate", "UpToDate")
     assert decide.decide(observed(record, "a", device, is_mounted=True)) is Step.STOP_COMPARISON
+
+
+def filling_up() -> ReplicatedVolume:
+    record = volume("v", "ab")
+    record.spec.size_bytes *= 2
+    report = record.status.copies[0].report
+    report.size_bytes, report.full_at_bytes = record.spec.size_bytes, record.status.size_bytes
+    return record
+
+
+@pytest.mark.parametrize("connection", ["SyncSource", "PausedSyncS"])
+def test_a_volume_that_fills_up_does_not_wait_for_its_resync(connection):
+    record, device = filling_up(), Device(connection, True, "UpToDate", "Inconsistent")
+    assert decide.decide(observed(record, "a", device, is_mounted=True)) is Step.DISCONNECT
+    alone = device._replace(connection="StandAlone")
+    assert decide.decide(observed(record, "a", alone, is_mounted=True)) is Step.GROW_VOLUME
+
+
+def test_growth_that_keeps_failing_lets_the_resync_end():
+    record, device = filling_up(), Device("SyncSource", True, "UpToDate", "Inconsistent")
+    seen, clock = observed(record, "a", device), SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+    clock.wall = clock.monotonic
+    copy = SimpleNamespace(attachment=seen.attachment, files=seen.files, stack=SimpleNamespace(resource="v"))
+    copy.damage, copy.is_mounted, copy.needs_repair = "", True, False
+    worker = VolumeWorker(cast("Any", copy), node="a", clock=cast("Any", clock))
+    worker.full_at_bytes, steps = record.status.size_bytes, list[Step]()
+    for clock.now in range(100):
+        devices = {record.spec.port: device}
+        worker.observe(record, devices, is_listed=True, is_leaving=False, must_wait=False, slowdown=0)
+        action = worker.next_action([])
+        if isinstance(action, Commit):
+            (record,) = action.records
+        elif action is Step.GROW_VOLUME:
+            worker.step_failed(action, "resize2fs has failed")
+        elif action is not None:
+            steps.append(action)
+            device = device._replace(connection="SyncSource" if action is Step.CONNECT else "StandAlone")
+            worker.step_done(action)
+    assert steps == [Step.DISCONNECT, Step.CONNECT]
+    assert "resize2fs has failed" in record.status.copies[0].report.problem
 
 
 @pytest.mark.parametrize(("flags", "is_paused"), [("r--u--", True), ("r-p---", False)])
