@@ -273,7 +273,9 @@ AREAS = (
         "backups and volume snapshots",
         (
             Tests(
-                f"e2e/test_backups.py e2e/test_host_folders.py integration/backups {_SNAPSHOTS}", processes=2
+                "e2e/test_backups.py e2e/test_host_folders.py e2e/test_restored_copies.py"
+                f" integration/backups {_SNAPSHOTS}",
+                processes=2,
             ),
         ),
         _BACKUPS,
