@@ -152,6 +152,8 @@ def _global(listen: ListenOptions, rules: Rules, *, has_scripts: bool) -> list[s
         "    ssl-default-bind-options ssl-min-ver TLSv1.2 no-tls-tickets",
         # Nothing uses HAProxy's own HTTP client. Reading the system's CAs for it is most of a reload's work.
         "    httpclient.ssl.verify none",
+        # Each worker fills 64 bytes for every file that it may open, and systemd allows a million.
+        "    fd-hard-limit 131072",
         # HAProxy's own form of a message takes 8 bytes more for each header.
         f"    tune.bufsize {header_bytes + 8 * _MAX_HEADERS + _REWRITE_BYTES}",
         f"    tune.maxrewrite {_REWRITE_BYTES}",

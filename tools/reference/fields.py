@@ -93,6 +93,7 @@ _ROUTING = """\
   finish.
 - A request with more than 32k of headers gets 400, and such a response 502. `--max-header-size` changes the
   limit.
+- A machine serves about 65,000 connections at a time. Further ones wait.
 """
 _EXTENSIONS = """\
 ## Details of extensions
