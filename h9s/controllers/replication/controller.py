@@ -92,6 +92,8 @@ class ReplicatedVolumeController(Controller[str]):
             (record.spec.claim_namespace, record.spec.claim_name),
         )
         quotas = (each for each in cluster.resource_quotas.items() if each.metadata.namespace == claim_key[0])
+        future_pods = tuple(self._users.get(claim_key)) if volume is None else ()
+        beside = (each for pod in future_pods for each in cluster.records_of(pod))
         return ObservedVolume(
             record=record,
             nodes={node.metadata.name: node for node in cluster.nodes.items()},
@@ -101,7 +103,8 @@ class ReplicatedVolumeController(Controller[str]):
             claim=self._claim_of(name),
             storage_class=storage_class or volumes_pb2.StorageClass(),
             taken_ports={each.spec.port for each in others if each is not record},
-            future_pods=tuple(self._users.get(claim_key)) if volume is None else (),
+            future_pods=future_pods,
+            future_nodes=tuple(name for each in beside for name in replication.current_nodes(each)),
             local_nodes=frozenset(self._local_nodes(own.pods)),
             has_quota=any(key.endswith("requests.storage") for each in quotas for key in each.spec.hard),
             is_wireguard=network is not None and network.spec.transport == cluster_network.WIREGUARD,

@@ -44,6 +44,8 @@ class ObservedVolume:
     taken_ports: Collection[int] = ()
     #: While a restore or move fills it: the pods of the claim that is to get it.
     future_pods: tuple[core_pb2.Pod, ...] = ()
+    #: Then also: the nodes that have copies of those pods' volumes.
+    future_nodes: tuple[str, ...] = ()
     #: The nodes of the local volumes that its pods use too.
     local_nodes: frozenset[str] = frozenset()
     #: Whether a quota limits the storage of its claim's namespace.

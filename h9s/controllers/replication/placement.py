@@ -74,7 +74,9 @@ def _nodes_of_group(observed: ObservedVolume) -> list[str]:
 
 def best_node(observed: ObservedVolume) -> str:
     """The node for the first copy, or for one beside the primary's; "" if none can take it."""
-    status, wanted = observed.record.status, [observed.destination, *_nodes_of_group(observed)]
+    status = observed.record.status
+    # Anywhere else, it or its siblings would have to be copied again as soon as a pod uses them together.
+    wanted = [observed.destination, *_nodes_of_group(observed), *observed.future_nodes]
     primary = observed.nodes.get(status.primary, core_pb2.Node())
     pods = (
         [pod for member in observed.group for pod in member.pods] or observed.future_pods or [core_pb2.Pod()]

@@ -16,6 +16,7 @@ from h9s.api.replication import CLOSED, CLOSING, CURRENT, OPEN, Offer, current_n
 from h9s.clock import now_timestamp
 from h9s.controllers.cluster import ZONE_LABEL
 from h9s.controllers.manager import Settings
+from h9s.controllers.storage import replicated
 from h9s.conventions import volume_records as records
 from h9s.errors import ConflictError, InvalidError, NotFoundError
 from tests.integration.controllers.control_plane import ControlPlane, control_plane
@@ -194,6 +195,22 @@ async def test_volumes_on_different_machines_come_together_for_a_pod(machines):
     await plane.apply(workload("both", "a", "b"))
     await machines.until_on("b", "n1", "n2")
     await machines.until_pods_on("n1", "n1")
+
+
+async def test_a_volume_that_a_move_fills_gets_its_copies_where_the_pods_other_volumes_are(machines):
+    plane = machines.plane
+    await machines.add("n2")
+    local = claim("b").replace("replicated", "local-path")
+    await plane.apply(claim("a") + local + workload("db", "a", "b"))
+    await machines.until_on("a", "n1", "n2")
+    await machines.until_pods_on("n1")
+    await machines.add("n3", Offer("", 99 * GI))
+
+    storage_class = plane.get(volumes_pb2.StorageClass, "replicated", namespace="")
+    await plane.client.create(replicated.new_record("moved", plane.get(Claim, "b"), storage_class, "n1"))
+
+    await plane.until(lambda: len(current_nodes(machines.record("b"))) == 2)
+    assert current_nodes(machines.record("b")) == ["n1", "n2"]
 
 
 async def test_a_copy_goes_to_the_only_node_that_its_pod_selects(machines):
