@@ -30,6 +30,7 @@ _KERNEL_OPTIONS = (
     # With io_uring, this kernel reports "Bad page map" for the howbelet.
     "sysctl.kernel.io_uring_disabled=2",
 )
+_CLOCK_SOURCE, _CLOCK_LIBRARY = Path(__file__).with_name("uml_clock.c"), "usr/lib/uml_clock.so"
 _SHARING = threading.Lock()
 
 
@@ -40,7 +41,7 @@ class UmlGuest(Guest):
     def provide_system() -> Path:
         """The kernel is not in this folder: `provide_kernel` returns it."""
         recipe = (provide_system().name, str(provide_kernel()), *_BUILT_IN, INIT.read_text())
-        return cached("uml", recipe, _build)
+        return cached("uml", (*recipe, _CLOCK_SOURCE.read_text()), _build)
 
     def _command(self, kernel_options: Sequence[str], mac: str) -> list[str]:
         system = self.provide_system()
@@ -83,4 +84,6 @@ def _build(folder: Path) -> None:
     for name in ("modules.order", "modules.builtin.modinfo"):
         (modules / name).touch()
     run_here(["chroot", str(root), "depmod", version])
+    run_here(["gcc", "-O2", "-shared", "-fPIC", "-o", str(root / _CLOCK_LIBRARY), str(_CLOCK_SOURCE)])
+    (root / "etc/ld.so.preload").write_text(f"/{_CLOCK_LIBRARY}\n")
     pack_system(root, folder)
