@@ -12,9 +12,10 @@ from benchmarks.report import Result
 from benchmarks.volumes.costs import measure_idle, measure_pgbench, measure_speed, measure_writes
 from benchmarks.volumes.faults import TRIALS, measure_faults
 from benchmarks.volumes.share import measure_share
+from benchmarks.volumes.stacks import measure_stacks
 from cluster.lab.bare.volume_cluster import volume_cluster
 
-PARTS = ("idle", "speed", "writes", "pgbench", *TRIALS, "share")
+PARTS = ("idle", "speed", "writes", "pgbench", *TRIALS, "stacks", "share")
 
 
 @dataclass(frozen=True)
@@ -45,4 +46,7 @@ async def run_volumes(settings: VolumesSettings) -> list[Result]:
     if trials := [name for name in TRIALS if name in settings.parts]:
         with volume_cluster(3, guests_are_servers=True) as cluster:
             results += await measure_faults(cluster, trials, settings.rounds)
+    if "stacks" in settings.parts:
+        with volume_cluster(3, guests_are_servers=True, public=True) as cluster:
+            results += await measure_stacks(cluster)
     return results

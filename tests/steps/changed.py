@@ -20,7 +20,10 @@ ROOT = Path(__file__).resolve().parents[2]
 _ALL = (*AREAS, *SLOW_AREAS, *SOAK)
 _EVERYTHING = " ".join(step.name for step in _ALL)
 _SOAK = " ".join(step.name for step in SOAK)
-_VOLUMES = "power-cut drbd volume-faults volume-many volume-chaos volume-operations volume-moves reboots qemu"
+_VOLUMES = (
+    "power-cut five-stacks drbd volume-faults volume-many volume-chaos volume-operations volume-moves"
+    " reboots qemu"
+)
 _INSTALLED = "machines hosts upgrade firewalls restore reboots"
 _COMMON = "properties store api controllers nodes network machines"
 
@@ -65,7 +68,7 @@ AREAS_OF: Mapping[str, str] = {
     "h9s/kubelet/containers": "properties nodes formats compose hosts guests",
     "h9s/kubelet/docker": "images nodes formats kubernetes compose hosts guests",
     "h9s/kubelet/eviction": "properties nodes hosts guests",
-    "h9s/kubelet/images": "properties sim images nodes formats network",
+    "h9s/kubelet/images": "properties sim images nodes formats network five-stacks",
     "h9s/kubelet/network": "properties network machines firewalls guests",
     "h9s/kubelet/replication": f"sim soak-seeds {_VOLUMES}",
     "h9s/kubelet/stats": "nodes hosts guests",
@@ -86,7 +89,7 @@ AREAS_OF: Mapping[str, str] = {
     "h9s/restic": "backups restore",
     "h9s/scheduler": "properties sim controllers soak-clusters",
     "h9s/server_names.py": "api machines",
-    "h9s/stacks": "api controllers compose images web",
+    "h9s/stacks": "api controllers compose images web hosts five-stacks",
     "h9s/store": f"properties sim store api formats {_SOAK}",
     "h9s/syntax": "properties api fuzzing",
     "h9s/testing": "properties sim store controllers",
@@ -108,7 +111,7 @@ AREAS_OF: Mapping[str, str] = {
     "cluster/lab/bare": f"benchmarks long-benchmarks guests {_INSTALLED} {_VOLUMES}",
     "cluster/lab/guests": f"guests {_VOLUMES}",
     "cluster/monitoring": "network",
-    "cluster/registry.py": "images",
+    "cluster/registry.py": "images five-stacks",
     "cluster/shared.py": "nodes kubernetes power-cut",
     "cluster/sim": f"sim store {_SOAK}",
     "cluster/slowness.py": "network machines power-cut",

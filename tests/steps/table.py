@@ -306,6 +306,12 @@ SLOW_AREAS = (
     Step(
         "volume-faults", "PostgreSQL under one fault at a time", (_volumes("faults docker_outages"),), _GUESTS
     ),
+    Step(
+        "five-stacks",
+        "a whole installation through a power cut and a reboot of each machine",
+        (_volumes("five_stacks"),),
+        (*_GUESTS, "registry"),
+    ),
     Step("volume-many", "a dozen volumes at once", (_volumes("many"),), _GUESTS),
     Step("volume-chaos", "PostgreSQL under twenty faults in a row", (_volumes("random_faults"),), _GUESTS),
     Step("reboots", "kubectl's drains, and pods that end in order", (_volumes("reboots"),), _GUESTS),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import math
 import socket
 import threading
 from collections.abc import Callable, Iterator
@@ -57,6 +58,7 @@ class CommitRecorder:
         self.commits: list[Commit] = []
         #: Why the latest attempt failed, if one has.
         self.last_failure = ""
+        self._failed_at = -math.inf
         self._client, self._address, self._open_session = client, address, open_session
         self._table = f"commits_{int(_CLOCK.monotonic() * 1e6)}"
 
@@ -72,6 +74,11 @@ class CommitRecorder:
                 stop.set()
                 writing.result()
 
+    @property
+    def is_answering(self) -> bool:
+        """Whether the latest attempt has succeeded."""
+        return bool(self.commits) and self.commits[-1].confirmed > self._failed_at
+
     def await_commits(self, count: int = 1, *, timeout: float = TIMEOUT) -> None:
         """Block until so many more rows are confirmed. Raises TimeoutExpiredError."""
         wanted = len(self.commits) + count
@@ -80,21 +87,20 @@ class CommitRecorder:
 
     def longest_pause(self, begin: float) -> float:
         """Return the longest time without a commit from the monotonic time `begin` until now."""
-        return max(later - earlier for earlier, later in self._pauses(begin))
+        times = [commit.confirmed for commit in self.commits if commit.confirmed > begin]
+        moments = [begin, *times, _CLOCK.monotonic()]
+        return max(later - earlier for earlier, later in itertools.pairwise(moments))
 
     def recovery(self, begin: float) -> float:
-        """Return how many seconds after `begin` the longest pause since then has ended."""
-        return max(self._pauses(begin), key=lambda pause: pause[1] - pause[0])[1] - begin
+        """Return the seconds from `begin` to the first commit after which no attempt has failed."""
+        since = max(begin, self._failed_at)
+        return next((each.confirmed for each in self.commits if each.confirmed > since), math.inf) - begin
 
     def missing_rows(self) -> list[int]:
         """Return the confirmed rows that the application does not have. Raises OSError, ApplicationError."""
         confirmed = {commit.row for commit in self.commits}
         with self._connect(TIMEOUT, TIMEOUT) as session:
             return sorted(confirmed - session.rows(self._table))
-
-    def _pauses(self, begin: float) -> Iterator[tuple[float, float]]:
-        times = [commit.confirmed for commit in self.commits if commit.confirmed > begin]
-        return itertools.pairwise([begin, *times, _CLOCK.monotonic()])
 
     def _write(self, stop: threading.Event, interval: float, answer_seconds: float) -> None:
         # A row without an answer is not tried again.
@@ -110,7 +116,7 @@ class CommitRecorder:
                         self.commits.append(Commit(row, _CLOCK.monotonic()))
                         stop.wait(interval)
             except (OSError, H9sError) as error:
-                self.last_failure = repr(error)
+                self.last_failure, self._failed_at = repr(error), _CLOCK.monotonic()
                 stop.wait(_RETRY_SECONDS)
 
     @contextmanager

@@ -1,0 +1,228 @@
+"""Deploys the stacks on three guests, and takes machines away while clients outside write to them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass
+
+from cluster.lab.bare.commits import CommitRecorder
+from cluster.lab.bare.five_stacks import stacks
+from cluster.lab.bare.five_stacks.containers import ContainerWitness, Run, overlaps
+from cluster.lab.bare.five_stacks.stacks import ENDPOINTS, HOST_FOLDER, Endpoint
+from cluster.lab.bare.volume_cluster import CLIENT, TIMEOUT, VolumeCluster, make_leader
+from cluster.registry import Registry, running_registry
+from h9s._pb.core_pb2 import Node, Pod
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api import conditions
+from h9s.api.components import READY
+from h9s.api.replication import REPLICATED
+from h9s.client.client import Client
+from h9s.client.informer import Informer
+from h9s.clock import SystemClock
+from h9s.concurrency.waiting import wait_until
+
+_CLOCK = SystemClock()
+#: The seconds between two rows. For each one, the web application starts several processes.
+_DATABASE_INTERVAL, _WEB_INTERVAL = 0.2, 2.0
+_SERVICES = 10
+_FIRST_NOTE = "from before the cluster"
+
+
+@dataclass(frozen=True)
+class Outage:
+    """How many seconds after a machine began to go away each service confirmed writes again. `moved`: those
+    that ran on it."""
+
+    recovery: Mapping[Endpoint, float]
+    moved: frozenset[Endpoint]
+
+
+@dataclass(frozen=True)
+class Harm:
+    """What must never happen. The default is none of it."""
+
+    lost_writes: tuple[str, ...] = ()
+    other_versions: tuple[str, ...] = ()
+    ran_twice: tuple[tuple[Run, Run], ...] = ()
+    healthy_nodes_not_ready: tuple[str, ...] = ()
+
+
+class FiveStacks:
+    """The installation on a cluster that is `public`. Its methods raise H9sError."""
+
+    def __init__(self, cluster: VolumeCluster, client: Client) -> None:
+        lab = cluster.lab
+        self.recorders = {
+            each: CommitRecorder(lab.neighbour, (lab.topology.free_address, each.port), each.open_session)
+            for each in ENDPOINTS
+        }
+        self.witness = ContainerWitness(lab)
+        self.nodes = Informer(client, Node)
+        self.pods = Informer(client, Pod, label_selector="h9s.io/stack")
+        self.volumes = Informer(client, ReplicatedVolume)
+        self.nodes.add_handler(self._on_node)
+        self._cluster, self._client = cluster, client
+        #: The machine that may be NotReady, and whether it has been.
+        self._away, self._was_missed = "", False
+        self._not_ready: list[str] = []
+        self._other_versions: list[str] = []
+
+    async def deploy(self, registry: Registry) -> None:
+        """Deploy version 1 of all images, adopt the host folder, and wait until any machine may be lost."""
+        cluster, home = self._cluster, self._cluster.guests[-1]
+        await asyncio.to_thread(_publish, registry, "1")
+        await self._shell(home, f"mkdir {HOST_FOLDER}; echo {_FIRST_NOTE} >{HOST_FOLDER}/first; sync")
+        for name, text in stacks.compose_files(registry.address).items():
+            await asyncio.to_thread(cluster.shell, CLIENT, f"cat >/tmp/{name}.yaml", text=text)
+            await self._howbectl(f"stack deploy -c /tmp/{name}.yaml {name}")
+        await self._howbectl(f"volume move -n notes {HOST_FOLDER} --class replicated")
+        await self.await_whole()
+
+        async def missing() -> str:
+            said = await self._shell(CLIENT, "howbectl plan --any-node 2>&1 || true")
+            return "" if "survives the loss of any" in said and "has pulled" not in said else said
+
+        await wait_until(missing, what="a cluster that outlives any machine", timeout=TIMEOUT, interval=2.0)
+
+    async def move_tags(self, registry: Registry) -> None:
+        """Let the tags mean version 2, in the registry and in every engine."""
+        images = await asyncio.to_thread(_publish, registry, "2")
+        pulls = "; ".join(f"docker pull --quiet {image}" for image in images)
+        await asyncio.gather(*(self._shell(name, f"{pulls}; sync") for name in self._cluster.guests))
+
+    async def make_leader(self, name: str) -> None:
+        """Let this machine lead Raft."""
+        await make_leader(self._client, name)
+
+    async def cut_power(self, name: str) -> Outage:
+        """Cut a machine's power, and bring it back when all services answer."""
+        return await self._without(name, self._cluster.cut_power)
+
+    async def reboot(self, name: str) -> Outage:
+        """Shut a machine down in order, and bring it back when all services answer."""
+        return await self._without(name, self._cluster.lab.power_off)
+
+    async def await_whole(self) -> None:
+        """Wait until all nodes and services are ready, and every volume has two current copies."""
+
+        def missing() -> str:
+            whole = sum(each.status.phase == REPLICATED for each in self.volumes.items())
+            nodes = sum(map(_is_ready, self.nodes.items()))
+            found = (nodes, len(self._running()), whole)
+            wanted = (len(self._cluster.lab.topology.hosts), _SERVICES, stacks.VOLUMES)
+            return "" if found == wanted else f"{wanted} nodes, pods and volumes, not {found}"
+
+        await self._until(missing)
+
+    async def await_writes(self) -> None:
+        """Wait until every service has confirmed a write that began after this call."""
+        wanted = {each: len(recorder.commits) + 2 for each, recorder in self.recorders.items()}
+        await self._until(
+            lambda: "; ".join(
+                f"a write to {each.stack}/{each.service}: {recorder.last_failure}"
+                for each, recorder in self.recorders.items()
+                if len(recorder.commits) < wanted[each] or not recorder.is_answering
+            )
+        )
+
+    async def harm(self) -> Harm:
+        """Return what has gone wrong since the deploy. No machine may be taken away after this."""
+        lost = [
+            f"{each.stack}/{each.service}: {row}"
+            for each, recorder in self.recorders.items()
+            for row in await asyncio.to_thread(recorder.missing_rows)
+        ]
+        if await self._howbectl("exec -n notes deployment/saver -- cat /source/first") != f"{_FIRST_NOTE}\n":
+            lost.append("the first note")
+        self.witness.close()
+        assert len(self.witness.runs) >= _SERVICES, "the engines have not reported their containers"
+        twice = overlaps(self.witness.runs)
+        return Harm(tuple(lost), tuple(self._other_versions), tuple(twice), tuple(self._not_ready))
+
+    async def _without(self, name: str, switch_off: Callable[[str], None]) -> Outage:
+        await self.await_writes()
+        there = {_service_of(pod) for pod in self._running() if pod.spec.node_name == name}
+        self._away, self._was_missed, begin = name, False, _CLOCK.monotonic()
+        await asyncio.to_thread(switch_off, name)
+        self.witness.leave(name)
+        await self.await_writes()
+        moved = frozenset(each for each in ENDPOINTS if (each.stack, each.service) in there)
+        outage = Outage({each: found.recovery(begin) for each, found in self.recorders.items()}, moved)
+
+        def missing() -> str:
+            elsewhere = sum(pod.spec.node_name != name for pod in self._running())
+            return (
+                "" if self._was_missed and elsewhere == _SERVICES else f"all services to run without {name}"
+            )
+
+        await self._until(missing)
+        await asyncio.gather(
+            *(self._check_version(pod) for pod in self._running() if _service_of(pod) in there)
+        )
+        await asyncio.to_thread(self._cluster.power_on, name)
+        self.witness.follow(name)
+        await self.await_whole()
+        self._away = ""
+        return outage
+
+    async def _check_version(self, pod: Pod) -> None:
+        stack, service = _service_of(pod)
+        if (version := await self._howbectl(f"exec -n {stack} {pod.metadata.name} -- cat /version")) != "1":
+            self._other_versions.append(f"{stack}/{service} on {pod.spec.node_name}: {version}")
+
+    def _running(self) -> list[Pod]:
+        pods = self.pods.items()
+        return [pod for pod in pods if _is_ready(pod) and not pod.metadata.HasField("deletion_timestamp")]
+
+    def _on_node(self, old: Node | None, new: Node | None) -> None:
+        if old is not None and new is not None and _is_ready(old) and not _is_ready(new):
+            if new.metadata.name == self._away:
+                self._was_missed = True
+            else:
+                self._not_ready.append(f"{new.metadata.name}, while {self._away or 'no machine'} was away")
+
+    async def _until(self, missing: Callable[[], str]) -> None:
+        async def ask() -> str:
+            return missing()
+
+        await wait_until(ask, what="the five stacks", timeout=TIMEOUT, interval=0.1)
+
+    def _howbectl(self, line: str) -> Awaitable[str]:
+        return asyncio.to_thread(self._cluster.howbectl, *line.split())
+
+    def _shell(self, name: str, script: str) -> Awaitable[str]:
+        return asyncio.to_thread(self._cluster.shell, name, script)
+
+
+@asynccontextmanager
+async def five_stacks(cluster: VolumeCluster) -> AsyncIterator[FiveStacks]:
+    """Yield the installation while its clients write. Its registry has moved all tags, and is then gone."""
+    async with AsyncExitStack() as scope:
+        made = FiveStacks(cluster, await scope.enter_async_context(cluster.open_client()))
+        for informer in (made.nodes, made.pods, made.volumes):
+            scope.callback(asyncio.create_task(informer.run()).cancel)
+        scope.callback(made.witness.close)
+        for name in cluster.guests:
+            made.witness.follow(name)
+        with running_registry(cluster.lab.topology.host_link_address) as registry:
+            await asyncio.to_thread(registry.allow_on, cluster.lab)
+            await made.deploy(registry)
+            await made.move_tags(registry)
+        for each, recorder in made.recorders.items():
+            scope.enter_context(recorder.recording(_DATABASE_INTERVAL if each.is_database else _WEB_INTERVAL))
+        yield made
+
+
+def _publish(registry: Registry, version: str) -> list[str]:
+    files = {"version": version.encode(), "application": stacks.APPLICATION.encode()}
+    return [registry.publish(name, source, files=files) for name, source in stacks.IMAGES.items()]
+
+
+def _is_ready(obj: Node | Pod) -> bool:
+    return conditions.is_true(obj.status.conditions, READY)
+
+
+def _service_of(pod: Pod) -> tuple[str, str]:
+    return pod.metadata.namespace, pod.spec.containers[0].name
