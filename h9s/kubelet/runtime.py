@@ -196,8 +196,6 @@ class ContainerConfig:
     sandbox_id: str
     image: str
     image_id: str
-    #: See `Image`.
-    by_id: bool = False
     #: Empty: the image's ENTRYPOINT, and its CMD where `args` is empty too.
     command: tuple[str, ...] = ()
     args: tuple[str, ...] = ()
@@ -218,6 +216,8 @@ class ContainerConfig:
     security: Security = field(default_factory=Security)
     #: As the image has it; see `Image`.
     image_user: str = ""
+    #: See `Image`.
+    by_id: bool = False
     host_pid: bool = False
     host_ipc: bool = False
     #: Its processes and those of the pod's other containers see each other.

@@ -35,11 +35,9 @@ async def test_a_restored_copy_reaches_its_original_only_if_told(project, docker
     site.namespace = name
     (tmp_path / "pw").write_text(PASSWORD)
 
-    def reaches(host: str) -> bool:
-        return (
-            site.run(f"exec -n {copy} deployment/db -- timeout 2 wget -qO- http://{host}/passwd").exit_code
-            == 0
-        )
+    def reaches(host):
+        done = site.run(f"exec -n {copy} deployment/db -- timeout 2 wget -qO- http://{host}/passwd")
+        return done.exit_code == 0
 
     def rehearse() -> None:
         site.ok("apply -f -", stdin=OPEN_POLICY)

@@ -42,7 +42,7 @@ class Project:
     async def up(self, *options: str, **services: str) -> str:
         done = await self.deploy(*options, **services)
         assert done.code == 0, done.out + done.err
-        return done.err
+        return str(done.err)
 
     async def shell(self, service: str, script: str) -> str:
         return await self.howbectl.ok(
@@ -141,7 +141,7 @@ async def test_a_second_push_names_what_stays_or_replaces_it(project, tmp_path):
     async def volume(*words: object) -> str:
         done = await project.howbectl.run("volume", *map(str, words), "-n", project.name)
         assert done.code == 0, done.err
-        return done.err
+        return str(done.err)
 
     assert "does not have: db-wal." in await volume("push", "folder-data", data)
     await volume("pull", "folder-data", tmp_path / "out")
@@ -152,6 +152,6 @@ async def test_a_second_push_names_what_stays_or_replaces_it(project, tmp_path):
 
     async def seen() -> bool:
         command = "exec", "-n", project.name, "deployment/app", "--", "sh", "-c", "ls -A /data; cat /data/db"
-        return (await project.howbectl.run(*command)).out.split() == ["db", "friday"]
+        return str((await project.howbectl.run(*command)).out).split() == ["db", "friday"]
 
     await until(seen)

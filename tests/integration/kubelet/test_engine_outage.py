@@ -43,7 +43,8 @@ def checked_pod(name: str) -> core_pb2.Pod:
 
 def add_checked_image(client: docker.APIClient) -> None:
     container = client.create_container(IMAGE, ["true"])
-    client.commit(container, *CHECKED.split(":"), changes="HEALTHCHECK CMD sleep 1")
+    repository, tag = CHECKED.split(":")
+    client.commit(container, repository, tag, changes="HEALTHCHECK CMD sleep 1")
     client.remove_container(container)
 
 

@@ -58,7 +58,7 @@ def _shop(cluster) -> None:
 
 
 def test_why_names_a_volume_that_ran_full_and_a_stated_size_helps(cluster):
-    def why(*subject: str) -> str:
+    def why(*subject):
         return cluster.shell(SERVER, f"howbectl -n shop why {' '.join(subject)} || true")
 
     said = in_pod(cluster, "sync; fallocate -l 1500M /media/big 2>&1 || rm /media/big")

@@ -29,8 +29,9 @@ from h9s.conventions import restored_data
 from h9s.errors import RefusedError
 from tests.unit.backups.test_inventory import State, claim, node, pod
 
-API = Endpoints(subsets=[{"addresses": [{"ip": "192.0.2.1"}], "ports": [{"port": 6443}]}])
-OWN = {"podSelector": {}}
+API = Endpoints()
+API.subsets.add(addresses=[{"ip": "192.0.2.1"}], ports=[{"port": 6443}])
+OWN: dict[str, object] = {"podSelector": {}}
 
 
 def manifest(kind: str, name: str, body: str):

@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+from typing import Any, cast
+
 import pytest
 
 from h9s.api import backups
 from h9s.api.stacks import STACK_LABEL
 from h9s.backups.inventory import Inventory
 from tests.unit.backups.test_inventory import State, claim, pod
+
+
+def inventory(*objects):
+    return Inventory(cast("Any", State(*objects)))
 
 
 def notes(wish: str, *mounts: str, key: str = backups.INCLUDED_VOLUMES[0]):
@@ -29,7 +35,7 @@ def notes(wish: str, *mounts: str, key: str = backups.INCLUDED_VOLUMES[0]):
 @pytest.mark.parametrize("wish", ["/srv/notes", "/data", " /srv//notes/ ,"])
 @pytest.mark.parametrize("above", [[], ["/srv/themes:/themes"]])
 def test_a_path_means_the_same_when_a_mount_is_added(wish, above):
-    found = Inventory(State(notes(wish, *above, "/srv/notes:/data")))
+    found = inventory(notes(wish, *above, "/srv/notes:/data"))
     assert ([part.source.host_path.path for part in found.parts], found.warnings) == (["/srv/notes"], [])
 
 
@@ -37,17 +43,17 @@ def test_a_path_means_the_same_when_a_mount_is_added(wish, above):
     ("mount", "advice"), [("/srv/notes:/data", "/srv/notes"), (":/data", "/data"), ("/a,b:/data", "/data")]
 )
 def test_the_advice_names_a_path_that_works(mount, advice):
-    assert f"backup-volumes={advice} includes it" in Inventory(State(notes("", mount))).not_covered[0]
-    assert len(Inventory(State(notes(advice, mount))).parts) == 1
+    assert f"backup-volumes={advice} includes it" in inventory(notes("", mount)).not_covered[0]
+    assert len(inventory(notes(advice, mount)).parts) == 1
 
 
 def test_a_position_still_acts_and_gets_a_warning():
-    found = Inventory(State(notes("volume-0,/srv/typo", "/srv/themes:/themes", "/srv/notes:/data")))
+    found = inventory(notes("volume-0,/srv/typo", "/srv/themes:/themes", "/srv/notes:/data"))
     assert [part.source.host_path.path for part in found.parts] == ["/srv/themes"]
     assert "has no volume '/srv/typo'" in found.warnings[0]
     assert "It now means /srv/themes" in found.warnings[1]
 
 
 def test_a_claim_is_included_and_excluded_by_its_path():
-    assert Inventory(State(*claim("nas", nfs=True), notes("/data", "nas:/data"))).parts
-    assert not Inventory(State(*claim("a"), notes("/data", "a:/data", key=backups.EXCLUDED_VOLUMES))).parts
+    assert inventory(*claim("nas", nfs=True), notes("/data", "nas:/data")).parts
+    assert not inventory(*claim("a"), notes("/data", "a:/data", key=backups.EXCLUDED_VOLUMES)).parts

@@ -70,7 +70,11 @@ def test_it_shows_what_could_be_lost_asks_and_promotes_both_kinds_of_survivor(cl
     assert "well" not in declined.stderr
     assert not any(forced for _, forced in states(cluster, "a b old well"))
 
-    cluster.while_watched(lambda: [mount(cluster, name) for name in ("a", "b", "old")])
+    def mount_all():
+        for name in ("a", "b", "old"):
+            mount(cluster, name)
+
+    cluster.while_watched(mount_all)
     done = howbectl(COMMAND, stdin="y\n")
     assert (done.exit_code, done.stdout.count("promoted on n2")) == (0, 3)
     assert states(cluster, "a b old well") == [("n2", True)] * 3 + [("n2", False)]

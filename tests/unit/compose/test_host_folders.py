@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from types import SimpleNamespace
+from typing import Any, cast
 
 import pytest
 
@@ -66,7 +67,7 @@ class Cluster:
     async def deploy(self, *, may_lose=False, **services):
         """The node of each folder."""
         folders = HostFolders(Stack("s", "s"), _converted(services), self.members, self.pods, ())
-        self.ties = await folders.tie(self, may_lose=may_lose)
+        self.ties = await folders.tie(cast("Any", self), may_lose=may_lose)
         self.members, self.warnings = folders.manifests, "\n".join(self.ties.warnings)
         for step in self.ties.steps:
             self.claims[step.message.metadata.name] = step.message

@@ -98,4 +98,5 @@ def test_a_deploy_enlarges_a_claim_and_never_shrinks_it(stated, requested, capac
     present = Present([claim if is_claim(each) else None for each in wanted], [claim], [])
     plan = plan_deploy(Stack("shop", "shop"), wanted, present, inactive=(), prune=False, now=0)
     (planned,) = filter(is_claim, (step.message for step in plan.steps))
+    assert isinstance(planned, PersistentVolumeClaim)
     assert planned.spec.resources.requests["storage"] == expected

@@ -117,7 +117,8 @@ async def test_the_pods_of_a_large_workload_are_not_read_anew_for_each_that_chan
     another.spec.node_name = first
     world.put(another)
     decision = await world.controller.decide(image_pins.Workload("default", "Deployment", "db"))
-    assert (decision.operations, decision.requeue_after) == ((), pytest.approx(1, abs=0.1))
+    assert not decision.operations
+    assert decision.requeue_after == pytest.approx(1, abs=0.1)
     world.now += 2
     assert await world.standby() == sorted({"n1", "n2"} - {first})
 

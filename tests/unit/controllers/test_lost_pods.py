@@ -66,7 +66,8 @@ def test_a_pod_that_stays_is_told_only_if_its_howbelet_will_take_that_back(featu
     node.status.declared_features.extend(features)
     decision = decide(make_observed(node=node, pods=(pod,), staying=frozenset({pod.metadata.uid})))
     assert not deleted(decision)
-    assert [from_any(each.object).status.reason for each in decision.operations[1:]] == reasons
+    written = [core_pb2.Pod.FromString(each.object.value) for each in decision.operations[1:]]
+    assert [each.status.reason for each in written] == reasons
 
 
 @pytest.mark.parametrize(("apart", "evicted"), [("", []), ("db=n1", []), ("db=", ["db-0"])])

@@ -189,7 +189,7 @@ class Harness:
     def cache(self) -> Cache:
         return self.cluster.cache
 
-    def put(self, *objects: core_pb2.Node | core_pb2.Pod) -> None:
+    def put(self, *objects):
         for obj in objects:
             self.cache.of(type(obj)).apply((obj.metadata.namespace, obj.metadata.name), obj)
 

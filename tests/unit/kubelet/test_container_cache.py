@@ -7,7 +7,7 @@ import pytest
 from h9s.clock import SystemClock
 from h9s.kubelet.docker.container_cache import ContainerCache
 from h9s.kubelet.docker.images import Images
-from h9s.kubelet.pods.observed import PodIdentity, State
+from h9s.kubelet.pods.observed import ObservedContainer, PodIdentity, State
 from h9s.kubelet.runtime import (
     ContainerConfig,
     GoneError,
@@ -270,4 +270,6 @@ async def test_a_container_that_failed_its_checks_before_containerd_left_is_unhe
         "Log": [*[failed] * 3, timed_out],
     }
     node.engine.inspect, node.engine.misses_containerd = lambda _: inspected, True
-    assert (await inspections_of(node).inspect(container)).found.health == "unhealthy"
+    found = (await inspections_of(node).inspect(container)).found
+    assert isinstance(found, ObservedContainer)
+    assert found.health == "unhealthy"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from types import SimpleNamespace
+from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
@@ -42,7 +43,7 @@ async def run_probed(node, field, *, by_command=False):
     probe.period_seconds = probe.failure_threshold = 1
     (probe.exec if by_command else probe.tcp_socket).SetInParent()
     node.put(make_pod(container))
-    await until(lambda: pods.is_ready(node.pod("web")), seconds=3)
+    await until(lambda: is_ready(node), seconds=3)
 
 
 def hinder(node, how):
@@ -71,8 +72,12 @@ def hinder(node, how):
     return end
 
 
+def is_ready(node):
+    return pods.is_ready(node.pod("web"))
+
+
 def reason(node):
-    return conditions.get(node.pod("web").status.conditions, "Ready").reason
+    return next(each.reason for each in node.pod("web").status.conditions if each.type == "Ready")
 
 
 @pytest.mark.parametrize("how", ["stopped", "frozen", "busy"])
@@ -83,14 +88,14 @@ async def test_network_probes_decide_without_the_runtime(tmp_path, monkeypatch, 
         await run_probed(node, "readiness_probe")
         end = hinder(node, how)
         await asyncio.sleep(60)
-        assert (pods.is_ready(node.pod("web")), node.api.last_heartbeats) == (True, [])
+        assert (is_ready(node), node.api.last_heartbeats) == (True, [])
         told = conditions.get(node.node().status.conditions, RUNTIME_READY)
-        assert told is None if how == "busy" else told.status == "False"
+        assert (told.status if told else None) == (None if how == "busy" else "False")
         probes.are_failing = True
-        await until(lambda: not pods.is_ready(node.pod("web")), seconds=6)
+        await until(lambda: not is_ready(node), seconds=6)
         await until(lambda: reason(node) == RUNTIME_UNAVAILABLE, seconds=20)
         probes.are_failing = False
-        await until(lambda: pods.is_ready(node.pod("web")), seconds=3)
+        await until(lambda: is_ready(node), seconds=3)
         end()
         await asyncio.sleep(15)
         assert node.running() == {"main-uid-1-0"}
@@ -132,9 +137,9 @@ async def test_a_howbelet_that_starts_without_the_runtime_probes_the_pods(tmp_pa
         await node.start()
         hinder(node, "stopped")
         await asyncio.sleep(60)
-        assert (pods.is_ready(node.pod("web")), node.api.last_heartbeats) == (True, [("n1", "stopping")])
+        assert (is_ready(node), node.api.last_heartbeats) == (True, [("n1", "stopping")])
         probes.are_failing = True
-        await until(lambda: not pods.is_ready(node.pod("web")), seconds=3)
+        await until(lambda: not is_ready(node), seconds=3)
 
 
 @virtual
@@ -165,7 +170,10 @@ async def test_a_command_has_not_timed_out_if_the_engine_froze_under_it(seconds,
     probe = probes_pb2.Probe(exec=probes_pb2.ExecAction(command=["true"]))
     with pytest.raises(error):
         await run_probe(
-            runtime, Target(container=None, container_id="c", address=""), probe, timeout_seconds=4
+            runtime,
+            Target(container=core_pb2.Container(), container_id="c", address=""),
+            probe,
+            timeout_seconds=4,
         )
 
 
@@ -185,14 +193,16 @@ def docker_engine(monkeypatch, *walks):
     """Also returns the walks through the processes that are left."""
     left = [[Process(pid, 1, "a") for pid in pids] for pids in walks]
     monkeypatch.setattr(engine, "find_processes", lambda *_, **__: left.pop(0))
-    made = engine.DockerEngine(None, None, reconnect=None, memory_file=None, connects_pods=False)
+    unused: Any = None
+    made = engine.DockerEngine(unused, unused, reconnect=unused, memory_file=None, connects_pods=False)
     made.sees_processes = True
     return made, left
 
 
 async def test_all_pods_share_one_walk_through_the_processes(monkeypatch):
     made, left = docker_engine(monkeypatch, [10])
-    assert await asyncio.gather(made.ended(["a"]), made.ended(["b"]), made.ended([])) == [set(), {"b"}, set()]
+    ended = await asyncio.gather(*map(made.ended, (["a"], ["b"], [])))
+    assert ended == [set(), {"b"}, set()]
     assert not left
 
 

@@ -187,8 +187,8 @@ def test_a_volume_that_fills_up_does_not_wait_for_its_resync(connection):
 
 def test_growth_that_keeps_failing_lets_the_resync_end():
     record, device = filling_up(), Device("SyncSource", True, "UpToDate", "Inconsistent")
-    seen, clock = observed(record, "a", device), SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
-    clock.wall = clock.monotonic
+    seen, clock = observed(record, "a", device), SimpleNamespace(now=0.0)
+    clock.wall = clock.monotonic = lambda: clock.now
     copy = SimpleNamespace(attachment=seen.attachment, files=seen.files, stack=SimpleNamespace(resource="v"))
     copy.damage, copy.is_mounted, copy.needs_repair = "", True, False
     worker = VolumeWorker(cast("Any", copy), node="a", clock=cast("Any", clock))
@@ -217,7 +217,8 @@ def test_only_its_own_pause_counts_for_a_device(flags, is_paused):
 
 
 def test_pods_that_wait_slow_it_down_and_a_slow_cluster_more(tmp_path: Path):
-    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+    clock = SimpleNamespace(now=0.0)
+    clock.monotonic = lambda: clock.now
     strain = Strain(cast("Any", clock), tmp_path)
     assert strain.slowdown() == 0
     for percent, slowdown in ((12, 0), (100, 2)):
