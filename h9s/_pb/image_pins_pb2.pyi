@@ -57,6 +57,8 @@ class ImagePinSpec(_message.Message):
     POD_NAME_FIELD_NUMBER: _builtins.int
     CONFIG_CHANGE_FIELD_NUMBER: _builtins.int
     IMAGES_FIELD_NUMBER: _builtins.int
+    RESTARTED_AT_FIELD_NUMBER: _builtins.int
+    TEMPLATE_CHECKSUM_FIELD_NUMBER: _builtins.int
     STANDBY_NODES_FIELD_NUMBER: _builtins.int
     RECENT_NODES_FIELD_NUMBER: _builtins.int
     PULL_SECRETS_FIELD_NUMBER: _builtins.int
@@ -68,6 +70,10 @@ class ImagePinSpec(_message.Message):
     """The pod for which a node has last written. That node may write only about that pod's images."""
     config_change: _builtins.str
     """The annotation h9s.io/config-change of the revision."""
+    restarted_at: _builtins.str
+    """The annotation kubectl.kubernetes.io/restartedAt of the revision."""
+    template_checksum: _builtins.str
+    """A checksum of the revision without those two annotations, which Helm's rollback leaves as they are."""
     restored: _builtins.bool
     """It comes from a backup, and the workload has had no pod since."""
     @_builtins.property
@@ -99,6 +105,8 @@ class ImagePinSpec(_message.Message):
         pod_name: _builtins.str = ...,
         config_change: _builtins.str = ...,
         images: _abc.Iterable[Global___PinnedImage] | None = ...,
+        restarted_at: _builtins.str = ...,
+        template_checksum: _builtins.str = ...,
         standby_nodes: _abc.Iterable[_builtins.str] | None = ...,
         recent_nodes: _abc.Iterable[_builtins.str] | None = ...,
         pull_secrets: _abc.Iterable[_builtins.str] | None = ...,
@@ -107,7 +115,7 @@ class ImagePinSpec(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["idle_since", b"idle_since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config_change", b"config_change", "idle_since", b"idle_since", "images", b"images", "pod_name", b"pod_name", "pull_secrets", b"pull_secrets", "recent_nodes", b"recent_nodes", "restored", b"restored", "standby_nodes", b"standby_nodes", "workload_kind", b"workload_kind", "workload_name", b"workload_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config_change", b"config_change", "idle_since", b"idle_since", "images", b"images", "pod_name", b"pod_name", "pull_secrets", b"pull_secrets", "recent_nodes", b"recent_nodes", "restarted_at", b"restarted_at", "restored", b"restored", "standby_nodes", b"standby_nodes", "template_checksum", b"template_checksum", "workload_kind", b"workload_kind", "workload_name", b"workload_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -123,6 +131,7 @@ class PinnedImage(_message.Message):
     LOADED_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     PLATFORMS_FIELD_NUMBER: _builtins.int
+    ANY_BUILD_FIELD_NUMBER: _builtins.int
     image: _builtins.str
     """As the pods name it: postgres:16"""
     pull_policy: _builtins.str
@@ -132,6 +141,8 @@ class PinnedImage(_message.Message):
     loaded: _builtins.bool
     """It was a LoadedImage."""
     size_bytes: _builtins.int
+    any_build: _builtins.bool
+    """The pods take whichever image has this name on their node."""
     @_builtins.property
     def platforms(self) -> _containers.RepeatedCompositeFieldContainer[Global___PinnedPlatform]: ...
     def __init__(
@@ -143,10 +154,11 @@ class PinnedImage(_message.Message):
         loaded: _builtins.bool = ...,
         size_bytes: _builtins.int = ...,
         platforms: _abc.Iterable[Global___PinnedPlatform] | None = ...,
+        any_build: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "image", b"image", "loaded", b"loaded", "platforms", b"platforms", "pull_policy", b"pull_policy", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["any_build", b"any_build", "digest", b"digest", "image", b"image", "loaded", b"loaded", "platforms", b"platforms", "pull_policy", b"pull_policy", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -17,6 +17,9 @@ CLAIM, FOLDER, IMAGE = "Claim", "Folder", "Image"
 REPLACE, KEEP = "Replace", "Keep"
 #: Among what a copy may reach: it is not kept from anything.
 REACH_ALL = "all"
+#: Of a NetworkPolicy, as that of a restored copy: with `"true"`, the egress rules of its pods also hold for
+#: connections to their own machine, except to port 53.
+GUARD_MACHINE = "h9s.io/guard-machine"
 #: How the step of a copy's plan begins that says what it reaches. Earlier versions have none, and no limits.
 REACHES = "the copy reaches"
 #: The schedule of a target that has none.

@@ -6,9 +6,10 @@ and nothing is added to what users write.
 
 from __future__ import annotations
 
+import copy
 import hashlib
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from h9s._pb import core_pb2
@@ -28,6 +29,12 @@ ALWAYS, NEVER = "Always", "Never"
 #: A CronJob names its Jobs after the minute for which they are due.
 _SCHEDULED = re.compile(r"(.+)-([0-9]{8})")
 _LATEST_START_MINUTES = 366 * 24 * 60
+_RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
+#: The labels and annotations that a restart changes, or that differ between the pods of a revision.
+_NOT_OF_TEMPLATE = frozenset(
+    {_RESTARTED_AT, CONFIG_CHANGE, "pod-template-hash", "controller-revision-hash"}
+    | {"statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index"}
+)
 
 
 class Workload(NamedTuple):
@@ -87,6 +94,22 @@ def _programs(pod: core_pb2.Pod) -> str:
     return _checksum(*parts)
 
 
+def _template(pod: core_pb2.Pod) -> str:
+    """A checksum of what the pod has from its template, without the parts that controllers fill in."""
+    spec, metadata = copy.deepcopy(pod.spec), pod.metadata
+    spec.node_name = spec.hostname = ""
+    spec.ClearField("affinity")
+    del spec.volumes[:], spec.scheduling_gates[:]
+    for each in (*spec.init_containers, *spec.containers):
+        del each.volume_mounts[:]
+    marks = sorted((*metadata.labels.items(), *metadata.annotations.items()))
+    return _checksum(
+        spec.SerializeToString(deterministic=True).hex(),
+        *(f"{key}={value}" for key, value in marks if key not in _NOT_OF_TEMPLATE),
+        *(name for each in pod.spec.volumes if (name := each.config_map.name or each.secret.secret_name)),
+    )
+
+
 def _checksum(*parts: str) -> str:
     return hashlib.sha256("\0".join(parts).encode(errors="replace")).hexdigest()[:12]
 
@@ -103,7 +126,30 @@ def new_pin(pod: core_pb2.Pod) -> ImagePin:
         pin.metadata.labels[STACK_LABEL] = pod.metadata.labels[STACK_LABEL]
     pin.spec.workload_kind, pin.spec.workload_name = workload.kind, workload.name
     pin.spec.config_change = pod.metadata.annotations.get(CONFIG_CHANGE, "")
+    pin.spec.restarted_at = pod.metadata.annotations.get(_RESTARTED_AT, "")
+    pin.spec.template_checksum = _template(pod)
     return pin
+
+
+def inherits_from(new: ImagePin, others: Sequence[ImagePin]) -> ImagePin | None:
+    """The pin whose images a new one takes over. `others`: those of its workload, the latest first.
+
+    That is the latest if nobody has asked for the new revision: a restore has changed the template, or a
+    changed ConfigMap or Secret. After a rollback that has kept the marks of restarts, it is the one that last
+    had this template.
+    """
+    own, last = new.spec, others[0].spec
+    if last.restored or own.config_change not in ("", last.config_change):
+        return others[0]
+    same = next((each for each in others if each.spec.template_checksum == own.template_checksum), None)
+    if same is None or same is others[0] or own.restarted_at != last.restarted_at:
+        return None
+    # With the same marks, the two revisions differ in something that the checksum leaves out.
+    has_same_marks = (same.spec.restarted_at, same.spec.config_change) == (
+        own.restarted_at,
+        own.config_change,
+    )
+    return None if has_same_marks else same
 
 
 def is_for(entry: PinnedImage, container: core_pb2.Container) -> bool:

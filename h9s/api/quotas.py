@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Mapping
 from fractions import Fraction
 
 from h9s._pb import config_pb2, core_pb2, services_pb2, volumes_pb2
-from h9s.api import conditions, pods, resize, storage
+from h9s.api import conditions, host_folders, pods, resize, storage
 from h9s.api.kinds import KINDS, ApiObject, Kind, is_custom_group, kind_of
 from h9s.api.pods import resource_limits, resource_requests
 from h9s.syntax import names, quantity
@@ -49,6 +49,8 @@ _COUNTS = frozenset({"pods", "services.loadbalancers", "services.nodeports", *_B
 
 def usage(message: ApiObject) -> ResourceList:
     """How much the object uses of every resource that quotas may limit."""
+    if is_free(message):
+        return {}
     kind = kind_of(message)
     used: ResourceList = {count_resource(kind): Fraction(1)}
     if kind.plural in _BY_PLURAL and not kind.group:
@@ -60,6 +62,11 @@ def usage(message: ApiObject) -> ResourceList:
     elif isinstance(message, services_pb2.Service):
         used |= _usage_of_service(message)
     return {name: _in_billionths(amount) for name, amount in used.items() if amount}
+
+
+def is_free(message: ApiObject | None) -> bool:
+    """Whether it is the claim of a folder that is not adopted, which uses none of the cluster's storage."""
+    return isinstance(message, volumes_pb2.PersistentVolumeClaim) and host_folders.is_tie(message)
 
 
 def charged(quota: config_pb2.ResourceQuota, message: ApiObject | None) -> ResourceList:

@@ -10,17 +10,17 @@ from __future__ import annotations
 import base64
 import ipaddress
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Any
 
 from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Node, Pod, PodSpec
-from h9s._pb.networking_pb2 import Ingress, NetworkPolicy, NetworkPolicyPeer
-from h9s._pb.services_pb2 import Endpoints, Service
+from h9s._pb.networking_pb2 import NetworkPolicy, NetworkPolicyPeer
+from h9s._pb.services_pb2 import Endpoints
 from h9s._pb.volumes_pb2 import Volume
 from h9s.api import backups, conditions, pods, storage
-from h9s.api.components import SERVICE_PROXY_READY
+from h9s.api.components import RUNTIME_READY, SERVICE_PROXY_READY
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.manifests.codec import to_dict
 from h9s.api.objects import object_name
@@ -29,7 +29,6 @@ from h9s.backups.records import at_most
 from h9s.conventions.stack_volumes import may_hold_data
 from h9s.errors import RefusedError
 from h9s.stacks.members import plain_name, stack_of
-from h9s.stacks.ports import published_ports
 
 _POLICY = "h9s-copy"
 _NAMESPACE_LABEL = "kubernetes.io/metadata.name"
@@ -62,6 +61,7 @@ def policy_of(spec: BackupRestoreSpec, api: Endpoints) -> NetworkPolicy:
     only in its own namespace."""
     policy = NetworkPolicy()
     policy.metadata.name, policy.metadata.namespace = policy_name(spec), spec.copy_to
+    policy.metadata.annotations[backups.GUARD_MACHINE] = "true"
     policy.spec.policy_types.append("Egress")
     policy.spec.pod_selector.SetInParent()
     policy.spec.pod_selector.match_labels.update({STACK_LABEL: spec.stack} if spec.stack else {})
@@ -138,9 +138,9 @@ def summary(spec: BackupRestoreSpec) -> str:
     return f"{backups.REACHES} only itself{more}, the DNS and the API; {cure}"
 
 
-def gaps(nodes: Iterable[Node], others: Iterable[NetworkPolicy], original: Sequence[ApiObject]) -> list[str]:
+def gaps(nodes: Collection[Node], others: Iterable[NetworkPolicy]) -> list[str]:
     """Warnings about the ways around the copy's policy. `others`: the policies in its namespace that the
-    restore does not write. `original`: the Ingresses, Services and pods of the original."""
+    restore does not write."""
     unprotected = [
         node.metadata.name
         for node in nodes
@@ -154,17 +154,14 @@ def gaps(nodes: Iterable[Node], others: Iterable[NetworkPolicy], original: Seque
         "these policies of the copy's namespace may let it reach more": [
             each.metadata.name for each in others if _leads_out(each) and not is_policy(each)
         ],
-        "a pod always reaches its own machine, where the original may answer through": [
-            object_name(each) for each in original if _answers_on_machines(each)
+        # A machine's proxy has the version of its howbelet, and that feature came with `GUARD_MACHINE`.
+        "its pods still reach their own machine, and the original through it, on nodes with an older h9s": [
+            each.metadata.name
+            for each in nodes
+            if each.status.node_info.kubelet_version and RUNTIME_READY not in each.status.declared_features
         ],
     }
     return [f"warning: {text}: {_some(names)}" for text, names in found.items() if names]
-
-
-def _answers_on_machines(obj: ApiObject) -> bool:
-    if isinstance(obj, Pod):
-        return obj.spec.host_network or any(port.host_port for it in obj.spec.containers for port in it.ports)
-    return isinstance(obj, Ingress) or (isinstance(obj, Service) and bool(published_ports(obj)))
 
 
 def ties(new: ApiObject, specs: Iterable[PodSpec], namespace: str) -> Iterator[str]:

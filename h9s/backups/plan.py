@@ -18,7 +18,7 @@ from h9s._pb.config_pb2 import Secret, ServiceAccount
 from h9s._pb.core_pb2 import Namespace, Node, Pod
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.images_pb2 import LoadedImage
-from h9s._pb.networking_pb2 import Ingress, NetworkPolicy
+from h9s._pb.networking_pb2 import NetworkPolicy
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.services_pb2 import Endpoints, Service
 from h9s._pb.snapshots_pb2 import ClaimRestore
@@ -181,9 +181,7 @@ class Plan:
         staying = (
             it for it in present.policies if spec.existing == backups.KEEP or it.metadata.name not in copied
         )
-        original: list[ApiObject] = [*self._state.of(Ingress), *self._state.of(Service), *self._state.of(Pod)]
-        original = [it for it in original if it.metadata.namespace == spec.namespace]
-        self._warnings += isolation.gaps(present.nodes.values(), staying, original)
+        self._warnings += isolation.gaps(present.nodes.values(), staying)
 
     def _mixtures(self, saved_pods: Sequence[Pod]) -> Iterator[str]:
         """Name the data that stays as it is: that of the same pods, and the claims of a whole namespace."""

@@ -102,6 +102,10 @@ class _Reader:
     async def list(self, cls: ClassOrKind[M], namespace: str = "", **_: Any) -> Listing[Any]:
         return Listing(self._copy.read(cls, namespace), self._copy.view.revision)
 
+    async def commit(self, operations: Sequence[api_pb2.Operation], *, dry_run: bool) -> None:
+        assert dry_run, "a controller writes through its decision"
+        self._copy.try_out(operations)
+
     async def cluster_status(self) -> cluster_pb2.ClusterStatusResponse:
         return cluster_pb2.ClusterStatusResponse(feature_level=ALL_KINDS_LEVEL)
 
@@ -159,12 +163,16 @@ class ClusterCopy:
 
     def commit(self, operations: Sequence[api_pb2.Operation]) -> None:
         """As an apiserver does. Raises H9sError."""
-        written = self._admit(operations, self.view, now_timestamp(self.clock))
+        written = self.try_out(operations)
         self._write((each.key, each.value if each.HasField("value") else None) for each in written)
+
+    def try_out(self, operations: Sequence[api_pb2.Operation]) -> Iterable[log_pb2.Mutation]:
+        """What a commit would write. Raises H9sError."""
+        return self._admit(operations, self.view, now_timestamp(self.clock))
 
     def admitted(self, pod: Pod) -> Pod:
         """The pod as it would be created. Raises H9sError."""
-        written = self._admit([create(pod)], self.view, now_timestamp(self.clock))
+        written = self.try_out([create(pod)])
         return Pod.FromString(
             next(each.value for each in written if each.key.startswith(kind_of(Pod).key_prefix))
         )

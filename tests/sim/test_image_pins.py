@@ -265,6 +265,37 @@ def test_only_a_deliberate_change_looks_the_tag_up_and_a_rollback_gets_the_old_i
         assert not world.cluster.objects(ImagePin) + world.cluster.objects(StandbyImageSet)
 
 
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet"])
+@pytest.mark.parametrize("mark", ["kubectl.kubernetes.io/restartedAt", CONFIG_CHANGE])
+def test_a_rollback_that_keeps_the_mark_of_a_restart_gets_the_old_image(play, kind, mark):
+    made = app(kind=kind)
+
+    @play
+    async def _(world):
+        await world.run(made)
+        world.registry.version = 2
+        await world.annotate(made, chart="2")
+        await world.annotate(made, chart="2", **{mark: "now"})
+        assert world.versions() == [2]
+        world.registry.version = 3
+        await world.annotate(made, **{mark: "now"})
+        assert world.versions() == [1]
+        await world.annotate(made, chart="3", **{mark: "now"})
+        assert world.versions() == [3]
+
+
+@pytest.mark.parametrize("in_stack", [False, True])
+def test_a_standby_node_s_own_build_does_for_a_workload_that_keeps_no_version(play, in_stack):
+    @play
+    async def _(world):
+        world.registry.state = "off"
+        for version, engine in enumerate(world.engines.values(), 1):
+            engine.add(version)
+        await world.run(app(in_stack=in_stack))
+        assert world.standby()
+        assert ("StandbyImageMissing" in await world.warnings()) == in_stack
+
+
 def test_a_deploy_does_not_take_a_missing_or_stale_tag_for_a_new_image(play):
     @play
     async def _(world):

@@ -89,9 +89,10 @@ _BACKUPS = """\
 - In a new cluster, only the pods that the backup had follow their host paths. Give such workloads a
   `nodeSelector`. The same path of two old nodes needs two new ones. A DaemonSet's folders need nodes of the
   old names, or as many as before.
-- A copy is kept from its original only on nodes that enforce network policies. Its pods still reach their own
-  machine, with the Ingresses there, and operators in other namespaces act on its custom objects. Its own
-  policies lose what they allowed outside it. Where other pods run in its namespace, it needs `--reach all`.
+- A copy is kept from its original only on nodes that enforce network policies. Of its own machine it reaches
+  only port 53 and the API, once that machine is upgraded. Operators in other namespaces act on its custom
+  objects. Its own policies lose what they allowed outside it. Where other pods run in its namespace, it needs
+  `--reach all`.
 - The cluster of `h9s up` does all this only while `h9s run-backups` runs.
 """
 _SNAPSHOTS = """\

@@ -99,7 +99,9 @@ def claim_update_errors(
     expected = volumes_pb2.PersistentVolumeClaimSpec()
     expected.CopyFrom(old.spec)
     restored = new.metadata.annotations.get(RESTORED_VOLUME)
-    if not old.spec.volume_name or (restored and restored == new.spec.volume_name):
+    # An older controller would give a folder's claim an empty volume, which pods would mount in its place.
+    is_open = not old.spec.volume_name and not (host_folders.is_tie(old) and host_folders.is_adopted(new))
+    if is_open or (restored and restored == new.spec.volume_name):
         expected.volume_name = new.spec.volume_name
     if not old.spec.HasField("storage_class_name") and new.spec.HasField("storage_class_name"):
         expected.storage_class_name = new.spec.storage_class_name

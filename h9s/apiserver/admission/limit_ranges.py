@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, MutableMapping, Sequence
 from fractions import Fraction
 
 from h9s._pb import config_pb2, core_pb2, volumes_pb2
-from h9s.api import pods
+from h9s.api import pods, quotas
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.pods import resource_limits, resource_requests
 from h9s.api.rules import pod_resources
@@ -60,7 +60,7 @@ def violations(message: ApiObject, ranges: LimitRanges) -> list[str]:
     """How a valid pod or claim violates the limits."""
     if isinstance(message, core_pb2.Pod):
         return _violations_of_pod(message, ranges)
-    if isinstance(message, volumes_pb2.PersistentVolumeClaim):
+    if isinstance(message, volumes_pb2.PersistentVolumeClaim) and not quotas.is_free(message):
         requests = parse_resource_list(message.spec.resources.requests)
         return [
             violation

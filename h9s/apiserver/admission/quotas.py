@@ -39,6 +39,8 @@ def difference(
 
 def may_add(before: ApiObject, after: ApiObject | None) -> bool:
     """Whether an object may use more of some quota after an update."""
+    if quotas.is_free(before):
+        return True
     return isinstance(after, _GROWING) and after.spec != before.spec  # type: ignore[union-attr]
 
 

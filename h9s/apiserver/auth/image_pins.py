@@ -34,6 +34,9 @@ def restrict_pin(
     ):
         raise ForbiddenError(f"node {caller.name!r} may write only the imagepins of its own pods")
     before = old if isinstance(old, ImagePin) else image_pins.new_pin(pod)
+    if old is None:
+        # The pod's labels may have changed since the node has read it.
+        before.spec.template_checksum = new.spec.template_checksum
     is_allowed = _without_images(new) == _without_images(before)
     is_allowed &= (
         len(before.spec.images) <= len(new.spec.images) <= len(image_pins.containers(pod)) + _SPARE_ENTRIES

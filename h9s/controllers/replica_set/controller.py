@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import ClassVar, Generic
 
 from h9s._pb import apps_pb2, core_pb2
 from h9s.api import conditions, pods
-from h9s.api.components import READY
+from h9s.api.components import NODE_SHUTDOWN, READY
 from h9s.api.objects import controller_of
 from h9s.client.informer import Key, key_of
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Watch, keys_of_old_and_new
-from h9s.controllers.decision import NOTHING_TO_DO, Decision
+from h9s.controllers.decision import NOTHING_TO_DO, Decision, earliest
 from h9s.controllers.deployment.rollout import is_recreated
 from h9s.controllers.replica_set.decide import FAILURE, ObservedReplicaSet, R, decide
 from h9s.controllers.workloads import WorkloadController
@@ -24,6 +26,8 @@ _STATUS_INTERVAL_PER_POD = 0.001
 _MAX_STATUS_INTERVAL = 0.5
 #: The maximum grows with each so many pods, or the decisions would take all the time there is.
 _MANY_PODS = 1000
+#: How long after the end of its grace period a pod of a machine that shuts down is taken to have ended.
+_KILL_SECONDS = 5
 
 
 class PodReplicasController(WorkloadController, Generic[R]):
@@ -51,15 +55,18 @@ class PodReplicasController(WorkloadController, Generic[R]):
             return Decision(requeue_after=delay)
         members = self._cluster.pods_by_controller.candidates(replica_set)
         is_active = self._cluster.is_active_namespace(key[0])
-        ending = self._ending(replica_set)
-        decision = decide(ObservedReplicaSet(replica_set, members, self._clock.wall(), is_active, ending))
+        now = self._clock.wall()
+        waits = [until - now for until in self._ending(replica_set) if until > now]
+        decision = decide(ObservedReplicaSet(replica_set, members, now, is_active, len(waits)))
+        if (wait := min(waits, default=math.inf)) < math.inf:
+            decision = replace(decision, requeue_after=earliest(decision.requeue_after, wait))
         if decision.operations:
             self._written[key] = self._clock.monotonic()
         return decision
 
-    def _ending(self, _replica_set: R, /) -> int:
-        """How many deleted pods have to end before they are replaced."""
-        return 0
+    def _ending(self, _replica_set: R, /) -> list[float]:
+        """For each deleted pod that has to end before it is replaced: until when that is waited for."""
+        return []
 
     def _status_delay(self, key: Key, replica_set: R) -> float:
         """For how many seconds to delay the update of the status; 0 if pods may have to be created or
@@ -77,7 +84,8 @@ class ReplicaSetController(PodReplicasController[apps_pb2.ReplicaSet]):
     """Keys are those of ReplicaSets.
 
     With the strategy Recreate, a deleted pod is replaced only when it has ended, unlike in Kubernetes: people
-    choose that strategy so that two pods never use the same files. A lost node is not waited for.
+    choose that strategy so that two pods never use the same files. A lost node is not waited for. One that
+    shuts down is, but only for the pod's grace period: it may lose its power meanwhile.
     """
 
     name: ClassVar[str] = "replicaset"
@@ -86,18 +94,21 @@ class ReplicaSetController(PodReplicasController[apps_pb2.ReplicaSet]):
     def watches(self) -> Sequence[Watch[Key]]:
         return (*super().watches(), Watch(self._cluster.nodes, self._keys_of_lost_node))
 
-    def _ending(self, replica_set: apps_pb2.ReplicaSet, /) -> int:
+    def _ending(self, replica_set: apps_pb2.ReplicaSet, /) -> list[float]:
         cluster, owner = self._cluster, controller_of(replica_set)
         if owner is None or owner.kind != "Deployment":
-            return 0
+            return []
         deployment = cluster.deployments.get(replica_set.metadata.namespace, owner.name)
         if deployment is None or not is_recreated(deployment):
-            return 0
+            return []
         members = cluster.pods_by_controller.get(replica_set.metadata.uid)
-        return sum(_is_ready(cluster.nodes.get("", pod.spec.node_name)) for pod in members if _is_ending(pod))
+        return [
+            pod.metadata.deletion_timestamp.seconds + _patience(cluster.nodes.get("", pod.spec.node_name))
+            for pod in filter(_is_ending, members)
+        ]
 
     def _keys_of_lost_node(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> Iterable[Key]:
-        if old is None or not _is_ready(old) or _is_ready(new):
+        if old is None or _patience(new) >= _patience(old):
             return ()
         ending = filter(_is_ending, self._cluster.pods_by_node.get(old.metadata.name))
         return [key for pod in ending for key in self._keys_of_part(pod)]
@@ -110,8 +121,12 @@ class ReplicationControllerController(PodReplicasController[apps_pb2.Replication
     events_on = apps_pb2.ReplicationController
 
 
-def _is_ready(node: core_pb2.Node | None) -> bool:
-    return node is not None and conditions.is_true(node.status.conditions, READY)
+def _patience(node: core_pb2.Node | None) -> float:
+    """How many seconds past its grace period a pod of this node is waited for."""
+    ready = None if node is None else conditions.get(node.status.conditions, READY)
+    if ready is not None and ready.status == "True":
+        return math.inf
+    return _KILL_SECONDS if ready is not None and ready.reason == NODE_SHUTDOWN else -math.inf
 
 
 def _is_ending(pod: core_pb2.Pod) -> bool:

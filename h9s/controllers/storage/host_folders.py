@@ -6,6 +6,7 @@ import copy
 from collections.abc import Container, Iterable, Sequence
 from typing import ClassVar
 
+from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api import host_folders, pods, storage
@@ -15,6 +16,7 @@ from h9s.client import operations
 from h9s.client.informer import Key, key_of
 from h9s.controllers.controller import Controller, Watch
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, first_batch
+from h9s.errors import H9sError
 from h9s.placement.volume_binding import claim_ref_of
 
 
@@ -99,6 +101,7 @@ class HostFolderController(Controller[Key]):
             Watch(self._cluster.claims, lambda _old, new: _keys([new] if new else [])),
             Watch(self._cluster.volumes, _keys_of_volume),
             Watch(self._cluster.pods, self._keys_of_pod),
+            Watch(self._cluster.deployments, self._keys_of_deployment),
             Watch(self._cluster.nodes, lambda old, _new: () if old else _keys(self._cluster.claims.items())),
         )
 
@@ -114,7 +117,30 @@ class HostFolderController(Controller[Key]):
             if each.metadata.namespace == key[0]
             if not (each.spec.template.spec.node_name or each.spec.template.spec.node_selector)
         }
-        return decide(claim, volume, node, list(cluster.pods_by_namespace.get(key[0])), movable)
+        near = list(cluster.pods_by_namespace.get(key[0]))
+        decision = decide(claim, volume, node, near, movable)
+        if decision.operations or claim.spec.volume_name or volume is not None or node is None:
+            return decision
+        # A service without replicas shows its right with a dry run of the pod that it would have.
+        for each in cluster.deployments.items():
+            template = each.spec.template
+            is_idle = each.metadata.namespace == key[0] and not each.spec.replicas
+            if is_idle and host_folders.folder_of(claim) in host_folders.data_paths(template.spec):
+                pod = Pod(metadata=template.metadata, spec=template.spec)
+                pod.metadata.namespace, pod.metadata.generate_name = key[0], "look-"
+                pod.metadata.labels.pop(SERVICE_LABEL, "")
+                try:
+                    await self._client.commit([operations.create(pod)], dry_run=True)
+                except H9sError as error:
+                    return Decision(failure=error)
+                return decide(claim, volume, node, [pod], movable)
+        return decision
+
+    def _keys_of_deployment(self, _: Deployment | None, new: Deployment | None) -> Iterable[Key]:
+        if new is None or new.spec.replicas:
+            return ()
+        paths = host_folders.data_paths(new.spec.template.spec)
+        return [(new.metadata.namespace, host_folders.claim_name(path)) for path in paths]
 
     def _keys_of_pod(self, old: Pod | None, new: Pod | None) -> Iterable[Key]:
         if new is None or (old is not None and old.spec.node_name == new.spec.node_name):

@@ -237,8 +237,7 @@ class ImagePins:
         return (await self._client.look_up(ImagePin, name, namespace))[0]
 
     async def _stored_or_new(self, pod: Pod) -> tuple[ImagePin, ImagePin | None]:
-        """The pod's pin, and that of the revision before. A new pin takes over its images if nobody has asked
-        for the new revision: if a restore has changed the template, or a changed ConfigMap or Secret."""
+        """The pod's pin, and that of the revision before. A new pin may inherit its images."""
         new = image_pins.new_pin(pod)
         if not image_pins.keeps_version(pod):
             return await self._stored(pod) or new, None
@@ -247,13 +246,13 @@ class ImagePins:
         if stored is not None and all(entry_of(stored, each) for each in image_pins.containers(pod)):
             return stored, None
         pins = (await self._client.list(ImagePin, new.metadata.namespace, label_selector=selector)).items
-        others = (each for each in pins if each.metadata.name != new.metadata.name)
-        before = max(others, key=image_pins.last_use, default=None)
-        if before and (before.spec.restored or new.spec.config_change not in ("", before.spec.config_change)):
+        others = [each for each in pins if each.metadata.name != new.metadata.name]
+        others.sort(key=image_pins.last_use, reverse=True)
+        if others and (source := image_pins.inherits_from(new, others)):
             for container in image_pins.containers(pod):
-                if (entry := entry_of(before, container)) and entry_of(new, container) is None:
+                if (entry := entry_of(source, container)) and entry_of(new, container) is None:
                     new.spec.images.append(entry)
-        return stored or new, before
+        return stored or new, next(iter(others), None)
 
     async def _save(self, pod: Pod, pin: ImagePin, read: ImagePin) -> None:
         revision = self._state(pod).revision
@@ -307,6 +306,7 @@ class ImagePins:
         if image is None or state.revision is None:
             return
         own, is_fresh = self._images.describe(container, image), state.fresh.get(run.name) == image.id
+        own.any_build = not (image_pins.keeps_version(pod) or own.loaded or own.pull_policy == ALWAYS)
 
         def is_recorded(pin: ImagePin) -> bool:
             entry = entry_of(pin, container)

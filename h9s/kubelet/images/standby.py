@@ -109,6 +109,8 @@ class StandbyImages:
             if now >= entry.checked_at + _CHECK_SECONDS and entry.pull is None:
                 found = await self._images.puller.find(entry.image_id) if entry.image_id else None
                 found = found or await self._images.find(each.image)
+                if found is None and each.image.any_build:
+                    found = await self._images.puller.find(each.image.image)
                 entry.image_id, entry.checked_at = found.id if found else "", now
                 entry.problem = "" if found else entry.problem
             state = PRESENT if entry.image_id else FAILED if entry.problem else PULLING

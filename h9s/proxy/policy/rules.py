@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
 from h9s._pb import meta_pb2, networking_pb2
+from h9s.api.backups import GUARD_MACHINE
 from h9s.api.labels import Selector
 from h9s.client.informer import Key
 from h9s.errors import InvalidError
@@ -96,6 +97,8 @@ class Policy:
     pods: Selector
     ingress: RuleList | None
     egress: RuleList | None
+    #: Whether its pods need a rule to reach their own machine.
+    guards_machine: bool = False
 
     def rules(self, direction: Direction) -> RuleList | None:
         """The rules for a direction."""
@@ -122,6 +125,7 @@ def compile_policy(policy: networking_pb2.NetworkPolicy) -> Policy | None:
         pods=pods,
         ingress=_rule_list("saddr", namespace, ingress) if "Ingress" in types else None,
         egress=_rule_list("daddr", namespace, egress) if "Egress" in types else None,
+        guards_machine=policy.metadata.annotations.get(GUARD_MACHINE) == "true",
     )
 
 

@@ -15,11 +15,13 @@ table FAMILY TABLE {
   map ingress { type ipv4_addr : verdict; }
   map egress { type ipv4_addr : verdict; }
   set same-pod { type ipv4_addr . ipv4_addr; }
+  set guarded-pods { type ipv4_addr; }
   set known-pods { type ipv4_addr; }
   set own-pod-ranges { type ipv4_addr; flags interval; }
 
   chain unknown-ingress { }
   chain unknown-egress { }
+  chain unknown-to-machine { }
 
   chain from-pods {
     ct state established,related accept
@@ -33,6 +35,14 @@ table FAMILY TABLE {
     ip daddr vmap @ingress
     ip daddr @own-pod-ranges ip daddr != @known-pods jump unknown-ingress
   }
+  chain to-machine {
+    ct state established,related accept
+    iif "lo" accept
+    udp dport 53 accept
+    tcp dport 53 accept
+    ip saddr @guarded-pods ip saddr vmap @egress
+    ip saddr @own-pod-ranges ip saddr != @known-pods jump unknown-to-machine
+  }
 
   chain check-egress {
     type filter hook forward priority 10; policy accept;
@@ -41,6 +51,10 @@ table FAMILY TABLE {
   chain check-ingress {
     type filter hook forward priority 11; policy accept;
     goto to-pods
+  }
+  chain check-machine {
+    type filter hook input priority 10; policy accept;
+    goto to-machine
   }
 
   # While a transaction is applied, a packet may pass half of the old rules and half of the new ones, and get
@@ -52,6 +66,10 @@ table FAMILY TABLE {
   chain check-ingress-again {
     type filter hook forward priority 13; policy accept;
     goto to-pods
+  }
+  chain check-machine-again {
+    type filter hook input priority 12; policy accept;
+    goto to-machine
   }
 }
 """

@@ -7,6 +7,7 @@ import json
 import pytest
 import yaml
 
+from h9s.api.storage import RESTORED_VOLUME
 from h9s.cli.commands import volume
 
 NOTES = "services: {notes: {image: a, volumes: ['/srv/notes:/data', '/srv/notes/logs/:/logs:ro']}}"
@@ -68,7 +69,10 @@ def test_a_deploy_ties_pods_without_changing_their_template(howbectl, run):
 
 def test_an_adopted_folder_stays_so_even_if_printed_manifests_are_applied(howbectl, run):
     assert "Warning" not in howbectl("stack deploy -d -c - adopted", stdin=NOTES).stderr
-    run("patch -n adopted pvc/host-srv-notes -p", '{"spec": {"volumeName": "pvc-new"}}')
+    bind = "patch -n adopted pvc/host-srv-notes -p", '{"spec": {"volumeName": "pvc-new"}}'
+    assert "spec.volumeName" in howbectl(*bind).stderr, "only a move gives it a volume of the cluster"
+    run(f"annotate -n adopted pvc/host-srv-notes {RESTORED_VOLUME}=pvc-new")
+    run(*bind)
     run("apply -f -", stdin=run("stack deploy --print -c - adopted", stdin=NOTES))
     run("stack deploy -d -c - adopted", stdin=NOTES)
     spec = new_pod(run, "adopted")
@@ -98,6 +102,27 @@ def test_looking_needs_the_right_to_mount_but_no_room_in_a_quota(howbectl, run):
     # A folder that is tied already needs no look.
     assert "read the hostPath /srv/notes" in howbectl(f"label namespace strict {BASELINE}").stderr
     run("stack deploy -d -c - strict", stdin=NOTES)
+
+
+@pytest.mark.parametrize(
+    ("kind", "spec"),
+    [
+        ("ResourceQuota", "hard: {requests.storage: '0', persistentvolumeclaims: '0'}"),
+        ("LimitRange", "limits: [{type: PersistentVolumeClaim, max: {storage: 1Mi}}]"),
+    ],
+)
+def test_a_folder_counts_as_storage_only_when_it_is_adopted(howbectl, run, kind, spec):
+    name = kind.lower()
+    run(f"create namespace {name}")
+    run(
+        f"apply -n {name} -f -",
+        stdin=f"{{apiVersion: v1, kind: {kind}, metadata: {{name: a}}, spec: {{{spec}}}}}",
+    )
+    run(f"stack deploy -d -c - {name}", stdin=NOTES)
+    claim = f"-n {name} pvc/host-srv-notes"
+    assert "storage" in howbectl(f"annotate {claim} h9s.io/host-folder-").stderr
+    run(f"annotate {claim} {RESTORED_VOLUME}=pvc-new")
+    assert "storage" in howbectl(f"patch {claim} -p", '{"spec": {"volumeName": "pvc-new"}}').stderr
 
 
 def test_a_confined_namespace_points_no_claim_at_a_folder_or_at_another_node(howbectl, run):

@@ -50,10 +50,10 @@ class Machine:
         for namespace in (*self.pods, self.external, self.host):
             namespace.close()
 
-    def serve(self, number: int, *, port: int = 8080) -> None:
-        """Have a pod answer each line, and each datagram, with its number and who asked."""
+    def serve(self, number: int, *, port: int = 8080, on_host: bool = False) -> None:
+        """Have a pod, or the machine, answer each line and each datagram with the number and who asked."""
         for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
-            listener = self.pods[number].call(partial(_bound, kind, port))
+            listener = (self.host if on_host else self.pods[number]).call(partial(_bound, kind, port))
             answer = _answer_streams if kind == socket.SOCK_STREAM else _answer_datagrams
             thread = threading.Thread(target=answer, args=(listener, str(number)), daemon=True)
             thread.start()

@@ -17,6 +17,9 @@ from hypothesis import strategies as st
 
 from cluster.slowness import scaled
 from h9s._pb import core_pb2
+from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec
+from h9s._pb.services_pb2 import Endpoints
+from h9s.backups.isolation import policy_of
 from h9s.network.managed_table import ManagedTable
 from h9s.network.nftables import Nftables
 from h9s.network.nftables_batch import Batch
@@ -100,6 +103,35 @@ def test_a_policy_without_rules_blocks_everything_but_the_machine_itself(policie
     for reach in (reaches, reaches_udp):
         assert reach(machine.pods[2], pod_address(0))
         assert reach(machine.pods[0], pod_address(2))
+
+
+def test_a_restored_copy_reaches_only_the_dns_and_the_api_on_its_machine(policies, machine):
+    for port in (53, 80, 6443):
+        machine.serve(9, port=port, on_host=True)
+    own, api = "10.244.1.1", Endpoints()
+    subset = api.subsets.add()
+    subset.addresses.add(ip=own)
+    subset.ports.add(port=6443)
+    guard = policy_of(BackupRestoreSpec(copy_to="default"), api)
+    policies.set(guard, policy(DENY_ALL, namespace="other"))
+    copy = machine.pods[0]
+    assert is_refused(copy, own, 80)
+    assert is_refused_udp(copy, own, 80)
+    assert reaches_udp(copy, own, 53)
+    assert reaches(copy, own, 53)
+    assert reaches(copy, own, 6443)
+    assert reaches(copy, pod_address(1))
+    assert reaches(machine.host, pod_address(0))
+    assert reaches(machine.pods[2], own, 80), "other policies leave the machine open"
+
+    starting = pod(0)
+    starting.status.ClearField("pod_ip")
+    policies.set(starting)
+    assert is_refused(copy, own, 80)
+    assert reaches(machine.host, own, 80)
+    policies.set(pod(0))
+    policies.delete(guard)
+    assert reaches(copy, own, 80)
 
 
 @pytest.mark.parametrize(

@@ -12,12 +12,11 @@ from click.testing import CliRunner
 
 from h9s._pb.api_pb2 import Operation
 from h9s._pb.cluster_backups_pb2 import BackupPart, BackupRestore, ClusterBackup
-from h9s._pb.core_pb2 import Pod
 from h9s._pb.networking_pb2 import NetworkPolicy
-from h9s._pb.services_pb2 import Endpoints, Service
+from h9s._pb.services_pb2 import Endpoints
 from h9s._pb.volumes_pb2 import PersistentVolume
 from h9s.api import backups, validation
-from h9s.api.components import SERVICE_PROXY_READY
+from h9s.api.components import RUNTIME_READY, SERVICE_PROXY_READY
 from h9s.api.manifests.codec import load_manifests, to_dict
 from h9s.backups import isolation, objects
 from h9s.backups.inventory import Inventory
@@ -35,7 +34,7 @@ OWN: dict[str, object] = {"podSelector": {}}
 
 
 def manifest(kind: str, name: str, body: str):
-    version = {"NetworkPolicy": "networking.k8s.io/v1", "Ingress": "networking.k8s.io/v1"}.get(kind, "v1")
+    version = {"NetworkPolicy": "networking.k8s.io/v1"}.get(kind, "v1")
     metadata = f"{{name: {name}, namespace: shop, uid: {name}, labels: {{h9s.io/stack: shop}}}}"
     (found,) = load_manifests(f"{{apiVersion: {version}, kind: {kind}, metadata: {metadata}, {body}}}")
     found.metadata.uid = name
@@ -55,6 +54,7 @@ def policy(name: str, *rules: str):
 
 def enforcing(name: str):
     made = node(name)
+    made.status.declared_features.append(RUNTIME_READY)
     made.status.conditions.add(type=SERVICE_PROXY_READY, status="True")
     made.status.conditions.add(type="NetworkUnavailable", status="False")
     return made
@@ -161,11 +161,9 @@ def test_the_ways_around_the_policy_are_named():
         "volumeMounts: [{name: a, mountPath: /a, readOnly: true}]",
         "volumes: [{name: a, hostPath: {path: /srv}}]",
     )
-    copy = Copy(
-        reader, manifest("Ingress", "web", "spec: {}"), nodes=[node("n2")], policies=[policy("old", "{}")]
-    )
-    endings = ["cannot enforce network policies: n2", "more: old", "/web", "the original's files in /srv"]
-    assert [each.endswith(end) for each, end in zip(copy.warnings, endings, strict=True)] == [True] * 4
+    copy = Copy(reader, nodes=[node("n2")], policies=[policy("old", "{}")])
+    endings = ["cannot enforce network policies: n2", "more: old", "the original's files in /srv"]
+    assert [each.endswith(end) for each, end in zip(copy.warnings, endings, strict=True)] == [True] * 3
 
 
 def test_other_pods_of_the_namespace_are_not_cut_off():
@@ -217,14 +215,13 @@ def test_a_folder_inside_a_restored_one_does_not_stay():
     assert not restored_data.beside([web], {"claim other"})
 
 
-def test_the_published_ports_of_the_original_are_named():
-    original = [
-        Service(metadata={"name": "web"}, spec={"type": "LoadBalancer", "ports": [{"port": 80}]}),
-        Service(metadata={"name": "db"}, spec={"type": "ClusterIP", "ports": [{"port": 5432}]}),
-        Pod(metadata={"name": "mail"}, spec={"containers": [{"ports": [{"host_port": 25}]}]}),
-    ]
-    (warning,) = isolation.gaps((), (), original)
-    assert warning.endswith("may answer through: service/web, pod/mail")
+def test_a_copy_is_kept_from_its_machine_and_the_plan_names_nodes_that_are_too_old_for_that():
+    old, new = enforcing("old"), enforcing("new")
+    for each, features in ((old, []), (new, [RUNTIME_READY])):
+        each.status.node_info.kubelet_version, each.status.declared_features[:] = "v1", features
+    assert isolation.gaps([old, new], ())[0].endswith("on nodes with an older h9s: old")
+    written = NetworkPolicy.FromString(Copy(app()).writes[0].object.value)
+    assert written.metadata.annotations[backups.GUARD_MACHINE] == "true"
 
 
 @pytest.mark.parametrize(("options", "is_made"), [("", False), ("--reach all", True)])

@@ -5,10 +5,13 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb import meta_pb2, volumes_pb2
+from h9s._pb.apps_pb2 import Deployment, ReplicaSet
+from h9s._pb.core_pb2 import Namespace
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import replication
-from h9s.api.components import RUNTIME_READY, RUNTIME_UNAVAILABLE
-from tests.unit.controllers.test_node_lifecycle import Harness, make_node, make_pod
+from h9s.api.components import NODE_SHUTDOWN, RUNTIME_READY, RUNTIME_UNAVAILABLE
+from h9s.controllers.replica_set.controller import ReplicaSetController
+from tests.unit.controllers.test_node_lifecycle import Harness, Op, make_node, make_pod
 
 
 def user(name, *, has_failed):
@@ -72,3 +75,28 @@ async def test_it_stays_until_the_volume_can_follow(harness, obstacle, remedy):
     harness.put(remedy)
     assert "n1" in harness.woken
     assert await harness.evicted() == ["db"]
+
+
+async def test_recreate_waits_for_a_pod_of_a_machine_that_shuts_down_but_not_for_ever():
+    harness = Harness()
+    controller = ReplicaSetController(harness.cluster)
+    deployment, replica_set, namespace = Deployment(), ReplicaSet(), Namespace()
+    deployment.spec.strategy.type, namespace.metadata.name = "Recreate", "default"
+    for each in (deployment, replica_set):
+        each.metadata.namespace, each.metadata.name, each.metadata.uid = "default", "db", "db"
+    replica_set.metadata.owner_references.add(kind="Deployment", name="db", controller=True)
+    replica_set.spec.replicas = 1
+    pod, node = make_pod("db-1"), make_node(ready="False")
+    pod.metadata.owner_references.add(kind="ReplicaSet", name="db", uid="db", controller=True)
+    pod.metadata.deletion_grace_period_seconds = 30
+    pod.metadata.deletion_timestamp.seconds = int(harness.clock.wall()) + 30
+    node.status.conditions[0].reason = NODE_SHUTDOWN
+    harness.put(namespace, node, deployment, replica_set, pod)
+
+    async def outcome():
+        decision = await controller.decide(("default", "db"))
+        return any(each.verb == Op.CREATE for each in decision.operations), decision.requeue_after
+
+    assert await outcome() == (False, 35)
+    harness.clock.now += 35
+    assert await outcome() == (True, None)
