@@ -122,6 +122,9 @@ async def test_annotations_give_limits_devices_groups_a_gateway_and_a_tmpfs_that
     await live.until_pod(
         "extras", lambda pod: any(each.restart_count and each.ready for each in pod.status.container_statuses)
     )
-    shown = "ls /fresh; stat -c %a /fresh; stat -c %t:%T /dev/mine; id -G; ulimit -Sn; ulimit -Hn"
-    assert (await told(live, "extras", "sh", "-c", shown)).split("\n") == ["1777", "1:5", "5 0", "100", "200"]
+    shown = "ls /fresh; stat -c %a /fresh; stat -c %t:%T /dev/mine; id -G"
+    assert (await told(live, "extras", "sh", "-c", shown)).split("\n") == ["1777", "1:5", "5 0"]
+    # Of the container's own process. In an exec, runc races with Go, which raises the soft limit.
+    limits = await told(live, "extras", "grep", "open files", "/proc/1/limits")
+    assert limits.split()[3:5] == ["100", "200"]
     assert not (await told(live, "extras", "grep", "machine", "/etc/hosts")).startswith("127.")
