@@ -26,6 +26,8 @@ from h9s.raft.transport.connections import split_address
 
 #: For each step of a probe: the connection and the TLS handshake.
 _TIMEOUT_SECONDS = 1.0
+#: The wait for the connection is split into so many parts.
+_WAITS = 10
 #: TLS handshakes at the same time: each takes about a millisecond of processor time.
 _HANDSHAKES = 32
 
@@ -71,6 +73,20 @@ def _has_tunnel() -> bool:
     return any(name.startswith(TUNNEL_PREFIX) for _, name in socket.if_nameindex())
 
 
+async def _connect(host: str, port: int) -> asyncio.StreamWriter:
+    """Raises OSError, also after the timeout. Connecting takes several rounds of the event loop, so with a
+    single timer, one pause of this process would make every machine look lost."""
+    connecting = asyncio.create_task(asyncio.open_connection(host, port))
+    try:
+        for _ in range(_WAITS):
+            await asyncio.wait({connecting}, timeout=_TIMEOUT_SECONDS / _WAITS)
+            if connecting.done():
+                return connecting.result()[1]
+    finally:
+        connecting.cancel()
+    raise TimeoutError
+
+
 class HowbeletProbe:
     """Probes howbelets. The kernel accepts connections for a stopped process too, so only a TLS handshake
     proves that the howbelet answers."""
@@ -96,8 +112,7 @@ class HowbeletProbe:
         so_far = ProbeResult.NO_ANSWER
         try:
             host, port = split_address(address)
-            async with time_limit(_TIMEOUT_SECONDS):
-                _, writer = await asyncio.open_connection(host, port)
+            writer = await _connect(host, port)
             # Nodes at loopback addresses share a kernel, and a frozen howbelet stands for a lost machine.
             if not ip_address(writer.get_extra_info("sockname")[0]).is_loopback:
                 so_far = ProbeResult.SLOW

@@ -28,8 +28,8 @@ _READY = ("True", REASON_ALIVE)
 
 #: How long a howbelet may be down while its machine is up: Kubernetes' grace period for a kubelet.
 RESTART_SECONDS = 40.0
-#: In grace periods: without heartbeats for so long, a node is probed; and so often. The result of the first
-#: probe has to be there before the grace period ends.
+#: In grace periods: without heartbeats for so long, a node is probed; and so often. The first probe ends
+#: within the grace period, unless this replica is starved. Then the node is not lost before it has ended.
 _PROBE_AFTER = 0.6
 _PROBE_INTERVAL = 0.3
 #: In grace periods: a node whose connection broke and whose machine does not answer is lost after so long.
@@ -82,6 +82,13 @@ class _Node:
     #: A probe has reached the howbelet's port since the last heartbeat.
     has_answered_probe: bool = False
     last_probe: float = float("-inf")
+    #: When a probe last had any result.
+    last_result: float = float("-inf")
+
+    @property
+    def awaits_first_result(self) -> bool:
+        """Whether it is being probed, and no probe has ended since its last heartbeat."""
+        return self.last_result < self.last_heartbeat < self.last_probe
 
     @property
     def is_alive(self) -> bool:
@@ -163,6 +170,7 @@ class NodeHealth:
         node = self._nodes.get(name)
         if node is None or not self._is_silent(node, now):
             return
+        node.last_result = now
         if result is ProbeResult.REFUSED:
             node.is_stopped = True
             node.is_disconnected = True
@@ -207,7 +215,7 @@ class NodeHealth:
         if node.is_shutting_down:
             node.has_heartbeat = False
             return ReadyCondition("False", NODE_SHUTDOWN, "node is shutting down")
-        if now >= node.deadline and not node.is_unhealthy:
+        if now >= node.deadline and not (node.is_unhealthy or node.awaits_first_result):
             node.has_heartbeat = False
             if ready == ("False", NODE_SHUTDOWN):
                 # Another replica led when the node was shut down.

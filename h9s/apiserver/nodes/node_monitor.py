@@ -42,7 +42,7 @@ class Prober(Protocol):
     """Finds out whether a node's howbelet or machine is up."""
 
     async def probe(self, node: core_pb2.Node) -> ProbeResult:
-        """Takes two seconds at most, and raises nothing."""
+        """Takes two seconds at most, unless this process is held up. Raises nothing."""
         ...
 
 

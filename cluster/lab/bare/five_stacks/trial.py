@@ -181,7 +181,8 @@ class FiveStacks:
             if new.metadata.name == self._away:
                 self._was_missed = True
             else:
-                self._not_ready.append(f"{new.metadata.name}, while {self._away or 'no machine'} was away")
+                why = next(each.message for each in new.status.conditions if each.type == READY)
+                self._not_ready.append(f"{new.metadata.name}, while {self._away or 'none'} was away: {why}")
 
     async def _until(self, missing: Callable[[], str]) -> None:
         async def ask() -> str:

@@ -1,4 +1,6 @@
 import asyncio
+import socket
+import time
 from unittest.mock import Mock
 
 import pytest
@@ -54,3 +56,17 @@ async def test_a_connection_without_a_handshake_shows_that_another_machine_is_up
     monkeypatch.setattr(asyncio, "open_connection", accept)
     monkeypatch.setattr(channels, "try_connecting", lambda _: asyncio.Event().wait())
     assert await HowbeletProbe(channels, has_tunnel=lambda: False).probe(node) is result
+
+
+async def test_a_pause_of_the_prober_is_no_silence_of_the_machine():
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        node = core_pb2.Node()
+        node.status.addresses.add(type="InternalIP", address="127.0.0.1")
+        node.status.daemon_endpoints.kubelet_endpoint.port = closed.getsockname()[1]
+        probe = HowbeletProbe(HowbeletChannels(ca=b"", credential=Credential(b"", b"")))
+        probing = asyncio.create_task(probe.probe(node))
+        for _ in range(2):
+            await asyncio.sleep(0)
+        time.sleep(1.1)  # noqa: ASYNC251  the event loop is to stand still for longer than the timeout
+        assert await probing is REFUSED

@@ -138,6 +138,17 @@ def test_a_starved_machine_may_miss_a_probe():
         assert node.wait(2) == ALIVE
 
 
+@pytest.mark.parametrize(("machine", "state"), [(ProbeResult.SLOW, ALIVE), (ProbeResult.NO_ANSWER, SILENT)])
+def test_a_starved_leader_waits_for_the_result_of_its_first_probe(machine, state):
+    node = Observed(machine=machine)
+    node.heartbeat()
+    assert node.health.nodes_to_probe(now=3) == ["n1"]
+    node.now = 7
+    assert node.wait(1) == ALIVE
+    node.health.record_probe("n1", machine, now=node.now)
+    assert node.wait(0.25) == state
+
+
 def test_a_starved_machine_that_loses_its_power_is_lost_within_the_grace_period():
     node = Observed(machine=ProbeResult.SLOW)
     node.heartbeat()
