@@ -210,6 +210,9 @@ class PodWorker:
         if pods.is_terminal(pod) and not self.observed.running:
             await self._context.run_options.release(self.uid)
         self._report(pod, observed, pod_actions, now)
+        if self._sync_state.shutdown_at is not None and not self.observed.running:
+            # Other nodes wait for its replicated volumes, and removing many sandboxes takes a while.
+            await self._context.run_options.release(self.uid)
         if self._sync_state.eviction is not None and not self.observed.running:
             # Without waiting for the API to know: its server may need what this frees.
             await self._context.run_options.release(self.uid)

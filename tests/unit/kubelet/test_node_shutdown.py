@@ -63,6 +63,21 @@ async def test_critical_pods_end_last_and_stubborn_ones_when_their_time_is_over(
 
 
 @virtual
+async def test_volumes_are_free_as_soon_as_the_containers_have_ended(tmp_path, monkeypatch):
+    async with Node(tmp_path) as node:
+        pod = make_pod()
+        pod.spec.volumes.add(name="scratch").empty_dir.SetInParent()
+        pod.spec.containers[0].volume_mounts.add(name="scratch", mount_path="/scratch")
+        await running(node, pod)
+        assert list(tmp_path.rglob("scratch"))
+        monkeypatch.setattr(node.runtime, "remove_sandbox", lambda _: asyncio.Event().wait())
+        shutdown = asyncio.create_task(node.howbelet.shut_down())
+        await until(lambda: not list(tmp_path.rglob("scratch")), seconds=5)
+        assert not node.running()
+        await shutdown
+
+
+@virtual
 async def test_a_pods_own_grace_period_may_be_shorter(tmp_path):
     async with Node(tmp_path) as node:
         await running(node, make_pod(termination_grace_period_seconds=4))
