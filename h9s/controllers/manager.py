@@ -31,7 +31,8 @@ from h9s.controllers.image_pins import ImagePinController, StandbyImageControlle
 from h9s.controllers.job.controller import JobController
 from h9s.controllers.load_balancer import LoadBalancerController
 from h9s.controllers.namespace import NamespaceController
-from h9s.controllers.node_lifecycle import EVICTION_SECONDS, NodeLifecycleController
+from h9s.controllers.node_evictions import EVICTION_SECONDS
+from h9s.controllers.node_lifecycle import NodeLifecycleController
 from h9s.controllers.node_pressure import NodePressureController
 from h9s.controllers.pod_gc import PodGarbageCollector
 from h9s.controllers.rebalance.automatic import RebalanceController

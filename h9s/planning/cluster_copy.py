@@ -33,7 +33,8 @@ from h9s.controllers.deployment.controller import DeploymentController
 from h9s.controllers.disruption import DisruptionController
 from h9s.controllers.garbage_collector.controller import GarbageCollector
 from h9s.controllers.job.controller import JobController
-from h9s.controllers.node_lifecycle import EVICTION_SECONDS, NodeLifecycleController
+from h9s.controllers.node_evictions import EVICTION_SECONDS
+from h9s.controllers.node_lifecycle import NodeLifecycleController
 from h9s.controllers.replica_set.controller import ReplicaSetController, ReplicationControllerController
 from h9s.controllers.replication.controller import ReplicatedVolumeController
 from h9s.controllers.stateful_set.controller import StatefulSetController

@@ -16,7 +16,7 @@ from h9s.api import pods, storage
 from h9s.api.objects import controller_of, is_controlled_by
 from h9s.controllers.adoption import pod_for
 from h9s.controllers.lost_pods import can_move
-from h9s.controllers.node_lifecycle import eviction_order
+from h9s.controllers.node_evictions import eviction_order
 from h9s.errors import H9sError
 from h9s.placement import taints
 from h9s.placement.state import SCHEDULER_NAMES

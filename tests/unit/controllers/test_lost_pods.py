@@ -7,7 +7,7 @@ from h9s.api import host_folders, pods, stacks, storage
 from h9s.api.components import RUNTIME_READY
 from h9s.api.objects import from_any
 from h9s.controllers import lost_pods
-from h9s.controllers.node_lifecycle import decide
+from h9s.controllers.node_evictions import decide
 from tests.unit.controllers.test_node_lifecycle import Harness, deleted, make_node, make_observed, make_pod
 
 

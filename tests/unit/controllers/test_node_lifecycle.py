@@ -16,7 +16,8 @@ from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Watch
 from h9s.controllers.decision import BATCH_SIZE, Decision
 from h9s.controllers.manager import Settings
-from h9s.controllers.node_lifecycle import NodeLifecycleController, ObservedNode, decide
+from h9s.controllers.node_evictions import ObservedNode, decide
+from h9s.controllers.node_lifecycle import NodeLifecycleController
 from h9s.testing.fake_api import FakeApi
 
 Op = api_pb2.Operation
