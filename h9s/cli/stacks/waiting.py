@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Sequence
 from contextlib import aclosing
 from typing import TYPE_CHECKING
@@ -14,6 +15,7 @@ from h9s._pb.core_pb2 import Event
 from h9s._pb.services_pb2 import Service
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.printers.tables import printable
+from h9s.client.retry import is_retriable
 from h9s.concurrency.time_limit import time_limit
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.stacks import ServiceState, service_state
@@ -41,8 +43,9 @@ async def wait_for_services(
     settle = SETTLE_SECONDS if has_changed else 0.0
     before: list[ServiceState] = []
     said: dict[str, str] = {}
+    deadline = began + timeout if timeout else math.inf
     while True:
-        states = await _read_states(client, stack, services)
+        states = await _read_patiently(client, stack, services, deadline)
         now = client.clock.monotonic()
         if states != before:
             before, steady_since = states, now
@@ -53,7 +56,7 @@ async def wait_for_services(
                 if state.problem and state.problem.is_unwell and not state.has_failed:
                     for step in await _next_step(client, stack, state):
                         click.echo(printable(step), err=True)
-        is_late = bool(timeout) and now - began >= timeout
+        is_late = now >= deadline
         if all(state.is_up for state in states):
             if now - steady_since >= settle or is_late:
                 await _warn_of_ports_in_use(client, stack)
@@ -72,6 +75,20 @@ async def _warn_of_ports_in_use(client: Client, stack: Stack) -> None:
     for service in await read_members(client, stack, [Service]) if events else ():
         for text in sorted({e.message for e in events if e.involved_object.uid == service.metadata.uid}):
             print_warning(printable(f"service {service_of(service)} may not be reached: {text}"))
+
+
+async def _read_patiently(
+    client: Client, stack: Stack, services: Sequence[str], deadline: float
+) -> list[ServiceState]:
+    """Starting the services can keep small servers too busy to answer, which is no failure of the deploy."""
+    while True:
+        try:
+            return await _read_states(client, stack, services)
+        except H9sError as error:
+            if not is_retriable(error) or client.clock.monotonic() >= deadline:
+                raise
+            print_warning(printable(f"cannot read the state of the services, trying again: {error.message}"))
+        await asyncio.sleep(INTERVAL)
 
 
 async def _read_states(

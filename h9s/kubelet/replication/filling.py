@@ -111,9 +111,10 @@ def was_just_full(device: str, usage: Usage) -> bool:
 
 
 def set_brake(minor: int, *, is_on: bool, folder: Path = Path("/sys/class/bdi")) -> None:
-    """Linux can do this since 6.2. Limits that an administrator has set stay."""
+    """Does nothing before Linux 6.2, or if the device is gone. Limits that an administrator has set stay.
+    Raises OSError."""
     device = folder / f"{MAJOR}:{minor}"
-    with suppress(OSError):
+    with suppress(FileNotFoundError):
         if (device / "max_ratio").read_text().strip() == ("100" if is_on else "0"):
             # In this order, since the ratio tells the next howbelet that the brake is on.
             names = ("max_ratio", "strict_limit") if is_on else ("strict_limit", "max_ratio")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import math
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
@@ -17,6 +18,8 @@ from h9s.kubelet.replication import filling
 from h9s.kubelet.replication.filling import Gauge
 from h9s.kubelet.replication.worker import VolumeWorker
 from h9s.syntax.quantity import format_bytes
+
+logger = logging.getLogger(__name__)
 
 #: How often volumes are measured, how often they are asked whether they were full in between, and how often
 #: the event about one that stays full is repeated.
@@ -35,8 +38,13 @@ class _Watched:
 
     def brake(self, *, is_on: bool) -> None:
         if is_on != self.is_braked:
-            filling.set_brake(self.worker.copy.stack.minor, is_on=is_on)
-            self.is_braked = is_on
+            self.is_braked, stack = is_on, self.worker.copy.stack
+            try:
+                filling.set_brake(stack.minor, is_on=is_on)
+            except OSError as error:
+                logger.warning(
+                    "%s: cannot change how many writes the kernel caches: %s", stack.resource, error
+                )
 
 
 class FillingWatch:

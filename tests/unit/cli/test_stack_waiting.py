@@ -15,6 +15,7 @@ from h9s._pb.services_pb2 import Service
 from h9s.api.kinds import APPLICATIONS_LEVEL
 from h9s.cli.stacks import waiting
 from h9s.client.client import Client
+from h9s.errors import ForbiddenError, TimeoutExpiredError
 from h9s.stacks.members import Stack, read_members
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
@@ -112,6 +113,27 @@ def test_a_service_that_is_up_ends_the_waiting(howbectl: Howbectl, cluster: Fake
     set_ready(cluster, 1)
     result = howbectl(DEPLOY, stdin=WEB)
     assert (result.exit_code, result.lines[-1]) == (0, "web: 1/1, up")
+
+
+@pytest.mark.parametrize(
+    ("error", "timeout", "exit_code"),
+    [(TimeoutExpiredError, "5m", 0), (TimeoutExpiredError, "1ms", 1), (ForbiddenError, "5m", 1)],
+)
+def test_busy_servers_are_asked_again_until_the_timeout(
+    howbectl, cluster, monkeypatch, error, timeout, exit_code
+):
+    howbectl(f"{DEPLOY} -d", stdin=WEB)
+    set_ready(cluster, 1)
+    errors = [error("no answer") for _ in range(3)]
+
+    async def look(client, stack, kinds):
+        if errors:
+            raise errors.pop()
+        return await read_members(client, stack, kinds)
+
+    monkeypatch.setattr(waiting, "read_members", look)
+    result = howbectl(f"{DEPLOY} --timeout={timeout}", stdin=WEB)
+    assert (result.exit_code, "no answer" in result.stderr) == (exit_code, True)
 
 
 def test_a_service_that_is_ready_only_for_a_moment_is_not_up(

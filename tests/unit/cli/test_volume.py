@@ -8,6 +8,7 @@ import pytest
 
 from h9s._pb.snapshots_pb2 import ClaimRestoreSpec
 from h9s.api.objects import from_object
+from h9s.errors import ForbiddenError
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
 
@@ -66,3 +67,18 @@ def test_restores_and_copies(cluster: FakeCluster, howbectl: Howbectl, line: str
     specs = ends(cluster, "ClaimRestore", phase="Succeeded", node_name="n3")
     assert howbectl(f"volume {line}").stdout.endswith(" on n3\n")
     assert (specs, stored(cluster, "ClaimRestore")) == ([spec], [])
+
+
+def test_a_restore_says_that_it_cannot_name_the_other_data(cluster: FakeCluster, howbectl: Howbectl):
+    ends(cluster, "ClaimRestore", phase="Succeeded", node_name="n3")
+    play = cluster.intercept
+    assert play is not None
+
+    def refuse_lists_of_pods(server, method, request):
+        if method == "List" and request.key.kind == "Pod":
+            raise ForbiddenError("no")
+        play(server, method, request)
+
+    cluster.intercept = refuse_lists_of_pods
+    result = howbectl("volume restore s data")
+    assert (result.exit_code, "you may not list pods" in result.stderr) == (0, True)

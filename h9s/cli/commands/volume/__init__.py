@@ -7,7 +7,6 @@ if howbectl is gone.
 from __future__ import annotations
 
 import time
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -88,8 +87,13 @@ def restore(session: Session, snapshot: str, claim: str | None, node: str) -> No
             claim or (await get_object(client, ClaimSnapshot, snapshot, session.namespace)).spec.claim_name
         )
         spec = ClaimRestoreSpec(snapshot_name=snapshot, claim_name=_claim_name(target), node_name=node)
-        with suppress(ForbiddenError):
+        try:
             users = filter(pods.is_active, (await client.list(Pod, session.namespace)).items)
+        except ForbiddenError:
+            print_warning(
+                "you may not list pods, so other data that they use is not named; it stays as it is"
+            )
+        else:
             if kept := restored_data.beside(users, [restored_data.claim_place(spec.claim_name)]):
                 print_warning(printable(restored_data.mixture(kept)))
         return await carry_out(client, _restore_order(session, spec))
