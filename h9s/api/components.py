@@ -11,6 +11,8 @@ HOWBELET_READY = "HowbeletReady"
 #: stays ready for a while, and later its pods are evicted later than those of a lost machine.
 HOWBELET_RESTARTING = "HowbeletRestarting"
 HOWBELET_STOPPED = "HowbeletStopped"
+#: Its reason when neither the howbelet reports nor its machine refuses connections: the node is lost.
+NODE_SILENT = "NodeStatusUnknown"
 #: Its reason since the node's machine has begun to shut down, until its howbelet reports again.
 NODE_SHUTDOWN = "NodeShutdown"
 #: The node condition that tells whether its container runtime answers. Missing if it always has. It is also

@@ -9,12 +9,14 @@ from typing import NoReturn, Protocol
 
 import click
 
+from h9s._pb.core_pb2 import Node
 from h9s.client.batching import BatchingClient
 from h9s.client.certificate_renewal import CertificateRenewal
 from h9s.client.client import Client
 from h9s.client.configuration import load_checked
 from h9s.client.election import CONTROL_LOOP_TIMINGS, LeaderElection
 from h9s.client.identity_lease import IdentityLease
+from h9s.client.informer import Collection
 from h9s.clock import SystemClock, system_random
 from h9s.errors import H9sError
 from h9s.monitoring.metrics import measure_turns
@@ -22,7 +24,10 @@ from h9s.programs.daemon import CONTROL_LOOP_NICE, NICE_HELP, renice, run_daemon
 
 config_option = click.option("--client-config", required=True, help="The client configuration file (YAML).")
 identity_option = click.option(
-    "--identity", required=True, help="The name of this process in the leader election."
+    "--identity",
+    required=True,
+    help="The name of this process in the leader election. As NODE.NAME, it is replaced sooner if that "
+    "node is lost.",
 )
 metrics_option = click.option("--metrics-address", default="", help="HOST:PORT for /metrics.")
 nice_option = click.option(
@@ -32,6 +37,9 @@ nice_option = click.option(
 
 class ControlLoops(Protocol):
     """What such a process does. Both methods run until they are cancelled."""
+
+    #: `watch` keeps them current.
+    nodes: Collection[Node]
 
     async def watch(self) -> None:
         """Keep the state current, also in a standby."""
@@ -57,7 +65,9 @@ def run_elected(
             Client(config, clock=clock, rng=rng, name=f"{component}-election") as lease_client,
         ):
             loops = start(client)
-            election = LeaderElection(lease_client, component, identity, timings=CONTROL_LOOP_TIMINGS)
+            election = LeaderElection(
+                lease_client, component, identity, timings=CONTROL_LOOP_TIMINGS, nodes=loops.nodes
+            )
             renewal = CertificateRenewal(Path(client_config), client, lease_client)
             async with asyncio.TaskGroup() as group:
                 group.create_task(measure_turns(clock), name="event-loop")

@@ -6,7 +6,8 @@ it could not renew for `renew_deadline`, which is shorter.
 
 The lease's duration is in its record, so the holder may extend it: when the apiservers answer slowly, each
 renewal allows more time for the next one. A busy cluster keeps its schedulers and controllers, and in an idle
-one a dead holder is still replaced within seconds.
+one a dead holder is still replaced within seconds. So it is in a busy one, if the candidates follow the
+nodes: a holder whose node is lost forfeits the extension.
 """
 
 from __future__ import annotations
@@ -20,9 +21,12 @@ from contextlib import aclosing
 from dataclasses import dataclass, replace
 from typing import NoReturn
 
-from h9s._pb import coordination_pb2, meta_pb2
+from h9s._pb import coordination_pb2, core_pb2, meta_pb2
+from h9s.api import conditions
+from h9s.api.components import NODE_SILENT, READY
 from h9s.client import metrics
 from h9s.client.client import Client
+from h9s.client.informer import Collection
 from h9s.client.results import EventType
 from h9s.client.retry import DEFAULT_POLICY, Backoff, RetryPolicy, is_retriable, run_group
 from h9s.clock import now_timestamp
@@ -93,7 +97,10 @@ class LeaderElection:
         *,
         timings: LeaseTimings = LeaseTimings(),
         retry: RetryPolicy = DEFAULT_POLICY,
+        nodes: Collection[core_pb2.Node] | None = None,
     ) -> None:
+        """With `nodes`, an identity `NODE.NAME` tells where a candidate runs. Pass them only if no harm comes
+        of two leaders: one that was cut off with its node leads until it tries to renew, or its deadline."""
         self.identity = identity
         self.is_leading = False
         self._client = client
@@ -109,6 +116,11 @@ class LeaderElection:
         #: How long after `_seen_at` this candidate may lead, by the record that it wrote then.
         self._lead_seconds = timings.renew_deadline
         self._leading = metrics.LEADING.labels(lease_name)
+        #: While this candidate waits: ends when the lease is free.
+        self._expiry: asyncio.Timeout | None = None
+        self._nodes = nodes
+        if nodes is not None:
+            nodes.add_handler(lambda _old, _new: self._move_expiry())
 
     async def run(self, lead: Callable[[], Awaitable[object]]) -> None:
         """Wait for the lease, then run `lead()` while holding it.
@@ -188,9 +200,8 @@ class LeaderElection:
             name=self._name,
             after_revision=int(self._lease.metadata.resource_version),
         )
-        loop = asyncio.get_running_loop()
         try:
-            async with time_limit(self._free_in()) as limit, aclosing(changes):
+            async with time_limit(self._free_in()) as self._expiry, aclosing(changes):
                 async for batch in changes:
                     for event in batch.events:
                         if event.type is EventType.DELETED:
@@ -198,16 +209,30 @@ class LeaderElection:
                         self._observe(event.object)
                     if self._free_in() <= 0:
                         return
-                    limit.reschedule(loop.time() + self._free_in())
+                    self._move_expiry()
         except TimeoutError:
             logger.info("%s: %s has not renewed", self._name, self._lease.spec.holder_identity)
+        finally:
+            self._expiry = None
+
+    def _move_expiry(self) -> None:
+        if self._expiry is not None and not self._expiry.expired():
+            self._expiry.reschedule(asyncio.get_running_loop().time() + self._free_in())
 
     def _free_in(self) -> float:
         """The seconds until this candidate may take the lease."""
         spec = self._lease.spec
         if spec.holder_identity in ("", self.identity):
             return 0.0
-        return self._seen_at + spec.lease_duration_seconds - self._clock.monotonic()
+        seconds: float = spec.lease_duration_seconds
+        if self._is_lost(spec.holder_identity.rpartition(".")[0]):
+            seconds = min(seconds, self._timings.duration)
+        return self._seen_at + seconds - self._clock.monotonic()
+
+    def _is_lost(self, name: str) -> bool:
+        node = None if self._nodes is None else self._nodes.get("", name)
+        ready = None if node is None else conditions.get(node.status.conditions, READY)
+        return ready is not None and ready.reason == NODE_SILENT
 
     async def _take(self) -> None:
         lease = copy.deepcopy(self._lease)

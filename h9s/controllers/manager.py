@@ -65,6 +65,7 @@ class ControllerManager:
 
     def __init__(self, client: Client, settings: Settings) -> None:
         self._cluster = Cluster(client)
+        self.nodes = self._cluster.nodes
         self._recorder = EventRecorder(client, COMPONENT)
         self.states = StateExporter(self._cluster.cache, audience=settings.state_metrics)
         self._loops: list[ControlLoop[Any]] = [

@@ -33,6 +33,7 @@ class Scheduler:
         self._recorder = EventRecorder(client, COMPONENT)
         self._binder = Binder(client, self._recorder, on_failure=self._retry)
         self._cache = Cache(client, ALL_CLASSES)
+        self.nodes = self._cache.of(core_pb2.Node)
         self._state = SchedulingState()
         self._wakeup = asyncio.Event()
         metrics.PODS.labels("round").set_function(lambda: self._state.waiting_count)

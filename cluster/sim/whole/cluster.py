@@ -222,7 +222,11 @@ class SimCluster:
                 else manager.ControllerManager(client, self.settings)
             )
             election = LeaderElection(
-                leases, f"howbe-{program}", process.machine, timings=CONTROL_LOOP_TIMINGS
+                leases,
+                f"howbe-{program}",
+                f"{process.machine}.{program}",
+                timings=CONTROL_LOOP_TIMINGS,
+                nodes=loops.nodes,
             )
             group.create_task(loops.watch())
             group.create_task(election.run(loops.lead))

@@ -56,7 +56,8 @@ async def leaders_killed_in_rollout(cluster: SimCluster, rng: random.Random) -> 
         if program == APISERVER:
             leader = (await cluster.admin.cluster_status()).leader_id
         else:
-            leader = (await cluster.admin.get(Lease, f"howbe-{program}", NAMESPACE)).spec.holder_identity
+            holder = (await cluster.admin.get(Lease, f"howbe-{program}", NAMESPACE)).spec.holder_identity
+            leader = holder.rpartition(".")[0]
         await cluster.kill(leader, program)
         await asyncio.sleep(rng.uniform(0.5, 10.0))
         await cluster.power_on(leader)

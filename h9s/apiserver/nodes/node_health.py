@@ -18,13 +18,11 @@ from h9s.api.components import (
     HOWBELET_RESTARTING,
     HOWBELET_STOPPED,
     NODE_SHUTDOWN,
+    NODE_SILENT,
     RUNTIME_UNAVAILABLE,
 )
 
-#: Reasons of the condition Ready.
-REASON_ALIVE = HOWBELET_READY
-REASON_SILENT = "NodeStatusUnknown"
-_READY = ("True", REASON_ALIVE)
+_READY = ("True", HOWBELET_READY)
 
 #: How long a howbelet may be down while its machine is up: Kubernetes' grace period for a kubelet.
 RESTART_SECONDS = 40.0
@@ -222,7 +220,7 @@ class NodeHealth:
                 return None
             seconds = round(now - node.last_heartbeat) if node.has_answered_probe else self.grace_period
             message = f"no heartbeat from its howbelet for {seconds:g} s"
-            return ReadyCondition("Unknown", REASON_SILENT, message)
+            return ReadyCondition("Unknown", NODE_SILENT, message)
         if node.is_unhealthy:
             node.has_heartbeat = False
             return ReadyCondition("False", RUNTIME_UNAVAILABLE, "its container runtime does not answer")
@@ -236,7 +234,7 @@ class NodeHealth:
                 return ReadyCondition("True", HOWBELET_RESTARTING, message)
             return None
         if node.is_alive:
-            return ReadyCondition("True", REASON_ALIVE, "its howbelet sends heartbeats")
+            return ReadyCondition("True", HOWBELET_READY, "its howbelet sends heartbeats")
         return None
 
     def _node(self, name: str, now: float) -> _Node:

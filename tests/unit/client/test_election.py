@@ -2,9 +2,11 @@ import asyncio
 
 import pytest
 
-from h9s._pb import coordination_pb2
+from h9s._pb import coordination_pb2, core_pb2
+from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.client import LeaderElection, LeaseTimings
 from h9s.client.election import NAMESPACE
+from h9s.client.informer import Collection
 from h9s.errors import ForbiddenError, TimeoutExpiredError
 from h9s.testing.fake_api import FakeApi
 from tests.unit.client.virtual import new_client, until, virtual
@@ -18,7 +20,7 @@ class Candidate:
     """A process that takes part in an election through a connection of its own."""
 
     def __init__(self, api, identity, **kwargs):
-        self.client = new_client(api, seed=ord(identity), servers=(api.servers[0],))
+        self.client = new_client(api, seed=ord(identity[0]), servers=(api.servers[0],))
         self.election = LeaderElection(self.client, "scheduler", identity, **kwargs)
         self.terms = []
         self.task = asyncio.create_task(self.election.run(self.lead))
@@ -267,4 +269,29 @@ async def test_a_lease_lasts_longer_while_the_apiservers_are_slow():
     died = now()
     await until(lambda: second.leads)
     assert 2.4 < now() - died < 3.2
+    await second.stop()
+
+
+@pytest.mark.parametrize(
+    ("name", "reason", "after", "seconds"),
+    [
+        ("a.example", "NodeStatusUnknown", 1, 3),
+        ("a.example", "NodeStatusUnknown", 5, 5),
+        ("a.example", "HowbeletStopped", 1, 15),
+        ("a", "NodeStatusUnknown", 1, 15),
+    ],
+)
+@virtual
+async def test_a_holder_whose_node_is_lost_forfeits_the_extension(name, reason, after, seconds):
+    api, nodes = FakeApi(), Collection(core_pb2.Node)
+    lease = coordination_pb2.Lease(metadata=ObjectMeta(name="scheduler", namespace=NAMESPACE))
+    lease.spec.holder_identity, lease.spec.lease_duration_seconds = "a.example.scheduler", 15
+    api.objects.put(lease)
+    second, died = Candidate(api, "b.scheduler", nodes=nodes), now()
+    await asyncio.sleep(after)
+    node = core_pb2.Node(metadata=ObjectMeta(name=name))
+    node.status.conditions.add(type="Ready", status="Unknown", reason=reason)
+    nodes.apply(("", name), node)
+    await until(lambda: second.leads, seconds=20)
+    assert seconds <= now() - died < seconds + 0.5
     await second.stop()
