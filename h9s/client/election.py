@@ -99,8 +99,8 @@ class LeaderElection:
         retry: RetryPolicy = DEFAULT_POLICY,
         nodes: Collection[core_pb2.Node] | None = None,
     ) -> None:
-        """With `nodes`, an identity `NODE.NAME` tells where a candidate runs. Pass them only if no harm comes
-        of two leaders: one that was cut off with its node leads until it tries to renew, or its deadline."""
+        """With `nodes`, an identity `NODE.NAME` tells where a candidate runs. Then two may lead for a
+        moment: if a lost node returns, its candidate acts until its renewal fails."""
         self.identity = identity
         self.is_leading = False
         self._client = client

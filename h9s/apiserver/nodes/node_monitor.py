@@ -187,7 +187,11 @@ class NodeMonitor:
     async def _probe(self, prober: Prober, name: str) -> None:
         found = self._store.view().get(object_key(NODE, "", name))
         if found is not None:
-            result = await prober.probe(core_pb2.Node.FromString(found.value))
+            try:
+                result = await prober.probe(core_pb2.Node.FromString(found.value))
+            except Exception:  # without a result, the node would never be lost
+                logger.exception("node %s: unexpected error in its probe", name)
+                result = ProbeResult.NO_ANSWER
             self._node_health.record_probe(name, result, now=self._now())
             self._check_soon()
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Sequence
-from contextlib import aclosing
+from collections.abc import Iterator, Sequence
+from contextlib import aclosing, contextmanager
 from typing import TYPE_CHECKING
 
 import click
@@ -54,16 +54,29 @@ async def wait_for_services(
                 said[state.name] = line
                 click.echo(printable(line))
                 if state.problem and state.problem.is_unwell and not state.has_failed:
-                    for step in await _next_step(client, stack, state):
-                        click.echo(printable(step), err=True)
+                    with _unless_busy("find the next step"):
+                        for step in await _next_step(client, stack, state):
+                            click.echo(printable(step), err=True)
         is_late = now >= deadline
         if all(state.is_up for state in states):
             if now - steady_since >= settle or is_late:
-                await _warn_of_ports_in_use(client, stack)
+                with _unless_busy("check whether the published ports are free"):
+                    await _warn_of_ports_in_use(client, stack)
                 return
         elif is_late or any(state.has_failed for state in states):
             raise CommandError(await _explain(client, stack, states))
         await asyncio.sleep(INTERVAL)
+
+
+@contextmanager
+def _unless_busy(task: str) -> Iterator[None]:
+    """Starting the services can keep small servers too busy to answer, which is no failure of the deploy."""
+    try:
+        yield
+    except H9sError as error:
+        if not is_retriable(error):
+            raise
+        print_warning(printable(f"cannot {task} now: {error.message}"))
 
 
 async def _warn_of_ports_in_use(client: Client, stack: Stack) -> None:
@@ -80,15 +93,11 @@ async def _warn_of_ports_in_use(client: Client, stack: Stack) -> None:
 async def _read_patiently(
     client: Client, stack: Stack, services: Sequence[str], deadline: float
 ) -> list[ServiceState]:
-    """Starting the services can keep small servers too busy to answer, which is no failure of the deploy."""
-    while True:
-        try:
+    while client.clock.monotonic() < deadline:
+        with _unless_busy("read the state of the services"):
             return await _read_states(client, stack, services)
-        except H9sError as error:
-            if not is_retriable(error) or client.clock.monotonic() >= deadline:
-                raise
-            print_warning(printable(f"cannot read the state of the services, trying again: {error.message}"))
         await asyncio.sleep(INTERVAL)
+    return await _read_states(client, stack, services)
 
 
 async def _read_states(

@@ -168,6 +168,11 @@ class RunOptionsGenerator:
             self._tokens.release(uid)
         self._locks.pop(uid, None)
 
+    async def release_replicated(self, uid: str) -> None:
+        """See `VolumeManager.release_replicated`."""
+        async with self._locks[uid]:
+            await self._volumes.release_replicated(uid)
+
     def touch(self, uid: str) -> None:
         """The pod, or an object that it refers to, has changed."""
         self._changed.add(uid)

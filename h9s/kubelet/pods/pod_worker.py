@@ -212,7 +212,7 @@ class PodWorker:
         self._report(pod, observed, pod_actions, now)
         if self._sync_state.shutdown_at is not None and not self.observed.running:
             # Other nodes wait for its replicated volumes, and removing many sandboxes takes a while.
-            await self._context.run_options.release(self.uid)
+            await self._context.run_options.release_replicated(self.uid)
         if self._sync_state.eviction is not None and not self.observed.running:
             # Without waiting for the API to know: its server may need what this frees.
             await self._context.run_options.release(self.uid)

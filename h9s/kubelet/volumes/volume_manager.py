@@ -175,6 +175,19 @@ class VolumeManager:
             self._replicated.release(uid)
         return is_removed and is_unmounted
 
+    async def release_replicated(self, uid: str) -> None:
+        """Let the pod's replicated volumes go to other nodes. Nothing of it may run again before the machine
+        has restarted. Its files stay."""
+        if self._replicated is None or uid not in self._replicated.uids():
+            return
+        try:
+            # The mount of a subPath would keep its volume's device open.
+            await asyncio.to_thread(self._unmount, uid)
+        except OSError as error:
+            logger.warning("the volumes of pod %s cannot be unmounted yet: %s", uid, error)
+        else:
+            self._replicated.release(uid)
+
     def uids(self) -> set[str]:
         """The pods that have something on this host."""
         folders = [folder for folder in (self._folder, self._memory) if folder.exists()]
@@ -352,12 +365,15 @@ class VolumeManager:
 
     # -- removing
 
+    def _unmount(self, uid: str) -> None:
+        for target in linux_mounts.mounts_below(self._folder / uid):
+            linux_mounts.unmount(target)
+
     def _remove(self, uid: str) -> bool:
         own, secret = self._folder / uid, self._memory / uid
         try:
             if own.exists():
-                for target in linux_mounts.mounts_below(own):
-                    linux_mounts.unmount(target)
+                self._unmount(uid)
                 remove_tree(own)
             if secret.exists():
                 remove_tree(secret)

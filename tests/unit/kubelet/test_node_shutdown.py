@@ -7,6 +7,7 @@ import asyncio
 from h9s._pb import core_pb2
 from h9s.api import conditions
 from h9s.api.pods import is_ready
+from h9s.kubelet.replication.manager import ReplicationManager
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node
 from tests.unit.kubelet.world import make_pod
@@ -63,17 +64,21 @@ async def test_critical_pods_end_last_and_stubborn_ones_when_their_time_is_over(
 
 
 @virtual
-async def test_volumes_are_free_as_soon_as_the_containers_have_ended(tmp_path, monkeypatch):
+async def test_replicated_volumes_are_released_before_the_sandbox_is_gone(tmp_path, monkeypatch):
     async with Node(tmp_path) as node:
         pod = make_pod()
         pod.spec.volumes.add(name="scratch").empty_dir.SetInParent()
         pod.spec.containers[0].volume_mounts.add(name="scratch", mount_path="/scratch")
         await running(node, pod)
-        assert list(tmp_path.rglob("scratch"))
+        users = {pod.metadata.uid}
+        monkeypatch.setattr(ReplicationManager, "uids", lambda _: set(users))
+        monkeypatch.setattr(ReplicationManager, "release", lambda _, uid: users.discard(uid))
         monkeypatch.setattr(node.runtime, "remove_sandbox", lambda _: asyncio.Event().wait())
         shutdown = asyncio.create_task(node.howbelet.shut_down())
-        await until(lambda: not list(tmp_path.rglob("scratch")), seconds=5)
+        await until(lambda: not users, seconds=5)
         assert not node.running()
+        # If the API does not learn of its end, the pod starts again after the reboot.
+        assert list(tmp_path.rglob("scratch"))
         await shutdown
 
 

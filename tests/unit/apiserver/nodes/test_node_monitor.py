@@ -89,6 +89,14 @@ async def test_a_silent_node_becomes_unknown_once(cluster, monitor):
 
 
 @monitored
+async def test_a_node_is_lost_even_if_it_cannot_be_probed(cluster, monitor):
+    monitor._prober = Mock(probe=Mock(side_effect=OSError("too many open files")))
+    await beat_for(monitor, 2)
+    await asyncio.sleep(5)
+    assert ready(cluster) == "Unknown"
+
+
+@monitored
 async def test_a_node_that_never_beats_becomes_unknown(cluster, monitor):
     await asyncio.sleep(5.5)
     assert ready(cluster) == "Unknown"
