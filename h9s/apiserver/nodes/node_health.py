@@ -34,6 +34,8 @@ _PROBE_INTERVAL = 0.3
 _DISCONNECTED_GRACE = 0.2
 #: In grace periods: how long a node may go without heartbeats while its machine accepts connections.
 _SLOW_GRACE = 4
+#: That time begins anew whenever this replica is held up, but for no longer than this after the heartbeat.
+_OVERLOAD_GRACE = 60
 #: If more than this share of all nodes is silent, and more than `_MIN_SILENT`, this replica is the likely
 #: cause.
 _MAX_SILENT_SHARE = 0.2
@@ -103,6 +105,7 @@ class NodeHealth:
         self._nodes: dict[str, _Node] = {}
         #: How many are silent for no known reason.
         self._silent = 0
+        self._held_up_at = float("-inf")
 
     def heartbeat(self, name: str, *, now: float) -> bool:
         """Record a heartbeat. Returns whether the node was not alive before."""
@@ -136,6 +139,11 @@ class NodeHealth:
         """Record that the connection for heartbeats broke. The node may open another."""
         node = self._node(name, now)
         node.is_disconnected = True
+
+    def held_up(self, *, now: float) -> None:
+        """Record that this replica was short of processor time. Heartbeats may not reach an overloaded
+        server, so their absence says little about a node that answers probes."""
+        self._held_up_at = now
 
     def reset(self) -> None:
         """Give every node a new grace period, which starts when it is next checked."""
@@ -177,7 +185,9 @@ class NodeHealth:
             deadline = now + self.grace_period
             # If many are silent although they answer, the cause is probably this replica, not the nodes.
             if not (node.is_stopped or (result is ProbeResult.HEALTHY and self._many_are_silent())):
-                deadline = min(deadline, node.last_heartbeat + _SLOW_GRACE * self.grace_period)
+                latest = node.last_heartbeat + _OVERLOAD_GRACE * self.grace_period
+                since = max(node.last_heartbeat, min(self._held_up_at, latest))
+                deadline = min(deadline, since + _SLOW_GRACE * self.grace_period)
             node.deadline = max(node.deadline, deadline)
             node.has_answered_probe = True
         elif node.is_disconnected and not node.is_stopped and not node.has_answered_probe:

@@ -34,8 +34,8 @@ logger = logging.getLogger(__name__)
 
 _PREFIX = collection_prefix(NODE)
 _CHECKS_PER_GRACE_PERIOD = 10
-#: In intervals between two checks: after a longer pause, this replica was blocked.
-_MAX_PAUSE = 2
+#: In intervals between two checks: after a longer pause, this replica was held up; and blocked.
+_LATE, _MAX_PAUSE = 1.5, 2
 
 
 class Prober(Protocol):
@@ -136,7 +136,10 @@ class NodeMonitor:
 
     async def check(self) -> None:
         """Check every node and commit the conditions that change. Does nothing on a follower."""
-        now = self._listened = self._now()
+        now = self._now()
+        if now - self._listened > _LATE * self._interval:
+            self._node_health.held_up(now=now)
+        self._listened = now
         self._checked_at = self._clock.monotonic()
         leadership = self._store.leadership()
         if not leadership.ready or leadership.term != self._term:

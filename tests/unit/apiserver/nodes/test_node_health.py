@@ -149,6 +149,19 @@ def test_a_starved_leader_waits_for_the_result_of_its_first_probe(machine, state
     assert node.wait(0.25) == state
 
 
+@pytest.mark.parametrize(
+    ("machine", "overloaded", "lost_after"),
+    [(ProbeResult.HEALTHY, 100, 120), (ProbeResult.SLOW, 1000, 320), (ProbeResult.NO_ANSWER, 100, 5)],
+)
+def test_an_overloaded_leader_waits_longer_for_a_machine_that_answers(machine, overloaded, lost_after):
+    node = Observed(machine=machine)
+    node.heartbeat()
+    while node.wait(1) == ALIVE:
+        if node.now <= overloaded and node.now % 10 == 0:
+            node.health.held_up(now=node.now)
+    assert node.now == lost_after
+
+
 def test_a_starved_machine_that_loses_its_power_is_lost_within_the_grace_period():
     node = Observed(machine=ProbeResult.SLOW)
     node.heartbeat()

@@ -1,7 +1,7 @@
 """Which nodes are alive, without a write per heartbeat."""
 
 import asyncio
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -93,6 +93,20 @@ async def test_a_node_is_lost_even_if_it_cannot_be_probed(cluster, monitor):
     monitor._prober = Mock(probe=Mock(side_effect=OSError("too many open files")))
     await beat_for(monitor, 2)
     await asyncio.sleep(5)
+    assert ready(cluster) == "Unknown"
+
+
+@monitored
+async def test_a_node_that_answers_stays_ready_while_the_leader_is_often_late(cluster, monitor):
+    monitor._prober = Mock(probe=AsyncMock(return_value=ProbeResult.SLOW))
+    await beat_for(monitor, 2)
+    loop = asyncio.get_running_loop()
+    assert isinstance(loop, VirtualTimeLoop)
+    for _ in range(6):
+        await asyncio.sleep(10)
+        loop._now += 0.8
+    assert ready(cluster) == "True"
+    await asyncio.sleep(22)
     assert ready(cluster) == "Unknown"
 
 
