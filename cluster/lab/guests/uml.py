@@ -29,6 +29,8 @@ _KERNEL_OPTIONS = (
     *("con=null", "con0=null,fd:2", "noreboot", "uml_dir=/dev/shm", "lab_disks=ubd", "lab_links=vec"),
     # With io_uring, this kernel reports "Bad page map" for the howbelet.
     "sysctl.kernel.io_uring_disabled=2",
+    # Once its network driver has found no memory for a packet, it sends nothing any more.
+    "sysctl.vm.min_free_kbytes=32768",
 )
 _CLOCK_SOURCE, _CLOCK_LIBRARY = Path(__file__).with_name("uml_clock.c"), "usr/lib/uml_clock.so"
 _SHARING = threading.Lock()
