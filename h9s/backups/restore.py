@@ -396,7 +396,8 @@ class Restoration:
 
         def on_news(news: BackupJobResponse) -> None:
             if news.warning and self._restore.spec.claim_name:
-                raise RefusedError("it has files, and is not h9s' own: empty it first")
+                place = part.source.host_path.path or part.name
+                raise RefusedError(f"{place} has files, which a restore never replaces: empty it first")
             if news.warning:
                 self._steps.append(f"warning: {news.warning}")
             elif news.bytes_done:

@@ -26,9 +26,12 @@ def folder_problem(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
     claims = snapshot.find(PersistentVolumeClaim, namespace)
     if paths := untied_paths(obj, template, claims):
         cause = f"it writes to {listed(paths)} of its machine, and a new pod may start on another"
-        return Verdict(
-            "warning", "Not tied", cause, "deploy the stack again, which ties the service to where it runs"
-        )
+        step = "deploy the stack again, which ties the service to where it runs"
+        for claim in (each for each in claims if each.metadata.HasField("deletion_timestamp")):
+            if host_folders.mounts(template.spec, host_folders.folder_of(claim)):
+                cause += f", since the claim {claim.metadata.name} is being deleted"
+                step = "run `howbectl stack rm`, which leaves the folder as it is, and deploy the stack again"
+        return Verdict("warning", "Not tied", cause, step)
     for claim in () if names_its_node(template.spec) else filter(host_folders.is_tie, claims):
         node = host_folders.services_apart(claim).get(obj.metadata.labels[SERVICE_LABEL])
         if node and host_folders.is_for(claim, template.metadata.labels):

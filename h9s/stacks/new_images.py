@@ -6,7 +6,7 @@ import copy
 import gzip
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from h9s._pb.core_pb2 import Container, Pod
 from h9s.api.kinds import ApiObject
@@ -25,19 +25,31 @@ _BUILT = "localhost/h9s/"
 _TOO_OLD = "node {} is too old to tell"
 
 
+class NewImages(NamedTuple):
+    """What a deploy has to write and to say."""
+
+    #: With a changed template where pods run an outdated image.
+    objects: list[ApiObject]
+    #: A warning for each cause why that is not known.
+    doubts: list[str]
+    #: A warning for each service that gets another version although nobody has asked for a pull.
+    changes: list[str]
+
+
 async def with_new_images(
     client: Client, stack: Stack, objects: Sequence[ApiObject], *, pull: bool = False
-) -> tuple[list[ApiObject], list[str]]:
-    """Return the objects with a changed template where pods run an outdated image, and a warning for each
-    cause why that is not known. `pull`: the nodes ask the registries; raises RefusedError if one cannot."""
+) -> NewImages:
+    """Find the services whose pods run an outdated image. `pull`: the nodes ask the registries; raises
+    RefusedError if one cannot."""
     try:
         members = await read_members(client, stack, WORKLOAD_KINDS)
         pods = (await client.list(Pod, stack.namespace, label_selector=stack.selector)).items
     except ForbiddenError:  # the plan reads the same, and explains the refusal
-        return list(objects), []
+        return NewImages(list(objects), [], [])
     present = {object_name(each): each for each in members if isinstance(each, Workload)}
     now = datetime.fromtimestamp(client.clock.wall(), UTC).isoformat()
     unknown: dict[str, set[str]] = {}
+    changed_on: dict[str, str] = {}
 
     async def marked(wanted: ApiObject) -> ApiObject:
         current = present.get(object_name(wanted))
@@ -58,17 +70,25 @@ async def with_new_images(
                     raise RefusedError(f"--pull fails for service {service_of(wanted)}: {cause}") from error
                 unknown.setdefault(cause, set()).add(service_of(wanted))
             else:
-                mark = mark if found == image_id else now
+                if found != image_id:
+                    mark, changed_on[service_of(wanted)] = now, node
         wanted = copy.deepcopy(wanted)
         if mark:
             wanted.spec.template.metadata.annotations[NEW_IMAGE] = mark
         return wanted
 
-    return list(await gather_bounded(map(marked, objects))), [
+    marked_objects = list(await gather_bounded(map(marked, objects)))
+    doubts = [
         f"{', '.join(sorted(services))}: a new image under the same tag is not noticed ({cause});"
         " `howbectl rollout restart` replaces the pods"
         for cause, services in unknown.items()
     ]
+    changes = [
+        f"service {service} gets another version, because its tag means another image on node {node} than the"
+        " one that it runs"
+        for service, node in sorted(changed_on.items())
+    ]
+    return NewImages(marked_objects, doubts, [] if pull else changes)
 
 
 async def _ask(client: Client, node: str, path: str) -> str:

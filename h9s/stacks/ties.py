@@ -14,7 +14,7 @@ from h9s._pb.host_folders_pb2 import FindFoldersResponse, HostFolder
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import backups, host_folders, storage
-from h9s.api.host_folders import EMPTY, FILLED, UNKNOWN, is_inside
+from h9s.api.host_folders import EMPTY, FILLED, MISSING, UNKNOWN, is_inside
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.stacks import STACK_LABEL
 from h9s.conventions.stack_volumes import new_claim
@@ -27,7 +27,7 @@ _CHOOSE = "choose the machine in deploy.placement.constraints, as with `node.hos
 
 @dataclass(frozen=True)
 class Service:
-    """What matters of a service."""
+    """The data and the present place of one service of the stack."""
 
     name: str
     #: Its `host_folders.data_paths` that are not shared and not adopted.
@@ -62,9 +62,11 @@ class Ties:
 @dataclass
 class _Folder:
     path: str
-    #: The nodes that would do.
+    #: The nodes on which the folder may be.
     options: set[str]
+    #: The services that go to its node.
     joined: list[Service]
+    #: The node of each service that has this path elsewhere; "" for one that may run anywhere.
     apart: dict[str, str]
     #: The claims that it has, or replaces because they stand for parts of it.
     earlier: list[PersistentVolumeClaim]
@@ -84,21 +86,21 @@ class Nodes:
         self.names = set(self._by_name)
 
     def allowed(self, service: Service) -> set[str]:
-        """Those that its placement allows."""
+        """The nodes that the placement of the service allows."""
         return {name for name, node in self._by_name.items() if service.name in node.allowed_services}
 
     def reachable(self, services: Iterable[Service]) -> set[str]:
-        """Those that the volumes of all of them allow."""
+        """The nodes that can mount the volumes of all these services."""
         names = {each.name for each in services}
         return {name for name, node in self._by_name.items() if names.issubset(node.reachable_services)}
 
     def seen(self, node: str, paths: Iterable[str]) -> list[HostFolder]:
-        """The paths on this node."""
+        """What this node has at each of the paths."""
         folders = self._by_name[node].folders
         return [folders[path] if path in folders else HostFolder(state=UNKNOWN) for path in paths]
 
     def having(self, state: str, paths: Collection[str]) -> set[str]:
-        """Those on which one of the paths is in this state. Another stack's tie counts as files."""
+        """The nodes on which one of the paths is in this state. Another stack's tie counts as files."""
         return {
             name
             for name in self.names
@@ -106,18 +108,18 @@ class Nodes:
         }
 
     def are_one(self, names: Collection[str], paths: Collection[str]) -> bool:
-        """Whether they see the very same folders, as the nodes of `h9s up` do."""
+        """Whether these nodes see the very same folders, as those of `h9s up` do."""
         identities = {tuple(each.identity for each in self.seen(name, paths)) for name in names}
         return len(names) == 1 or (len(identities) == 1 and any(*identities))
 
     def problem(self, node: str, paths: Iterable[str]) -> str:
-        """Why nothing is known of it."""
+        """Why nothing is known of these paths on the node."""
         return f"node {node} " + next(
             filter(None, (it.problem for it in self.seen(node, paths))), "is silent"
         )
 
     def best(self, names: Iterable[str]) -> str:
-        """One that can start a pod now, if any can."""
+        """Choose among these nodes, and prefer one that can start a pod now."""
         return min(names, key=lambda it: (it not in self.names or not self._by_name[it].takes_pods, it))
 
 
@@ -139,7 +141,7 @@ class Planner:
         self._ties = Ties()
 
     def plan(self) -> Ties:
-        """Call it once."""
+        """Decide the ties of all folders. A planner can do this only once."""
         paths = {path for each in self._services if each.has_one_pod for path in each.paths}
         paths |= {
             it for it in map(host_folders.folder_of, self._claims) if any(is_inside(p, it) for p in paths)
@@ -160,7 +162,7 @@ class Planner:
     # -- one folder
 
     def _folder(self, path: str) -> _Folder | None:
-        """None for one that is only read, and that no single machine has."""
+        """Find the nodes for a folder. Returns None if it is only read, and no single machine has it."""
         earlier = [each for each in self._claims if is_inside(host_folders.folder_of(each), path)]
         everybody = [each for each in self._services if each.paths_in(path)]
         users = sorted((each for each in everybody if each.has_one_pod), key=lambda it: not it.writes(path))
@@ -217,7 +219,8 @@ class Planner:
         return bool(node) and (node in allowed or not allowed)
 
     def _candidates(self, users: Sequence[Service]) -> tuple[set[str], list[Service]]:
-        """The nodes that the first allows, narrowed by the others who can be there; and all those."""
+        """The nodes that the first service allows, narrowed by each further service that can run on one of
+        them; and those services."""
         allowed, together = self._nodes.allowed(users[0]), list[Service]()
         for each in users:
             if common := allowed & self._nodes.allowed(each):
@@ -348,7 +351,12 @@ class Planner:
         self._ties.steps.append(Step(action, claim, before=current))
         self._ties.steps += [Step(Action.PRUNE, it, before=it) for it in folder.earlier if it is not current]
         if current is None or host_folders.node_of(current) != folder.node:
-            where = f"node {folder.node}, which has" if folder.node else "the node that gets"
+            paths = [it for each in folder.joined for it in each.paths_in(path)]
+            is_new = folder.node in self._nodes.names and all(
+                each.state == MISSING for each in self._nodes.seen(folder.node, paths)
+            )
+            verb = "gets" if is_new else "has"
+            where = f"node {folder.node}, which {verb}" if folder.node else "the node that gets"
             self._ties.notes.append(f"{path}: its services stay on {where} this folder (volume {name})")
         if current is None and backups.INCLUDE not in annotations:
             command = f"howbectl annotate -n {self._stack.namespace} pvc/{name} {backups.INCLUDE}=true"
@@ -372,7 +380,12 @@ class Planner:
         path, warnings = folder.path, self._ties.warnings
         for service in (each for each in self._services if each.name in folder.apart):
             node = folder.apart[service.name]
-            if not node and folder.joined and not service.writes(path):
+            if not node and (home := self._home_so_far(service, folder)):
+                warnings.append(
+                    f"service {service.name} now has several pods, which may start on any machine, and there"
+                    f" lack the files that node {home} has in {path}"
+                )
+            elif not node and folder.joined and not service.writes(path):
                 warnings.append(
                     f"service {service.name} has several pods, and each sees the {path} of its own machine"
                 )
@@ -391,6 +404,12 @@ class Planner:
                 warnings.append(
                     f"{path} has files on {_listed(others)}, which its services on {folder.node} do not see"
                 )
+
+    def _home_so_far(self, service: Service, folder: _Folder) -> str:
+        """The node to which the folder has tied the service before this deploy; "" if it has not."""
+        if folder.claim is None or not service.had(folder.path):
+            return ""
+        return host_folders.services_apart(folder.claim).get(service.name, host_folders.node_of(folder.claim))
 
     def _is_placed_apart(self, service: Service, folder: _Folder) -> bool:
         """As the members of a database cluster are, each with the same path on a machine of its own."""

@@ -91,9 +91,10 @@ class StackWriter:
         """Plan and commit; again if an object has changed in between, as a status often does.
         `objects` are those of the conversion; a missing namespace is created with them. `check` may
         refuse the steps before each attempt."""
-        objects, doubts = await with_new_images(self.client, self.stack, objects, pull=self.pull)
-        for doubt in () if dry_run else doubts:
-            self.warn(doubt)
+        objects, doubts, changes = await with_new_images(self.client, self.stack, objects, pull=self.pull)
+        # Each deploy begins with a dry run, so it says both once.
+        for warning in changes if dry_run else doubts:
+            self.warn(warning)
         manifests = [namespace_of(self.stack), *objects]
 
         async def commit(planned: Plan) -> tuple[Plan, list[ApiObject]]:

@@ -11,6 +11,7 @@ from h9s.compose.conversion.keys import Keys, quantity_of
 from h9s.syntax.quantity import byte_count, format_bytes
 
 _KEY = "x-h9s-size"
+_SMALLEST_BYTES = 1 << 20
 
 
 def stated_sizes(services: Iterable[Service]) -> dict[str, str]:
@@ -59,5 +60,7 @@ def _sizes(keys: Keys) -> Iterator[str]:
             raise keys.error(key, str(error)) from error
         if size and byte_count(size) > LARGEST_BYTES:
             raise keys.error(key, f"a volume has at most {format_bytes(LARGEST_BYTES)}")
+        if size and byte_count(size) < _SMALLEST_BYTES:
+            raise keys.error(key, f"{value} is less than a mebibyte: give the size a unit, as in 20g")
         if size:
             yield size

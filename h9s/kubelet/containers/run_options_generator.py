@@ -34,7 +34,7 @@ from h9s.kubelet.containers.service_lister import ServiceReader
 from h9s.kubelet.devices.manager import DeviceManager, Grant
 from h9s.kubelet.runtime import Mount
 from h9s.kubelet.settings import PodEventRecorder
-from h9s.kubelet.volumes import payload, unnamed, volume_manager
+from h9s.kubelet.volumes import claims, payload, unnamed, volume_manager
 from h9s.kubelet.volumes.tokens import TokenReader
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from h9s.network import own_name_servers
@@ -107,6 +107,7 @@ class RunOptionsGenerator:
             no_token.append("the process runtime can mount it only as root")
             pod, container = _without_token(pod, container)
         async with self._locks[pod.metadata.uid]:
+            lost = await claims.lost_folders(self._objects, pod)
             volume_paths = await self._prepare(pod, no_token)
             if any(unnamed.lenders(pod, container.name)):
                 # Not those of an NFS server, which could keep a thread forever.
@@ -132,6 +133,10 @@ class RunOptionsGenerator:
         warnings += tuple(
             PodWarning("NoServiceAccountToken", f"container {container.name} starts without a token: {why}")
             for why in no_token
+        )
+        warnings += tuple(
+            PodWarning("HostFolderMissing", f"{path} is gone from this machine, and was created empty")
+            for path in lost
         )
         if self._connects and not names.server and etc_files.asks_cluster(pod):
             warnings += (_NO_DNS,)

@@ -93,17 +93,38 @@ async def claimed_path(
 async def require_open_folders(objects: ObjectReader, pod: core_pb2.Pod) -> None:
     """Raises VolumeError if a host folder of the pod is being adopted, or has been. What the pod wrote there
     would be lost."""
-    for name in sorted(host_folders.possible_claims(pod).intersection(storage.claim_names(pod))):
-        claim = await _find(objects, volumes_pb2.PersistentVolumeClaim, pod.metadata.namespace, name, pod)
-        if claim is None or not (host_folders.folder_of(claim) and claim.spec.volume_name):
-            continue
-        found = await _find(objects, volumes_pb2.PersistentVolume, "", claim.spec.volume_name, pod)
+    for claim, found in await _ties(objects, pod):
         if (
             host_folders.is_adopted(claim)
             or found is None
             or snapshots.CLOSED_BY in found.metadata.annotations
         ):
             raise VolumeError(f"a volume is taking the place of {host_folders.folder_of(claim)}")
+
+
+async def lost_folders(objects: ObjectReader, pod: core_pb2.Pod) -> list[str]:
+    """The pod's host folders that do not exist, although their stack has had them before this start."""
+    has_run = any(each.container_id for each in pod.status.container_statuses)
+    created = pod.metadata.creation_timestamp.ToSeconds()
+    paths = [
+        host_folders.folder_of(claim)
+        for claim, found in await _ties(objects, pod)
+        if found is not None and (has_run or found.metadata.creation_timestamp.ToSeconds() < created)
+        if host_folders.is_folder(found)
+    ]
+    return [path for path in paths if not await asyncio.to_thread(os.path.exists, path)]
+
+
+async def _ties(
+    objects: ObjectReader, pod: core_pb2.Pod
+) -> list[tuple[volumes_pb2.PersistentVolumeClaim, volumes_pb2.PersistentVolume | None]]:
+    """The bound claims of the pod's host folders, and their volumes."""
+    ties = []
+    for name in sorted(host_folders.possible_claims(pod).intersection(storage.claim_names(pod))):
+        claim = await _find(objects, volumes_pb2.PersistentVolumeClaim, pod.metadata.namespace, name, pod)
+        if claim is not None and host_folders.folder_of(claim) and (bound := claim.spec.volume_name):
+            ties.append((claim, await _find(objects, volumes_pb2.PersistentVolume, "", bound, pod)))
+    return ties
 
 
 def _path_of(volume: volumes_pb2.PersistentVolume) -> ClaimedPath:

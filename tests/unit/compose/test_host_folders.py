@@ -148,9 +148,20 @@ async def test_what_is_written_decides_and_not_what_lies_around_it():
     assert await cluster.deploy(app=WRITER, saver={"volumes": ["/srv:/v:ro"]}) == {"/srv": "n2"}
 
 
+@pytest.mark.parametrize("others", [{}, {"saver": READER}])
+async def test_a_service_that_gets_replicas_is_told_once_that_it_leaves_its_files(others):
+    cluster, several = Cluster(n2=FILLED), WRITER | {"deploy": {"replicas": 2}}
+    await cluster.deploy(app=WRITER, **others)
+    await cluster.deploy(app=several, **others)
+    assert "lack the files that node n2 has in /srv/a" in cluster.warnings
+    await cluster.deploy(app=several, **others)
+    assert not cluster.warnings
+
+
 async def test_what_a_service_does_not_get_is_said():
     cluster = Cluster(n1=FILLED)
     await cluster.deploy(app=on("n2", WRITER), web=READER | {"deploy": {"replicas": 2}})
+    assert "stay on node n2, which gets this folder" in cluster.ties.notes[0]
     assert "has files on n1, where the placement does not let service app run" in cluster.warnings
     assert "service web has several pods" in cluster.warnings
     cluster = Cluster(n1=ON_NETWORK, n2=ON_NETWORK)

@@ -70,11 +70,12 @@ class Cluster:
 )
 async def test_only_another_image_replaces_the_pods(answer, is_replaced, cause):
     cluster: Any = Cluster(objects(web()), answer)
-    found, warnings = await with_new_images(cluster, SHOP, objects(web()))
+    found, warnings, changes = await with_new_images(cluster, SHOP, objects(web()))
     (deployment,) = (each for each in found if isinstance(each, Deployment))
     assert cluster.asked == [("n1", "image-id/shop/web/web")]
     assert (stacks.NEW_IMAGE in deployment.spec.template.metadata.annotations) == is_replaced
     assert [cause in each for each in warnings] == [True] * bool(cause)
+    assert ["service web gets another version" in each for each in changes] == [True] * is_replaced
 
 
 async def test_old_nodes_are_named():

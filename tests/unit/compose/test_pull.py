@@ -16,7 +16,7 @@ from tests.unit.compose.test_later_deploys import SHOP, Cluster
 
 
 async def is_replaced(cluster: Any) -> bool:
-    found, _ = await with_new_images(cluster, SHOP, objects(web()), pull=True)
+    found, _, _ = await with_new_images(cluster, SHOP, objects(web()), pull=True)
     (deployment,) = (each for each in found if isinstance(each, Deployment))
     return stacks.NEW_IMAGE in deployment.spec.template.metadata.annotations
 

@@ -67,7 +67,9 @@ def test_a_size_that_cannot_count_gets_a_warning(text):
     assert any("x-h9s-size" in each and "ignored" in each for each in found.warnings)
 
 
-@pytest.mark.parametrize(("size", "cause"), [("big", "not a size"), ("-1", "not a size"), ("16t", "at most")])
+@pytest.mark.parametrize(
+    ("size", "cause"), [("big", "not a size"), ("-1", "not a size"), ("16t", "at most"), ("20", "a unit")]
+)
 def test_a_wrong_size_is_refused(size, cause):
     message = refusal(named(f"{{x-h9s-size: {size}}}"))
     assert cause in message
