@@ -13,7 +13,7 @@ from h9s.api.kinds import ApiObject
 from h9s.api.objects import object_name
 from h9s.api.stacks import IMAGE_ID_PATH, NEW_IMAGE, PULL_SUFFIX, STILL_PULLING
 from h9s.concurrency.bounded import gather_bounded
-from h9s.errors import ForbiddenError, H9sError, RefusedError
+from h9s.errors import ForbiddenError, H9sError, RefusedError, TimeoutExpiredError, UnavailableError
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, service_of
 
 if TYPE_CHECKING:
@@ -66,6 +66,8 @@ async def with_new_images(
             except H9sError as error:
                 cause = "you may not create pods" if isinstance(error, ForbiddenError) else error.message
                 cause = _TOO_OLD.format(node) if path in cause or f"{PULL_SUFFIX}' of" in cause else cause
+                if isinstance(error, UnavailableError | TimeoutExpiredError):
+                    cause = f"node {node} does not answer: {cause}"
                 if pull:
                     raise RefusedError(f"--pull fails for service {service_of(wanted)}: {cause}") from error
                 unknown.setdefault(cause, set()).add(service_of(wanted))

@@ -93,11 +93,14 @@ async def _warn_of_ports_in_use(client: Client, stack: Stack) -> None:
 async def _read_patiently(
     client: Client, stack: Stack, services: Sequence[str], deadline: float
 ) -> list[ServiceState]:
-    while client.clock.monotonic() < deadline:
-        with _unless_busy("read the state of the services"):
+    while True:
+        try:
             return await _read_states(client, stack, services)
+        except H9sError as error:
+            if not is_retriable(error) or client.clock.monotonic() >= deadline:
+                raise
+            print_warning(printable(f"cannot read the state of the services now: {error.message}"))
         await asyncio.sleep(INTERVAL)
-    return await _read_states(client, stack, services)
 
 
 async def _read_states(

@@ -144,10 +144,13 @@ class Keys:
     def _all_notes(self) -> Iterator[Note]:
         yield from self._notes
         for key, value in self._values.items():
-            if key in self._taken or key.startswith("x-") or value in (None, [], {}):
+            if key in self._taken or value in (None, [], {}):
                 continue
+            if key.startswith("x-h9s"):
+                message = "ignored: h9s has only the extension x-h9s-size, on a volume that a service mounts"
+                yield Note(self._path_of(key), message, key)
             # `:z` on what is no path of a machine: there is nothing to label.
-            if key != "bind" or value.keys() != {"selinux"}:
+            elif not key.startswith("x-") and (key != "bind" or value.keys() != {"selinux"}):
                 message = f"ignored: {_REASONS.get(key, 'it has no counterpart in h9s')}"
                 yield Note(self._path_of(key), message, key, is_harmless=key in _HARMLESS)
         for child in self._children.values():

@@ -136,6 +136,21 @@ def test_busy_servers_are_asked_again_until_the_timeout(
     assert (result.exit_code, "no answer" in result.stderr) == (exit_code, True)
 
 
+def test_no_read_follows_one_that_failed_after_the_timeout(howbectl, monkeypatch):
+    howbectl(f"{DEPLOY} -d", stdin=WEB)
+    reads = []
+
+    async def look(client, stack, kinds):
+        reads.append(stack)
+        later = client.clock.monotonic() + 600
+        monkeypatch.setattr(client.clock, "monotonic", lambda: later)
+        raise TimeoutExpiredError("no answer")
+
+    monkeypatch.setattr(waiting, "read_members", look)
+    assert howbectl(f"{DEPLOY} --timeout=5m", stdin=WEB).exit_code == 1
+    assert len(reads) == 1
+
+
 def test_a_service_that_is_ready_only_for_a_moment_is_not_up(
     howbectl: Howbectl, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -8,7 +8,7 @@ import pytest
 from h9s._pb import api_pb2
 from h9s._pb.apps_pb2 import Deployment
 from h9s.api import stacks
-from h9s.errors import ForbiddenError, RefusedError
+from h9s.errors import ForbiddenError, RefusedError, UnavailableError
 from h9s.stacks.new_images import with_new_images
 from tests.unit.compose.projects import web
 from tests.unit.compose.test_data import objects
@@ -44,6 +44,7 @@ async def test_a_service_without_pods_is_marked_so_that_its_first_one_asks_the_r
         (RefusedError("cannot pull image web: connection refused"), "connection refused"),
         (RefusedError("this node has no container 'web/pull' of that pod"), "node n1 is too old"),
         (ForbiddenError("no"), "you may not create pods"),
+        (UnavailableError("failed to connect to all addresses"), "node n1 does not answer"),
     ],
 )
 async def test_a_pull_that_fails_refuses_the_deploy(answer, cause):

@@ -40,6 +40,19 @@ def test_the_claim_asks_for_the_stated_size(text, claim, size):
     assert not [each for each in found.warnings if "size" in each]
 
 
+@pytest.mark.parametrize(
+    "text",
+    [named("{x-h9s-sise: 20g}"), named("{x-h9s_size: 20g}"), named("{}", "'db:/db'", "x-h9s-size: 20g")],
+)
+def test_a_mistyped_or_misplaced_size_gets_a_warning(text):
+    (warning,) = Converted(text).warnings
+    assert "h9s has only the extension x-h9s-size" in warning
+
+
+def test_the_extensions_of_others_get_none():
+    assert not Converted(named("{x-size: 20g}", "'db:/db'", "x-note: mine")).warnings
+
+
 def test_other_volumes_keep_the_default():
     found = Converted(named("{x-h9s-size: 20g}", "'db:/db', 'other:/other'"))
     assert requests(found) == {"db": "20Gi", "other": "1Gi"}
