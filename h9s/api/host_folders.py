@@ -35,6 +35,8 @@ PLACED_WITH = "h9s.io/placed-with"
 #: Of the class local-path, for the whole cluster, or of a workload: paths, separated by commas, at and below
 #: which all machines have the same files.
 SHARED = "h9s.io/shared-paths"
+#: The reason of a pod's event when its tied folder no longer exists on the machine.
+FOLDER_MISSING = "HostFolderMissing"
 #: The states of a path on a node.
 MISSING, EMPTY, FILLED, ON_NETWORK, UNKNOWN = "Missing", "Empty", "Filled", "Shared", "Unknown"
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from h9s._pb.apps_pb2 import Deployment
-from h9s._pb.core_pb2 import Node
+from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import host_folders
 from h9s.api.kinds import ApiObject
@@ -42,6 +44,18 @@ def folder_problem(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
                 f"it has the {folder} of node {node}, while other services of the stack have that of {home}",
                 f"choose its machine in the Compose file, as with the constraint `node.hostname == {home}`",
             ).through(claim)
+    return None
+
+
+def missing_folder(pods: Iterable[Pod], snapshot: Snapshot) -> Verdict | None:
+    """A warning about a service that has started on an empty folder, because its own was gone."""
+    for pod in pods:
+        if SERVICE_LABEL not in pod.metadata.labels or not host_folders.data_paths(pod.spec):
+            continue
+        for event in snapshot.warnings(pod):
+            if event.reason == host_folders.FOLDER_MISSING:
+                step = f"put the files back on node {pod.spec.node_name}, then delete the pod"
+                return Verdict("warning", "Folder gone", event.message, step).through(pod)
     return None
 
 

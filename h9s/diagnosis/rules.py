@@ -14,7 +14,7 @@ from h9s.api.objects import controller_of
 from h9s.diagnosis import limits, network, storage, workloads
 from h9s.diagnosis.deletion import of_deleted
 from h9s.diagnosis.full_volumes import with_full_claims
-from h9s.diagnosis.host_folders import folder_problem, partial_push
+from h9s.diagnosis.host_folders import folder_problem, missing_folder, partial_push
 from h9s.diagnosis.nodes import of_node
 from h9s.diagnosis.pods import of_pod
 from h9s.diagnosis.snapshot import Query, Snapshot, identity_of
@@ -91,7 +91,10 @@ def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict:
     if kind in ("Service", "Ingress"):
         verdict = verdict._replace(evidence=verdict.evidence + quoted(snapshot.warnings(obj)))
     if isinstance(obj, workloads.Replicated | Job) and not is_deleted(obj):
-        verdict = with_full_claims(verdict, workloads.pods_of(obj, snapshot), snapshot)
+        pods = workloads.pods_of(obj, snapshot)
+        if verdict.level == "ok":
+            verdict = missing_folder(pods, snapshot) or verdict
+        verdict = with_full_claims(verdict, pods, snapshot)
     return (
         verdict._replace(next_step=look_closer(obj))
         if verdict.is_unwell and not verdict.next_step

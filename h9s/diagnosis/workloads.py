@@ -64,8 +64,8 @@ def _creators(workload: ApiObject, snapshot: Snapshot) -> Sequence[ApiObject]:
 
 def of_workload(workload: Replicated, snapshot: Snapshot) -> Verdict:
     """Its pods' trouble comes first, then what keeps pods from being made, then the rollout."""
-    wanted, ready, updated, old = counts = counts_of(workload)
     own = pods_of(workload, snapshot)
+    wanted, ready, updated, old = counts = _counts_with_pods(workload, own)
     active = shown = list(filter(pods.is_active, own))
     # A pod that cannot leave its lost node is the reason why its replacement is missing, or finds no node.
     if len(active) < len(own) and (stranded := [pod for pod in own if _is_stranded(pod, workload)]):
@@ -108,6 +108,18 @@ def of_workload(workload: Replicated, snapshot: Snapshot) -> Verdict:
     return verdict._replace(
         evidence=(f"pods: {wanted:,} wanted, {ready:,} ready{versions}", *verdict.evidence)
     )
+
+
+def _counts_with_pods(workload: Replicated, own: Sequence[Pod]) -> Counts:
+    """A StatefulSet's status never counts a pod that ends as updated, so its revision must tell."""
+    counts = counts_of(workload)
+    if not (isinstance(workload, StatefulSet) and counts.old):
+        return counts
+    # Not at the top: most commands end sooner without.
+    from h9s.conventions.pod_templates import REVISION_LABEL
+
+    revisions = [pod.metadata.labels.get(REVISION_LABEL) for pod in own if not pods.is_active(pod)]
+    return counts._replace(old=max(counts.old - revisions.count(workload.status.update_revision), 0))
 
 
 def _waits_for_old_pods(workload: Replicated) -> bool:

@@ -11,6 +11,7 @@ from h9s.api import cluster_network, conditions, host_folders, loaded_images, po
 from h9s.api.components import INGRESS_CONTROLLER_READY, SERVICE_PROXY_READY
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import controller_of
+from h9s.api.replication import offer_of
 from h9s.api.services import load_balancer_address
 from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
 from h9s.client import operations
@@ -91,6 +92,8 @@ class Machines:
                 move = f"Run `howbectl volume move -n {namespace} {name} --class replicated`."
                 can_move = storage.is_local_path(volume) or host_folders.is_folder(volume)
                 advice = move if can_move else "Use a claim of the class replicated."
+                if sum(not offer_of(node).problem for node in self._nodes.values()) < 2:
+                    advice += " Two nodes must be able to hold a copy first: see `howbectl describe node`."
                 folder = f"({volume.spec.host_path.path}) " * host_folders.is_folder(volume)
                 yield _finding(OUTAGE, "OnlyCopy", claim, f"{folder}has its only copy there", advice)
         for record in filter(has_data, cluster.replicated_volumes.items()):

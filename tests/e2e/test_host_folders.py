@@ -81,6 +81,8 @@ def test_a_restore_fills_only_an_empty_folder_and_the_services_follow_it(site, f
     assert str(folder) not in " ".join(status["notCovered"])
     (folder / "part/note").write_text("tuesday")
     assert "has files, and was left as it is" in site.ok("backup restore monday --keep-existing")
+    refused = site.run(f"backup restore monday --claim {claim}")
+    assert f"{folder} has files, which a restore never replaces" in refused.output
     assert (folder / "part/note").read_text() == "tuesday"
 
     shutil.rmtree(folder)

@@ -18,6 +18,7 @@ from typing import NoReturn, TypeVar
 from h9s._pb import config_pb2, core_pb2, volumes_pb2
 from h9s.api import pods, token_volume
 from h9s.api.config_changes import CONFIG_CHANGE
+from h9s.api.host_folders import FOLDER_MISSING
 from h9s.api.kinds import M
 from h9s.client.object_watches import ObjectReader
 from h9s.errors import H9sError, InvalidError, NotFoundError, UnsupportedError
@@ -107,7 +108,10 @@ class RunOptionsGenerator:
             no_token.append("the process runtime can mount it only as root")
             pod, container = _without_token(pod, container)
         async with self._locks[pod.metadata.uid]:
-            lost = await claims.lost_folders(self._objects, pod)
+            # Told at once: the folder exists from here on, even if this start fails.
+            for path in await claims.lost_folders(self._objects, pod):
+                text = f"{path} is gone from this machine, so the pod gets an empty folder"
+                self._recorder.record(pod, "Warning", FOLDER_MISSING, text)
             volume_paths = await self._prepare(pod, no_token)
             if any(unnamed.lenders(pod, container.name)):
                 # Not those of an NFS server, which could keep a thread forever.
@@ -133,10 +137,6 @@ class RunOptionsGenerator:
         warnings += tuple(
             PodWarning("NoServiceAccountToken", f"container {container.name} starts without a token: {why}")
             for why in no_token
-        )
-        warnings += tuple(
-            PodWarning("HostFolderMissing", f"{path} is gone from this machine, and was created empty")
-            for path in lost
         )
         if self._connects and not names.server and etc_files.asks_cluster(pod):
             warnings += (_NO_DNS,)

@@ -15,7 +15,7 @@ from h9s.presentation.columns import (
     custom_resources,
     events,
     extensions,
-    loaded_images,
+    images,
     networking,
     nodes,
     pods,
@@ -40,7 +40,7 @@ _COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     **storage.COLUMNS,
     **networking.COLUMNS,
     **extensions.COLUMNS,
-    **loaded_images.COLUMNS,
+    **images.COLUMNS,
 }
 
 

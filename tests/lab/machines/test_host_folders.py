@@ -105,6 +105,7 @@ def test_a_new_folder_ties_its_services_together_and_another_stack_too(site):
     site.run("mv /srv/new /srv/elsewhere", on=home)
     site.replace_pods("new")
     block_until(lambda: "/srv/new is gone from this machine" in site.run("howbectl get events -n new"))
+    block_until(lambda: "Folder gone" in site.run("howbectl why stack/new || true"))
 
 
 def test_among_several_machines_with_files_only_a_placement_chooses(site):

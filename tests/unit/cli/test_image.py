@@ -5,6 +5,7 @@ import os
 import pytest
 
 from h9s._pb import core_pb2
+from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.images_pb2 import LoadedImage
 from h9s.api.loaded_images import NODE_FEATURE, object_name
 
@@ -36,6 +37,16 @@ def test_ls_says_which_nodes_lack_an_image_and_why(howbectl):
     assert row.endswith(
         "n2: its disk is full; old: its howbelet is too old for loaded images: upgrade it; away: not ready"
     )
+
+
+def test_a_pin_shows_its_workload_its_images_and_who_has_them_for_a_failover(howbectl, cluster):
+    pin = ImagePin()
+    pin.metadata.name, pin.metadata.namespace = "db-1", "default"
+    pin.spec.workload_kind, pin.spec.workload_name = "StatefulSet", "db"
+    pin.spec.images.add(image="postgres:16")
+    pin.spec.standby_nodes.append("n2")
+    cluster.put(pin)
+    assert howbectl("get imagepins").lines[1].split()[:4] == ["db-1", "statefulset/db", "postgres:16", "n2"]
 
 
 def test_rm_removes_all_or_nothing(howbectl):

@@ -18,7 +18,7 @@ from h9s._pb.services_pb2 import EndpointSlice, Service
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.kinds import KINDS
 from h9s.controllers import lost_pods
-from h9s.conventions.pod_templates import REVISION_ANNOTATION
+from h9s.conventions.pod_templates import REVISION_ANNOTATION, REVISION_LABEL
 from h9s.diagnosis.rules import diagnose
 from h9s.diagnosis.snapshot import identity_of
 from tests.unit.cli.fake_cluster import START, FixedClock
@@ -346,3 +346,11 @@ def test_a_next_step_tells_a_custom_kind_from_its_built_in_namesake():
     metadata = made(Service, "shop", metadata=HELD).metadata
     custom = CustomObject(api_version="example.com/v1", kind="Service", plural="services", metadata=metadata)
     assert "edit services.example.com/shop" in diagnose(custom, snapshot_of([custom])).next_step
+
+
+@pytest.mark.parametrize(("revision", "is_old"), [("db-2", False), ("db-1", True)])
+def test_the_lost_pod_of_a_stateful_set_is_old_only_if_its_revision_is(revision, is_old):
+    db = made(StatefulSet, "db", spec={"replicas": 1}, status={"replicas": 1, "updateRevision": "db-2"})
+    lost = stranded()
+    lost.metadata.labels[REVISION_LABEL] = revision
+    assert ("of an old one" in diagnose(db, snapshot_of([db, lost])).evidence[0]) == is_old

@@ -8,6 +8,7 @@ from h9s._pb import core_pb2
 from h9s.api import conditions
 from h9s.api.pods import is_ready
 from h9s.kubelet.replication.manager import ReplicationManager
+from h9s.kubelet.volumes import linux_mounts
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node
 from tests.unit.kubelet.world import make_pod
@@ -72,11 +73,20 @@ async def test_replicated_volumes_are_released_before_the_sandbox_is_gone(tmp_pa
         await running(node, pod)
         users = {pod.metadata.uid}
         monkeypatch.setattr(ReplicationManager, "uids", lambda _: set(users))
-        monkeypatch.setattr(ReplicationManager, "release", lambda _, uid: users.discard(uid))
+        sub_paths, at_release = ["the mount of a subPath"], []
+
+        def release(_, uid):
+            at_release.extend(sub_paths)
+            users.discard(uid)
+
+        monkeypatch.setattr(linux_mounts, "mounts_below", lambda _: list(sub_paths))
+        monkeypatch.setattr(linux_mounts, "unmount", sub_paths.remove)
+        monkeypatch.setattr(ReplicationManager, "release", release)
         monkeypatch.setattr(node.runtime, "remove_sandbox", lambda _: asyncio.Event().wait())
         shutdown = asyncio.create_task(node.howbelet.shut_down())
         await until(lambda: not users, seconds=5)
         assert not node.running()
+        assert at_release == []
         # If the API does not learn of its end, the pod starts again after the reboot.
         assert list(tmp_path.rglob("scratch"))
         await shutdown

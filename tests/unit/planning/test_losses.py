@@ -63,6 +63,23 @@ def test_a_database_follows_the_second_copy_of_its_volume(kind, has_second, expe
     assert ("started on n3" in text(found.losses[0])) == has_second
 
 
+@pytest.mark.parametrize("problem", ["", "its kernel has no DRBD"])
+def test_the_advice_to_replicate_says_if_the_nodes_cannot(problem):
+    nodes = [node(1), node(2), node(3)]
+    for each in nodes[1:]:
+        each.metadata.annotations[replication.NODE_OFFER] = replication.Offer(problem, 1 << 40).annotation()
+    spec = "storageClassName: local, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}"
+    rules = f"provisioner: {storage.LOCAL_PATH}, volumeBindingMode: WaitForFirstConsumer"
+    found = plan(
+        nodes,
+        make("storage.k8s.io/v1 StorageClass", "local", rules, namespace=""),
+        make("v1 PersistentVolumeClaim", "data", f"spec: {{{spec}}}"),
+        workload("db", pod="volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]"),
+    )
+    assert "--class replicated" in str(found.losses)
+    assert ("Two nodes must be able to hold a copy" in str(found.losses)) == bool(problem)
+
+
 @pytest.mark.parametrize("holders", [["n1"], ["n1", "n3"]])
 def test_a_pod_needs_a_node_that_still_has_its_loaded_image(holders):
     image = LoadedImage()

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import math
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
-from h9s.kubelet.replication import filling
+from h9s.kubelet.replication import filling, filling_watch
 from h9s.kubelet.replication.filling import Gauge, Usage
 
 MI, GI = 1 << 20, 1 << 30
@@ -76,3 +78,15 @@ def test_the_brake_leaves_the_limits_of_an_administrator(tmp_path, ratio, braked
     assert [each.read_text() for each in files] == braked
     filling.set_brake(7, is_on=False, folder=tmp_path)
     assert [each.read_text() for each in files] == [ratio, "0"]
+
+
+def test_a_brake_that_cannot_be_set_is_logged_once(monkeypatch, caplog):
+    def refuse(minor, *, is_on):
+        raise PermissionError("read-only")
+
+    monkeypatch.setattr(filling, "set_brake", refuse)
+    worker: Any = SimpleNamespace(copy=SimpleNamespace(stack=SimpleNamespace(minor=7, resource="db")))
+    watched = filling_watch._Watched(worker, Gauge(usage(0, GI, 0)))
+    watched.brake(is_on=True)
+    watched.brake(is_on=True)
+    assert caplog.messages == ["db: cannot change how many writes the kernel caches: read-only"]
