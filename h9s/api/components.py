@@ -11,7 +11,7 @@ HOWBELET_READY = "HowbeletReady"
 #: stays ready for a while, and later its pods are evicted later than those of a lost machine.
 HOWBELET_RESTARTING = "HowbeletRestarting"
 HOWBELET_STOPPED = "HowbeletStopped"
-#: Its reason when neither the howbelet reports nor its machine refuses connections: the node is lost.
+#: Its reason when the node is lost: the howbelet does not report, and the machine is gone or hangs.
 NODE_SILENT = "NodeStatusUnknown"
 #: Its reason since the node's machine has begun to shut down, until its howbelet reports again.
 NODE_SHUTDOWN = "NodeShutdown"

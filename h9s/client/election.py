@@ -6,8 +6,8 @@ it could not renew for `renew_deadline`, which is shorter.
 
 The lease's duration is in its record, so the holder may extend it: when the apiservers answer slowly, each
 renewal allows more time for the next one. A busy cluster keeps its schedulers and controllers, and in an idle
-one a dead holder is still replaced within seconds. So it is in a busy one, if the candidates follow the
-nodes: a holder whose node is lost forfeits the extension.
+one a dead holder is still replaced within seconds. Candidates that watch the nodes ignore the extension when
+the holder's node is lost, so the failover of a machine is just as quick in a busy cluster.
 """
 
 from __future__ import annotations

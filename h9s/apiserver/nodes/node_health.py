@@ -34,7 +34,8 @@ _PROBE_INTERVAL = 0.3
 _DISCONNECTED_GRACE = 0.2
 #: In grace periods: how long a node may go without heartbeats while its machine accepts connections.
 _SLOW_GRACE = 4
-#: That time begins anew whenever this replica is held up, but for no longer than this after the heartbeat.
+#: `_SLOW_GRACE` begins anew whenever this replica is short of processor time, but only for this many grace
+#: periods after the node's last heartbeat. Otherwise an overloaded leader would never lose a frozen node.
 _OVERLOAD_GRACE = 60
 #: If more than this share of all nodes is silent, and more than `_MIN_SILENT`, this replica is the likely
 #: cause.

@@ -34,8 +34,10 @@ logger = logging.getLogger(__name__)
 
 _PREFIX = collection_prefix(NODE)
 _CHECKS_PER_GRACE_PERIOD = 10
-#: In intervals between two checks: after a longer pause, this replica was held up; and blocked.
-_LATE, _MAX_PAUSE = 1.5, 2
+#: If more than this many intervals pass between two checks, this replica is short of processor time.
+_LATE = 1.5
+#: Of a longer pause between two checks, only this many intervals count as the silence of nodes.
+_MAX_PAUSE = 2
 
 
 class Prober(Protocol):
