@@ -18,6 +18,7 @@ from h9s._pb import meta_pb2, network_pb2
 from h9s.clock import SystemClock
 from h9s.network import own_name_servers
 from h9s.proxy.dns.cluster_dns import ClusterDns
+from tests.integration.ports import free_ports
 from tests.unit.proxy.dns.objects import endpoint, endpoint_slice, port, service
 from tests.waiting import TIMEOUT_SECONDS
 
@@ -47,9 +48,10 @@ class FakeNameServer(asyncio.DatagramProtocol):
 
     async def open(self):
         loop = asyncio.get_running_loop()
-        self.transport, _ = await loop.create_datagram_endpoint(lambda: self, local_addr=("127.0.0.1", 0))
-        self.address = self.transport.get_extra_info("sockname")
+        # Not port 0: one that the kernel finds free for UDP may be in use for TCP.
+        self.address = ("127.0.0.1", *free_ports(1))
         self.server = await asyncio.start_server(self._connected, *self.address)
+        self.transport, _ = await loop.create_datagram_endpoint(lambda: self, local_addr=self.address)
         return "{}:{}".format(*self.address)
 
     def close(self):

@@ -13,6 +13,7 @@ from h9s.proxy.dns.resolver import Resolver
 from h9s.proxy.dns.server import DnsServer
 from h9s.proxy.dns.upstream import Server, Upstream
 from h9s.proxy.dns.zone import Zone
+from tests.integration.ports import free_ports
 from tests.loose_errors import LooseErrors
 
 
@@ -34,7 +35,7 @@ async def test_a_client_may_reset_its_connection_before_the_answer(monkeypatch):
     clock = SystemClock()
     upstream = Upstream(lambda: [Server("192.0.2.1")], clock=clock, rng=random.Random(1), exchange=exchange)
     resolver = Resolver(Zone(domain="cluster.local", dns_address=""), upstream)
-    server = await DnsServer.open(resolver, host="127.0.0.1", port=0, clock=clock)
+    server = await DnsServer.open(resolver, host="127.0.0.1", port=free_ports(1)[0], clock=clock)
     async with asyncio.timeout(scaled(10)):
         with socket.create_connection(server.address) as client:
             client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
