@@ -49,7 +49,7 @@ class FakeNameServer(asyncio.DatagramProtocol):
     async def open(self):
         loop = asyncio.get_running_loop()
         # Not port 0: one that the kernel finds free for UDP may be in use for TCP.
-        self.address = ("127.0.0.1", *free_ports(1))
+        self.address = ("127.0.0.1", free_ports(1)[0])
         self.server = await asyncio.start_server(self._connected, *self.address)
         self.transport, _ = await loop.create_datagram_endpoint(lambda: self, local_addr=self.address)
         return "{}:{}".format(*self.address)
