@@ -113,10 +113,14 @@ def is_critical(pod: core_pb2.Pod) -> bool:
     )
 
 
+def was_created_with_node(pod: core_pb2.Pod) -> bool:
+    """Whether it had its `nodeName` from the start. A binding would have counted as a generation."""
+    return pod.metadata.generation == 1 and bool(pod.spec.node_name)
+
+
 def is_pinned(pod: core_pb2.Pod) -> bool:
-    """Whether its controller has created it with its node. A binding would have counted as a generation."""
-    is_controlled = any(each.controller for each in pod.metadata.owner_references)
-    return pod.metadata.generation == 1 and bool(pod.spec.node_name) and is_controlled
+    """Whether its controller has created it with its node."""
+    return was_created_with_node(pod) and any(each.controller for each in pod.metadata.owner_references)
 
 
 def is_terminal(pod: core_pb2.Pod) -> bool:

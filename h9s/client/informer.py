@@ -64,8 +64,11 @@ async def list_and_watch(
     is_listed, generation = False, client.config.generation
     while True:
         try:
-            if not is_listed or generation != client.config.generation:
-                is_listed, generation = False, client.config.generation
+            if is_listed and generation != client.config.generation:
+                logger.info("%s: listing again: the cluster was restored or recovered", name)
+                is_listed = False
+            if not is_listed:
+                generation = client.config.generation
                 await list_objects()
                 is_listed = True
             await watch_objects()

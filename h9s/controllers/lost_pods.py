@@ -30,7 +30,7 @@ def can_move(
     """Whether a replacement of the pod could start on another node now, if that had room. Room can be made,
     and a pod that waits shows the need. `volumes`: those of the pod's claims."""
     owner = controller_of(pod)
-    if pods.is_pinned(pod) or (owner is not None and owner.kind == "DaemonSet"):
+    if pods.was_created_with_node(pod) or (owner is not None and owner.kind == "DaemonSet"):
         return False
     requirements, kept = requirements_of(pod), _claim_names(pod)
     # A new pod gets new ephemeral volumes.
