@@ -86,6 +86,15 @@ async def test_a_pod_that_is_older_than_the_tie_of_its_host_folder_stays(apart, 
     assert await harness.evicted() == evicted
 
 
+@pytest.mark.parametrize(("generation", "evicted"), [(1, []), (2, ["db-0"])], ids=["named", "scheduled"])
+async def test_a_pod_without_an_owner_stays_on_the_node_that_it_was_created_with(generation, evicted):
+    pod, harness = owned(""), Harness()
+    pod.metadata.generation = generation
+    harness.put(make_node(ready="Unknown"), make_node("n2"), pod)
+    harness.clock.now += 100
+    assert await harness.evicted() == evicted
+
+
 def test_a_pod_that_was_deleted_before_is_told_once():
     decision = decide(make_observed(pods=(owned("StatefulSet", terminating=True),)))
     told = from_any(decision.operations[1].object)
