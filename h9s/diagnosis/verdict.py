@@ -1,4 +1,4 @@
-"""What the rules answer, and the wording that they share."""
+"""The one type of finding of `why`, `doctor`, `plan` and the web page, and the wording that rules share."""
 
 from __future__ import annotations
 
@@ -55,10 +55,18 @@ class Verdict(NamedTuple):
     #: What the rules asked for, but the user may not list.
     unseen: tuple[str, ...] = ()
 
+    def __str__(self) -> str:
+        return ": ".join(filter(None, (self.cause or self.label, self.next_step)))
+
     @property
     def is_unwell(self) -> bool:
         """Whether it needs somebody's attention."""
         return self.level in ("error", "warning")
+
+    @property
+    def is_warning(self) -> bool:
+        """Whether it needs attention, but hinders nothing now."""
+        return self.level == "warning"
 
     @property
     def is_starting(self) -> bool:
@@ -93,6 +101,16 @@ class Verdict(NamedTuple):
 
 #: Of an object that has no state, such as a ConfigMap.
 STATELESS = Verdict("ok", "")
+
+
+def fault(cause: str, next_step: str) -> Verdict:
+    """Return an error about something that has no named states, such as a machine's disk."""
+    return Verdict("error", "Fault", cause, next_step)
+
+
+def warning(cause: str, next_step: str) -> Verdict:
+    """Return a finding like `fault`, for something that still works."""
+    return Verdict("warning", "Warning", cause, next_step)
 
 
 def diagnosis_document(subject: Subject, verdict: Verdict) -> dict[str, Any]:

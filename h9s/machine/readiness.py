@@ -11,12 +11,12 @@ from h9s.client.kubeconfig import LOCAL_API_HOST
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.conventions.generations import REPLACED
+from h9s.diagnosis.verdict import Verdict
 from h9s.errors import H9sError, RefusedError
 from h9s.host.layout import HOWBELET, INGRESS, Layout
 from h9s.host.probes import missing_gateway
 from h9s.host.settings import MachineSettings
 from h9s.machine.checks.cluster_network import ignored_settings, read_network
-from h9s.machine.checks.finding import Finding
 from h9s.machine.checks.node_conditions import missing_from_node, node_findings
 from h9s.machine.checks.processes import load_supervisor
 from h9s.machine.checks.servers import open_client
@@ -34,7 +34,7 @@ async def await_ready(
     *,
     awaits_node: bool = True,
     is_adopted: bool = False,
-) -> list[Finding]:
+) -> list[Verdict]:
     """Wait until the cluster has a leader and, if pods run here, all conditions of this node say that it
     serves. Return what is left to warn of. Without `awaits_node`, bad conditions are among that.
     `is_adopted`: the leader may be too old to report on proxies, so they count only if it does.

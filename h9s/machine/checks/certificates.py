@@ -8,8 +8,8 @@ from pathlib import Path
 
 from h9s.apiserver.settings import PkiSettings
 from h9s.config import ClientConfig
+from h9s.diagnosis.verdict import Verdict, fault, warning
 from h9s.errors import H9sError
-from h9s.machine.checks.finding import Finding
 from h9s.monitoring.certificates import CertificateInfo, date_of, infos, problem_of
 from h9s.pki import Credential, read_pem
 
@@ -49,34 +49,32 @@ def client_certificates(paths: Iterable[Path]) -> Iterator[HeldCertificate]:
 
 def certificate_findings(
     held: HeldCertificate, *, now: float, identity: Path, is_server: bool
-) -> Iterator[Finding]:
+) -> Iterator[Verdict]:
     """Judge one certificate. Pure. `identity`: the file that makes this machine a member of its cluster."""
     remedy = _NEW_SERVER if is_server else _NEW_WORKER.format(identity=identity)
     if reason := problem_of(held.credential, held.authorities, now=now):
-        yield Finding(f"other machines refuse the certificate in {held.source}: {reason}", remedy)
+        yield fault(f"other machines refuse the certificate in {held.source}: {reason}", remedy)
         return
     end = CertificateInfo.of(held.credential.certificate).not_after
     if end - now < _SOON_SECONDS:
-        yield Finding(
+        yield warning(
             f"the certificate in {held.source} ends on {date_of(end)} and was not renewed",
             "start h9s while a server answers: it renews certificates by itself "
             "(an administrator's: `howbectl cluster renew-certificate`)",
-            is_warning=True,
         )
 
 
-def authority_findings(authorities: bytes, *, now: float) -> Iterator[Finding]:
+def authority_findings(authorities: bytes, *, now: float) -> Iterator[Verdict]:
     """Judge the cluster's authorities (PEM). Pure."""
     try:
         end = max(info.not_after for info in infos(authorities))
     except H9sError as error:
-        yield Finding(
+        yield fault(
             f"the certificate authority cannot be read: {error.message}", "copy ca.crt from another server"
         )
         return
     if end - now < 6 * _SOON_SECONDS:
-        yield Finding(
+        yield (warning if end > now else fault)(
             f"the certificate authority ends on {date_of(end)}",
             "replace it before that, as docs/operating.md describes",
-            is_warning=end > now,
         )

@@ -5,7 +5,8 @@ from __future__ import annotations
 import ctypes
 from collections.abc import Iterator
 
-from h9s.machine.checks.finding import Finding, refuse
+from h9s.diagnosis.verdict import Verdict, fault, warning
+from h9s.machine.checks.finding import refuse
 from h9s.machine.identity import Role
 from h9s.pki import BACKDATE_SECONDS
 
@@ -17,15 +18,13 @@ _NOTABLE_DIFFERENCE = 2.0
 _REMEDY = "keep the clocks of all machines right with NTP: `timedatectl set-ntp true`, or install chrony"
 
 
-def clock_findings(ahead: float, *, server: str) -> Iterator[Finding]:
+def clock_findings(ahead: float, *, server: str) -> Iterator[Verdict]:
     """`ahead`: this machine's time minus that of `server`, in seconds."""
     if abs(ahead) <= _NOTABLE_DIFFERENCE:
         return
     direction = "ahead of" if ahead > 0 else "behind"
-    yield Finding(
-        f"this machine's clock is {_duration(abs(ahead))} {direction} that of {server}",
-        _REMEDY,
-        is_warning=abs(ahead) <= MAX_CLOCK_DIFFERENCE,
+    yield (warning if abs(ahead) <= MAX_CLOCK_DIFFERENCE else fault)(
+        f"this machine's clock is {_duration(abs(ahead))} {direction} that of {server}", _REMEDY
     )
 
 

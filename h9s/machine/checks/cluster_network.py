@@ -8,8 +8,8 @@ from ipaddress import ip_address
 from h9s._pb import core_pb2, network_pb2
 from h9s.api.cluster_network import DIRECT, EVERY_NETWORK, NAME, WIREGUARD, hindrances, trusted_networks
 from h9s.client.client import Client
+from h9s.diagnosis.verdict import Verdict, fault, warning
 from h9s.host.settings import MachineSettings
-from h9s.machine.checks.finding import Finding
 from h9s.network import wireguard
 
 _EDIT = f"`howbectl edit clusternetwork {NAME}`"
@@ -27,42 +27,43 @@ def first_transport(settings: MachineSettings, address: str) -> str:
     return settings.network.transport or (WIREGUARD if is_public else DIRECT)
 
 
-def wireguard_findings(transport: str, settings: MachineSettings, *, is_worker: bool) -> Iterator[Finding]:
+def wireguard_findings(transport: str, settings: MachineSettings, *, is_worker: bool) -> Iterator[Verdict]:
     """Why this machine cannot connect its pods by this transport. `is_worker`: pods run here."""
     connects_pods = is_worker and settings.runtime == "docker" and settings.pod_network == "cluster"
     if transport == WIREGUARD and connects_pods and (reason := wireguard.unavailable_reason()):
-        yield Finding("the cluster's transport is wireguard", reason)
+        yield fault("the cluster's transport is wireguard", reason)
 
 
-def stranded_nodes(nodes: Iterable[core_pb2.Node], transport: str) -> Iterator[Finding]:
+def stranded_nodes(nodes: Iterable[core_pb2.Node], transport: str) -> Iterator[Verdict]:
     """Warn of nodes that joined although they cannot use the transport. Older ones do not notice. Pure."""
     for reason in hindrances(nodes, transport):
         remedy = f"until then, its pods may not reach the others over {transport}: `howbectl cordon` it"
-        yield Finding(reason, remedy, is_warning=True)
+        yield warning(reason, remedy)
 
 
 def ignored_settings(
     wanted: network_pb2.ClusterNetworkSpec, found: network_pb2.ClusterNetworkSpec, *, is_warning: bool = True
-) -> Iterator[Finding]:
+) -> Iterator[Verdict]:
     """What this machine's settings ask of a new cluster, and the one that exists does not have. Pure."""
     remedy = f"only a new cluster gets this setting: leave it out, or change the cluster with {_EDIT}"
     transport = found.transport or DIRECT
     if wanted.transport not in ("", transport):
-        yield Finding(f"the cluster's transport is {transport}, not {wanted.transport}", remedy, is_warning)
+        yield (warning if is_warning else fault)(
+            f"the cluster's transport is {transport}, not {wanted.transport}", remedy
+        )
     trusted = sorted(map(str, trusted_networks(found)))
     if wanted.trusted_networks and set(wanted.trusted_networks) != set(trusted):
         asked = ", ".join(wanted.trusted_networks)
-        yield Finding(
-            f"the cluster trusts {', '.join(trusted) or 'no network'}, not {asked}", remedy, is_warning
+        yield (warning if is_warning else fault)(
+            f"the cluster trusts {', '.join(trusted) or 'no network'}, not {asked}", remedy
         )
 
 
-def openness_findings(found: network_pb2.ClusterNetworkSpec) -> Iterator[Finding]:
+def openness_findings(found: network_pb2.ClusterNetworkSpec) -> Iterator[Verdict]:
     """Warn of a cluster that trusts everybody, as those that older versions founded do. Pure."""
     if EVERY_NETWORK in map(str, trusted_networks(found)):
         first = "" if found.transport else "upgrade all servers, then "
-        yield Finding(
+        yield warning(
             "anyone who adds a route to a node reaches all pods and cluster IPs",
             f"{first}run {_EDIT}, and list in trustedNetworks only the networks that may, or none",
-            is_warning=True,
         )

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from h9s.concurrency.time_limit import time_limit
+from h9s.diagnosis.verdict import Verdict, warning
 from h9s.kubelet.network.peer_routes import OVERLAY_PORT
-from h9s.machine.checks.finding import Finding
 from h9s.server_names import APISERVER_NAME
 
 #: How a connection to a port can end.
@@ -85,18 +85,15 @@ async def tls_error(host: str, port: int, *, authorities: bytes, timeout: float)
     return ""
 
 
-def port_findings(answer: PortAnswer) -> Iterator[Finding]:
+def port_findings(answer: PortAnswer) -> Iterator[Verdict]:
     """Judge a port of a machine whose API answers. Pure."""
     where = f"{answer.protocol} port {answer.port} of {answer.host}, for {answer.purpose}"
     if answer.protocol == "UDP" and answer.result != REFUSED:
         return
     if answer.result == SILENT:
-        yield Finding(
-            f"{where}, does not answer", "allow it in the firewalls between both machines", is_warning=True
-        )
+        yield warning(f"{where}, does not answer", "allow it in the firewalls between both machines")
     elif answer.result == REFUSED and answer.is_required:
-        yield Finding(
+        yield warning(
             f"{where}, refuses connections",
             "run `h9s status` there: its program does not run, or a firewall refuses for it",
-            is_warning=True,
         )

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from h9s.clock import Clock
-from h9s.machine.checks.finding import Finding
+from h9s.diagnosis.verdict import Verdict, fault, warning
 
 _MIB = 1 << 20
 _SYNCS, _LONGEST_SECONDS = 5, 1.0
@@ -59,25 +59,24 @@ def file_system_of(folder: Path, *, mounts: Path = Path("/proc/self/mountinfo"))
     return ""
 
 
-def disk_findings(disk: DiskFacts, *, reserve_bytes: int) -> Iterator[Finding]:
+def disk_findings(disk: DiskFacts, *, reserve_bytes: int) -> Iterator[Verdict]:
     """Judge the disk. Pure. `reserve_bytes`: below so much free space, the apiserver takes no more data; 0 on
     machines without one."""
     free = f"{disk.free_bytes // _MIB} MiB are free in {disk.folder}"
     if disk.free_bytes < reserve_bytes:
-        yield Finding(
+        yield fault(
             f"only {free}, so this server takes no data",
             f"free more than {reserve_bytes * 5 // 4 // _MIB} MiB",
         )
     elif disk.free_bytes < max(4 * reserve_bytes, 512 * _MIB):
-        yield Finding(f"only {free}", "free some space, or mount a larger disk there", is_warning=True)
+        yield warning(f"only {free}", "free some space, or mount a larger disk there")
     if disk.file_system in _VOLATILE:
-        yield Finding(
+        yield fault(
             f"{disk.folder} is in memory ({disk.file_system}): its data are lost when the machine restarts",
             "mount a disk there, then join the cluster again",
         )
     if disk.sync_seconds > _SLOW_SECONDS:
-        yield Finding(
+        yield (warning if disk.sync_seconds < _TOO_SLOW_SECONDS else fault)(
             f"the disk takes {disk.sync_seconds * 1000:.0f} ms for each write in {disk.folder}",
             "use a faster disk (an SSD), or move other programs that write much to another one",
-            is_warning=disk.sync_seconds < _TOO_SLOW_SECONDS,
         )

@@ -19,7 +19,7 @@ from h9s.apiserver.auth.rules import Grants, Rule
 from h9s.apiserver.auth.user_info import MASTERS
 from h9s.client import Client
 from h9s.conventions.confinement import CONFINED
-from h9s.machine.checks.finding import Finding
+from h9s.diagnosis.verdict import Verdict, warning
 
 _WORKLOADS = {
     "": ("pods", "replicationcontrollers"),
@@ -74,7 +74,7 @@ async def read_access(client: Client) -> Access:
     return Access(namespaces, [*roles[0], *roles[1]], [*local, *everywhere], pods)
 
 
-def editor_findings(access: Access, nodes: Sequence[core_pb2.Node]) -> Iterator[Finding]:
+def editor_findings(access: Access, nodes: Sequence[core_pb2.Node]) -> Iterator[Verdict]:
     """A warning for each set of users, groups and service accounts that get to the nodes in the same way."""
     grants = _grants(access)
     admins = {
@@ -114,7 +114,7 @@ def editor_findings(access: Access, nodes: Sequence[core_pb2.Node]) -> Iterator[
     for (who, where), granted in sorted(grants.items(), key=lambda item: item[0]):
         if not where and who not in admins and _may_approve(granted):
             what = f"any user in effect: {_shown(who)}, who may approve CertificateSigningRequests"
-            yield Finding(what, "leave the verb `approve` on `signers` to administrators", is_warning=True)
+            yield warning(what, "leave the verb `approve` on `signers` to administrators")
 
 
 def _may_approve(granted: Grants) -> bool:
@@ -148,7 +148,7 @@ def _home(who: str) -> str:
     return ""
 
 
-def _findings(ways: Mapping[tuple[str, str], _Way | None]) -> Iterator[Finding]:
+def _findings(ways: Mapping[tuple[str, str], _Way | None]) -> Iterator[Verdict]:
     places = defaultdict[tuple[str, _Way], list[str]](list)
     for (who, name), way in sorted(ways.items(), key=lambda item: item[0]):
         if way is not None:
@@ -158,7 +158,7 @@ def _findings(ways: Mapping[tuple[str, str], _Way | None]) -> Iterator[Finding]:
         alike[way, _some(names)].append(_shown(who))
     for (way, where), subjects in alike.items():
         what = f"root on the nodes in effect: {', '.join(subjects)}, who {way.how} in {where}"
-        yield Finding(what, way.remedy, is_warning=True)
+        yield warning(what, way.remedy)
 
 
 def _some(names: Sequence[str]) -> str:

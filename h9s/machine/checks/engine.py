@@ -11,24 +11,24 @@ from typing import Any
 
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import time_limit
+from h9s.diagnosis.verdict import Verdict, fault, warning
 from h9s.errors import H9sError
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.engine_answers import is_in_swarm, is_snap, live_restore_problem
 from h9s.kubelet.network.availability import unavailable_reason
 from h9s.kubelet.runtime_choice import DEFAULT_ENGINE
-from h9s.machine.checks.finding import Finding
 
 #: An engine that is absent refuses at once, so only a slow one needs this time.
 _TIMEOUT_SECONDS = 60.0
 
 PODMAN, SNAP = "podman", "snap"
 _UNSUPPORTED = {
-    PODMAN: Finding(
+    PODMAN: fault(
         "Podman answers instead of Docker, and h9s is not made for it",
         "install Docker (Debian: apt install docker.io, Fedora: dnf install moby-engine) in place of "
         "podman-docker, and unset $DOCKER_HOST if it leads to Podman",
     ),
-    SNAP: Finding(
+    SNAP: fault(
         "Docker comes from a snap, which may not mount the files of h9s, so no pod starts",
         "save what you need of its images and volumes, then run `snap remove docker` and "
         "`apt install docker.io`",
@@ -99,22 +99,22 @@ def _unsupported(info: Mapping[str, Any]) -> str:
     return SNAP if is_snap(info) else ""
 
 
-def engine_findings(engine: EngineFacts, *, connects_pods: bool) -> Iterator[Finding]:
+def engine_findings(engine: EngineFacts, *, connects_pods: bool) -> Iterator[Verdict]:
     """What hinders pods on this engine. `connects_pods`: pods of all machines are to reach each other."""
     if engine.error:
-        yield Finding(engine.error, _remedy_for_silence(engine))
+        yield fault(engine.error, _remedy_for_silence(engine))
         return
     if engine.unsupported:
         yield _UNSUPPORTED[engine.unsupported]
         return
     if not engine.memory_limit:
-        yield Finding(
+        yield fault(
             "the kernel does not limit the memory of containers",
             "add `cgroup_enable=memory cgroup_memory=1` to the kernel's command line "
             "(Raspberry Pi: /boot/firmware/cmdline.txt) and restart the machine",
         )
     if connects_pods and engine.network_error:
-        yield Finding(
+        yield fault(
             f"pods here could not reach those of other machines: {engine.network_error}",
             "run h9s as root on the engine's own machine, or accept that with --pod-network engine",
         )
@@ -122,15 +122,14 @@ def engine_findings(engine: EngineFacts, *, connects_pods: bool) -> Iterator[Fin
         yield without_live_restore(engine)
 
 
-def without_live_restore(engine: EngineFacts) -> Finding:
+def without_live_restore(engine: EngineFacts) -> Verdict:
     """The warning for an engine that lacks this setting."""
     # Docker does not start with both.
     before = "run `docker swarm leave`, " if engine.is_in_swarm else ""
-    return Finding(
+    return warning(
         "a restart of Docker stops all pods of this machine",
         f'{before}write {{"live-restore": true}} into /etc/docker/daemon.json, '
         "then run `systemctl reload docker`",
-        is_warning=True,
     )
 
 

@@ -13,6 +13,7 @@ from h9s.client.kubeconfig import LOCAL_API_HOST
 from h9s.client.retry import RetryPolicy
 from h9s.clock import Clock
 from h9s.config import ClientConfig
+from h9s.diagnosis.verdict import Verdict, fault
 from h9s.errors import H9sError
 from h9s.host.layout import GATEWAY, MACHINE_CONTROLLER
 from h9s.host.probes import missing_gateway
@@ -35,7 +36,6 @@ from h9s.machine.checks.connections import OPEN, PortAnswer, port_findings, tls_
 from h9s.machine.checks.disks import disk_findings, measure_disk
 from h9s.machine.checks.editors import editor_findings, read_access
 from h9s.machine.checks.engine import ask_engine, engine_address, engine_findings
-from h9s.machine.checks.finding import Finding
 from h9s.machine.checks.firewall import examine_firewalls
 from h9s.machine.checks.kernel import kernel_findings, look_at_kernel
 from h9s.machine.checks.machine_files import MachineFiles
@@ -64,7 +64,7 @@ class Check:
 
     name: str
     summary: str
-    findings: tuple[Finding, ...] = ()
+    findings: tuple[Verdict, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -91,7 +91,7 @@ async def examine(files: MachineFiles, *, clock: Clock) -> list[Check]:
         asyncio.to_thread(_ingress, files),
         _firewalls(files),
     )
-    errors = tuple(Finding(error, "correct this file") for error in files.errors)
+    errors = tuple(fault(error, "correct this file") for error in files.errors)
     return [Check("files", "all can be read", errors), *(check for found in checks for check in found)]
 
 
@@ -121,7 +121,7 @@ async def _disk(files: MachineFiles, clock: Clock) -> list[Check]:
     try:
         disk = await asyncio.to_thread(measure_disk, folder, clock=clock)
     except OSError as error:
-        finding = Finding(f"nothing can be written in {folder}: {error.strerror}", "look at `dmesg` and `df`")
+        finding = fault(f"nothing can be written in {folder}: {error.strerror}", "look at `dmesg` and `df`")
         return [Check("disk", "", (finding,))]
     reserve = files.apiserver.disk_reserve_bytes if files.apiserver is not None else 0
     summary = f"{disk.free_bytes / 2**30:.1f} GiB free, {disk.sync_seconds * 1000:.1f} ms for each write"
@@ -136,7 +136,7 @@ def _certificates(files: MachineFiles, now: float) -> list[Check]:
         if files.apiserver is not None:
             held.append(replica_certificate(files.apiserver.pki))
     except H9sError as error:
-        return [Check("certificates", "", (Finding(error.message, "restore this file from a backup"),))]
+        return [Check("certificates", "", (fault(error.message, "restore this file from a backup"),))]
     findings = [*authority_findings(files.client.ca, now=now)]
     for one in held:
         identity = files.layout.identity
@@ -221,16 +221,14 @@ async def _node_and_network(
             volumes = await read_volumes(client)
             access = await read_access(client) if files.is_server else None
         except H9sError as error:
-            finding = Finding(
+            finding = fault(
                 f"it cannot be read: {error.message}", "`howbectl cluster status` shows the servers"
             )
             return [Check("node", "", (finding,))]
     found = []
     if files.is_worker:
         node = next((one for one in nodes if one.metadata.name == name), None)
-        missing = Finding(
-            f"the cluster has no node {name}", "see what the howbelet logs: `journalctl -u h9s`"
-        )
+        missing = fault(f"the cluster has no node {name}", "see what the howbelet logs: `journalctl -u h9s`")
         findings = [missing] if node is None else node_findings(node, has_ingress=settings.ingress)
         found.append(Check("node", f"{name} has no bad condition", tuple(findings)))
     if network is not None:
@@ -262,16 +260,16 @@ async def _gateways(files: MachineFiles, timeout: float) -> list[Check]:
         *(missing_gateway(*address, files.client.ca, timeout=4 * timeout) for address in wanted.values())
     )
     findings = tuple(
-        Finding(f"kubectl needs {what}", f"see what the {component} logs: `journalctl --unit h9s`")
+        fault(f"kubectl needs {what}", f"see what the {component} logs: `journalctl --unit h9s`")
         for component, what in zip(wanted, missing, strict=True)
         if what
     )
     return [Check("gateways", f"kubectl reaches them at {ports.local_api_address}", findings)]
 
 
-def _server_findings(files: MachineFiles, reached: Reached) -> Iterator[Finding]:
+def _server_findings(files: MachineFiles, reached: Reached) -> Iterator[Verdict]:
     if reason := replacement(reached.answers):
-        yield Finding(reason, "see `Backups` in docs/operating.md")
+        yield fault(reason, "see `Backups` in docs/operating.md")
         return
     view = cluster_view(reached.answers)
     # That this machine's own apiserver does not run is another check's finding.

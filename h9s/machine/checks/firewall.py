@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from h9s.diagnosis.verdict import Verdict, fault, warning
 from h9s.errors import H9sError
-from h9s.machine.checks.finding import Finding
 from h9s.machine.checks.machine_files import MachineFiles
 from h9s.machine.firewall.commands import active_firewalls, ask_needs, this_machine
 from h9s.machine.firewall.firewall import Difference
@@ -14,13 +14,13 @@ _ANSWER_SECONDS = 3.0
 _RULES_SHOWN = 3
 
 
-async def examine_firewalls(files: MachineFiles) -> list[tuple[str, str, tuple[Finding, ...]]]:
+async def examine_firewalls(files: MachineFiles) -> list[tuple[str, str, tuple[Verdict, ...]]]:
     """The name, the summary and the findings of each firewall that is on."""
     if files.identity is None or files.client is None:
         return []
     found = []
     for firewall in active_firewalls():
-        summary, findings = "has the rules that the cluster needs", tuple[Finding, ...]()
+        summary, findings = "has the rules that the cluster needs", tuple[Verdict, ...]()
         try:
             machine = this_machine(files.identity, files.settings)
             needs = await ask_needs(machine, files.layout, seconds=_ANSWER_SECONDS)
@@ -32,22 +32,21 @@ async def examine_firewalls(files: MachineFiles) -> list[tuple[str, str, tuple[F
                 summary += "" if needs.is_complete else ", as far as the servers have answered"
         except H9sError as error:
             remedy = "allow what docs/networking.md#firewalls lists, and set `manageFirewall: false`"
-            findings = (Finding(f"{firewall.name} is on, but {error.message}", remedy),)
+            findings = (fault(f"{firewall.name} is on, but {error.message}", remedy),)
         found.append((firewall.name, summary, findings))
     return found
 
 
-def firewall_findings(name: str, difference: Difference) -> Iterator[Finding]:
+def firewall_findings(name: str, difference: Difference) -> Iterator[Verdict]:
     """Judge the rules of a firewall that h9s manages. Pure."""
     if missing := difference.missing:
         more = f" and {len(missing) - _RULES_SHOWN} more" if len(missing) > _RULES_SHOWN else ""
-        yield Finding(
+        yield fault(
             f"{name} is on and lacks {', '.join(f'`{rule}`' for rule in missing[:_RULES_SHOWN])}{more}",
             "h9s adds its rules within seconds while it runs; if not, `journalctl --unit h9s` says why",
         )
     for rule in difference.overruled:
-        yield Finding(
+        yield warning(
             f"your rule `{rule}` blocks what the cluster needs",
             "delete it, unless earlier rules let in all who need that",
-            is_warning=True,
         )

@@ -12,8 +12,8 @@ from contextlib import closing
 from dataclasses import dataclass
 from ipaddress import IPv4Address
 
+from h9s.diagnosis.verdict import Verdict, fault
 from h9s.kubelet.network.peer_routes import OVERLAY_PORT
-from h9s.machine.checks.finding import Finding
 from h9s.network.links import LinkError, Links
 from h9s.network.nftables import Nftables, NftablesError
 from h9s.network.table_replacement import removal
@@ -80,23 +80,23 @@ def _try_devices() -> str:
     return ""
 
 
-def kernel_findings(kernel: KernelFacts, *, connects_pods: bool) -> Iterator[Finding]:
+def kernel_findings(kernel: KernelFacts, *, connects_pods: bool) -> Iterator[Verdict]:
     """What the kernel lacks. `connects_pods`: pods of all machines are to reach each other."""
     numbers = re.match(r"(\d+)\.(\d+)", kernel.release)
     if numbers and (int(numbers[1]), int(numbers[2])) < _MINIMUM_VERSION:
         needed = ".".join(map(str, _MINIMUM_VERSION))
-        yield Finding(
+        yield fault(
             f"the kernel is too old: Linux {kernel.release}",
             f"install Linux {needed} or later, as Debian 11 and later have, and restart the machine",
         )
     if kernel.nftables_error:
-        yield Finding(
+        yield fault(
             f"Services and network policies cannot work: {kernel.nftables_error}",
             "install nftables (Debian: apt install nftables, Fedora: dnf install nftables); "
             "if it is installed, load the kernel's module with `modprobe nf_tables`",
         )
     if connects_pods and kernel.devices_error:
-        yield Finding(
+        yield fault(
             f"pods cannot be connected: {kernel.devices_error}",
             "load the kernel's modules with `modprobe -a bridge veth vxlan`; if they are missing, "
             "install them (Ubuntu on a Raspberry Pi: apt install linux-modules-extra-raspi, "

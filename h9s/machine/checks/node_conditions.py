@@ -7,30 +7,28 @@ from collections.abc import Iterator
 from h9s._pb import core_pb2, meta_pb2
 from h9s.api import conditions
 from h9s.api.components import INGRESS_CONTROLLER_READY, LIVENESS, READY, SERVICE_PROXY_READY
-from h9s.machine.checks.finding import Finding
+from h9s.diagnosis.verdict import Verdict, fault, warning
 
 #: The reason of a condition that the node is about to decide.
 _PROBING = "Probing"
 
 
-def node_findings(node: core_pb2.Node, *, has_ingress: bool) -> Iterator[Finding]:
+def node_findings(node: core_pb2.Node, *, has_ingress: bool) -> Iterator[Verdict]:
     """One for each bad condition. `has_ingress`: howbe-ingress is to run here."""
     name = node.metadata.name
     for condition in node.status.conditions:
         # That of an ingress controller outlasts it.
         if _is_bad(condition) and (has_ingress or condition.type != INGRESS_CONTROLLER_READY):
-            yield Finding(
+            yield (warning if not condition.type.endswith(("Ready", "Unavailable")) else fault)(
                 f"{condition.type} is {condition.status}: {condition.message or condition.reason}",
                 f"`howbectl describe node {name}` and `journalctl -u h9s` say more",
-                # The node copes with pressure by itself, and others may add conditions of their own.
-                is_warning=not condition.type.endswith(("Ready", "Unavailable")),
             )
 
 
 def missing_from_node(node: core_pb2.Node, *, has_ingress: bool, awaits_proxies: bool = True) -> str:
     """What keeps a node that has just started from serving, or "". Without `awaits_proxies`, nothing needs
     to be known of howbe-proxy and howbe-ingress."""
-    if findings := [one.what for one in node_findings(node, has_ingress=has_ingress) if not one.is_warning]:
+    if findings := [one.cause for one in node_findings(node, has_ingress=has_ingress) if not one.is_warning]:
         return f"its node, where {'; '.join(findings)}"
     proxies = [SERVICE_PROXY_READY, *([INGRESS_CONTROLLER_READY] if has_ingress else [])]
     expected = [READY, *(proxies if awaits_proxies else [])]

@@ -18,6 +18,7 @@ from pathlib import Path
 from h9s.api.cluster_network import WIREGUARD
 from h9s.apiserver.settings import Settings, new_network
 from h9s.clock import Clock, SystemClock
+from h9s.diagnosis.verdict import Verdict, fault
 from h9s.errors import UsageError
 from h9s.host import layout as parts
 from h9s.host.layout import Layout
@@ -25,7 +26,6 @@ from h9s.host.plan import CONTROL_PLANE, PROGRAMS, kinds_of
 from h9s.host.settings import MachineSettings
 from h9s.kubelet.network.peer_routes import OVERLAY_PORT
 from h9s.machine.checks.engine import EngineFacts, ask_engine, engine_address, engine_findings
-from h9s.machine.checks.finding import Finding
 from h9s.machine.checks.kernel import KernelFacts, kernel_findings, look_at_kernel
 from h9s.machine.checks.listeners import TCP, UDP, Listener, find_listeners
 from h9s.machine.checks.processes import is_of_ingress
@@ -52,7 +52,7 @@ class NeededPort:
 
 
 _INGRESS_PORTS = tuple(NeededPort(TCP, port, "Ingresses", "choose --no-ingress") for port in (80, 443))
-_NO_HAPROXY = Finding(
+_NO_HAPROXY = fault(
     "there is no haproxy, which serves Ingresses",
     "install HAProxy 2.6 or later (apt install haproxy, dnf install haproxy), or choose --no-ingress",
 )
@@ -87,7 +87,7 @@ def preflight(
     layout: Layout,
     replaced: Collection[int] = (),
     clock: Clock | None = None,
-) -> list[Finding]:
+) -> list[Verdict]:
     """What hinders this machine from taking the role. Changes nothing; blocks for some seconds at most, and
     must not run in an event loop's thread.
 
@@ -124,23 +124,23 @@ def preflight_findings(
     role: Role,
     layout: Layout,
     facts: MachineFacts,
-) -> Iterator[Finding]:
+) -> Iterator[Verdict]:
     """Judge the facts. Pure."""
     if not facts.is_root:
-        yield Finding("h9s is not root here", "run the same command with sudo")
+        yield fault("h9s is not root here", "run the same command with sudo")
     for error in facts.import_errors:
-        yield Finding(
+        yield fault(
             error, "install h9s again with its dependencies: scripts/install, or `pip install --upgrade h9s`"
         )
     yield from kernel_findings(facts.kernel, connects_pods=settings.pod_network == "cluster")
     if facts.address_error:
-        yield Finding(facts.address_error, "name an address of this machine that the others reach: --address")
+        yield fault(facts.address_error, "name an address of this machine that the others reach: --address")
     if facts.vip_error:
-        yield Finding(facts.vip_error, "choose a free address of the machines' network: --vip, --interface")
+        yield fault(facts.vip_error, "choose a free address of the machines' network: --vip, --interface")
     if facts.interface_error:
-        yield Finding(facts.interface_error, "choose one that `ip link` lists: --interface")
+        yield fault(facts.interface_error, "choose one that `ip link` lists: --interface")
     if facts.network_error:
-        yield Finding(facts.network_error, f"choose other ranges: `network` in {layout.configuration}")
+        yield fault(facts.network_error, f"choose other ranges: `network` in {layout.configuration}")
     for needed in needed_ports(settings, role):
         yield from _port_findings(needed, facts.listeners)
     if facts.engine is not None:
@@ -150,7 +150,7 @@ def preflight_findings(
     reserve = Settings.disk_reserve_bytes
     if role == "server" and facts.free_bytes < 2 * reserve:
         # Below one reserve, the apiserver takes no more data.
-        yield Finding(
+        yield fault(
             f"only {facts.free_bytes // _MIB} MiB are free for {layout.state}",
             f"free at least {2 * reserve // _MIB} MiB, or mount a larger disk there",
         )
@@ -188,7 +188,7 @@ def needed_ports(settings: MachineSettings, role: Role) -> list[NeededPort]:
     return found
 
 
-def ingress_findings(layout: Layout, *, proc: Path = Path("/proc")) -> list[Finding]:
+def ingress_findings(layout: Layout, *, proc: Path = Path("/proc")) -> list[Verdict]:
     """What hinders howbe-ingress on a machine where it may run already. Blocks."""
     listeners = find_listeners({needed.port for needed in _INGRESS_PORTS}, proc=proc)
     others = [one for one in listeners if not is_of_ingress(one.pid, layout, proc=proc)]
@@ -200,7 +200,7 @@ def _metrics(settings: MachineSettings, *components: str) -> list[NeededPort]:
     return [NeededPort(TCP, settings.ports.metrics(name), f"metrics of the {name}") for name in components]
 
 
-def _port_findings(needed: NeededPort, listeners: Iterable[Listener]) -> Iterator[Finding]:
+def _port_findings(needed: NeededPort, listeners: Iterable[Listener]) -> Iterator[Verdict]:
     for one in listeners:
         if (one.protocol, one.port) != (needed.protocol, needed.port):
             continue
@@ -209,9 +209,7 @@ def _port_findings(needed: NeededPort, listeners: Iterable[Listener]) -> Iterato
         remedy = f"stop that program, or {needed.setting}"
         if one.process.startswith(_OWN_PROCESSES):
             remedy = "stop it (a local cluster: `h9s down`), or take it over with `h9s server --adopt`"
-        yield Finding(
-            f"{needed.protocol} port {needed.port}, for {needed.purpose}, is taken by {one}", remedy
-        )
+        yield fault(f"{needed.protocol} port {needed.port}, for {needed.purpose}, is taken by {one}", remedy)
         return
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from h9s.apiserver.settings import Settings
-from h9s.machine.checks.finding import Finding
+from h9s.diagnosis.verdict import Verdict, fault
 from h9s.raft.snapshots.inspection import JOURNAL, SNAPSHOTS, inspect
 
 #: Larger data take longer to read than a quick check may. An empty journal has 64 MiB already.
@@ -31,10 +31,10 @@ def read_replica_data(settings: Settings) -> ReplicaData:
     return ReplicaData(report.last, tuple(report.problems))
 
 
-def replica_data_findings(data: ReplicaData, settings: Settings) -> Iterator[Finding]:
+def replica_data_findings(data: ReplicaData, settings: Settings) -> Iterator[Verdict]:
     """Judge what was read. Pure."""
     for finding in data.findings:
-        yield Finding(
+        yield fault(
             f"the data of this server are damaged: {finding}",
             f"while the others have a majority, run `howbe-apiserver repair --config {settings.source}`",
         )

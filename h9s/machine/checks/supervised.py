@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from collections.abc import Iterable, Iterator, Mapping
 
-from h9s.machine.checks.finding import Finding
+from h9s.diagnosis.verdict import Verdict, fault
 from h9s.machine.supervisor.state import SupervisorState
 
 #: A component that has ended more often, and not long ago, will end again.
@@ -47,10 +47,10 @@ def restarting(state: SupervisorState, *, now: float) -> list[str]:
 
 def supervised_findings(
     state: SupervisorState | None, *, now: float, logged: Mapping[str, list[str]]
-) -> Iterator[Finding]:
+) -> Iterator[Verdict]:
     """Judge the components. Pure. `logged`: the last lines of those that `restarting` names."""
     if state is None:
-        yield Finding(
+        yield fault(
             "h9s does not run on this machine",
             "start it with `systemctl start h9s`, or the command that you started it with before",
         )
@@ -59,7 +59,7 @@ def supervised_findings(
     for one in state.components:
         if one.name in names:
             lines = "".join(f"\n  {line}" for line in logged.get(one.name, ()))
-            yield Finding(
+            yield fault(
                 f"{one.name} ends again and again: {one.restarts} restarts, last exit code {one.last_exit}",
                 f"mend what its log says{':' + lines if lines else ', in the output of h9s'}",
             )

@@ -12,7 +12,7 @@ from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, Storage
 from h9s.api import replication, storage
 from h9s.client.client import Client
 from h9s.client.served_objects import list_if_known
-from h9s.machine.checks.finding import Finding
+from h9s.diagnosis.verdict import Verdict, warning
 from h9s.presentation import volume_copies
 from h9s.presentation.columns.storage import claim_of
 
@@ -36,10 +36,10 @@ async def read_volumes(client: Client) -> Volumes:
     )
 
 
-def volume_findings(seen: Volumes, nodes: Sequence[Node]) -> list[Finding]:
+def volume_findings(seen: Volumes, nodes: Sequence[Node]) -> list[Verdict]:
     """Only warnings: one copy may be intended, and the cause may be on another machine. Pure."""
     found = (*_local(seen.volumes), *_replicated(seen.records), *_offers(nodes, is_used=_is_used(seen)))
-    return [Finding(what, remedy, is_warning=True) for what, remedy in found]
+    return [warning(what, remedy) for what, remedy in found]
 
 
 def _local(volumes: Sequence[PersistentVolume]) -> Iterator[tuple[str, str]]:

@@ -46,8 +46,8 @@ def lines_of(check: Check) -> Iterator[str]:
         yield f"{'ok':{_STATE_WIDTH}}{check.name:{_NAME_WIDTH}}{check.summary}".rstrip()
     for finding in check.findings:
         state = "warning" if finding.is_warning else "fault"
-        yield f"{state:{_STATE_WIDTH}}{check.name:{_NAME_WIDTH}}{finding.what}"
+        yield f"{state:{_STATE_WIDTH}}{check.name:{_NAME_WIDTH}}{finding.cause}"
         indent = " " * (_STATE_WIDTH + _NAME_WIDTH)
-        first, *others = finding.remedy.split("\n")
+        first, *others = finding.next_step.split("\n")
         yield f"{indent}-> {first}"
         yield from (f"{indent}   {line.strip()}" for line in others)

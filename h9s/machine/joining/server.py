@@ -22,6 +22,7 @@ from h9s.client.join_tokens import SERVER, JoinTokens, require_valid_pair
 from h9s.client.joining import JoinClient
 from h9s.clock import Clock
 from h9s.config import ClientConfig
+from h9s.diagnosis.verdict import fault
 from h9s.errors import AlreadyExistsError, RefusedError
 from h9s.host.layout import Layout
 from h9s.host.settings import MachineSettings
@@ -32,7 +33,7 @@ from h9s.machine.checks.cluster_network import (
     read_network,
     wireguard_findings,
 )
-from h9s.machine.checks.finding import Finding, refuse
+from h9s.machine.checks.finding import refuse
 from h9s.machine.identity import MachineIdentity, require_valid_name
 from h9s.machine.joining.addresses import find_address
 from h9s.machine.joining.first_server import founds_cluster, other_servers
@@ -87,7 +88,7 @@ def _with_transport(settings: MachineSettings, address: str) -> MachineSettings:
     findings = list(wireguard_findings(transport, settings, is_worker=settings.worker))
     if not settings.network.transport:
         what = "its address is public, so pods' traffic between machines is to be encrypted"
-        findings = [Finding(what, f"{one.remedy}; or do without: --transport vxlan") for one in findings]
+        findings = [fault(what, f"{one.next_step}; or do without: --transport vxlan") for one in findings]
     refuse(findings, role="server")
     if transport == DIRECT:
         return settings

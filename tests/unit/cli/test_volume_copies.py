@@ -295,11 +295,11 @@ def test_notify_doctor_and_metrics_agree(cluster, record, ready, notified, found
     assert [notified in each.cause for each in seen.problems.values()] == [True] * bool(notified)
     assert "PersistentVolumeClaim" in seen.kinds
     local, *others = volume_findings(with_client(cluster, read_volumes), [])
-    assert (local.what, local.is_warning) == (
+    assert (local.cause, local.is_warning) == (
         "the loss of n2 would take the only copy of default/notes",
         True,
     )
-    assert [found in each.what for each in others] == [True] * bool(found)
+    assert [found in each.cause for each in others] == [True] * bool(found)
     add_replicated_volume(out := Exposition(), record)
     for name, value in zip(("current_copies", "resync_done_ratio", "differing_bytes"), metrics, strict=True):
         assert Scrape(out.text().encode()).values(f"h9s_volume_{name}", persistentvolumeclaim="db") == [value]

@@ -86,7 +86,7 @@ async def test_without_wireguard_nothing_is_founded(monkeypatch, layout):
     ],
 )
 def test_settings_that_a_cluster_does_not_have_are_named(wanted, cluster, said):
-    assert [finding.what for finding in ignored_settings(wanted, cluster)] == said
+    assert [finding.cause for finding in ignored_settings(wanted, cluster)] == said
 
 
 @pytest.mark.parametrize(
@@ -101,7 +101,7 @@ def test_settings_that_a_cluster_does_not_have_are_named(wanted, cluster, said):
 def test_a_cluster_that_trusts_everybody_gets_a_warning(cluster, is_open):
     findings = list(openness_findings(cluster))
     assert len(findings) == is_open
-    assert all(one.is_warning and "howbectl edit clusternetwork cluster" in one.remedy for one in findings)
+    assert all(one.is_warning and "howbectl edit clusternetwork cluster" in one.next_step for one in findings)
 
 
 def test_options_leave_the_other_network_settings_in_the_file(tmp_path):
@@ -137,4 +137,4 @@ def test_nodes_that_joined_without_the_transport_are_named(transport, named):
     for node, declared in zip(nodes, features.values(), strict=False):
         node.status.conditions.add(type="NetworkUnavailable", status="False")
         node.status.declared_features.extend(declared)
-    assert [finding.what.split()[1] for finding in stranded_nodes(nodes, transport)] == named
+    assert [finding.cause.split()[1] for finding in stranded_nodes(nodes, transport)] == named

@@ -9,6 +9,7 @@ import pytest
 from h9s._pb import cluster_pb2
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
+from h9s.diagnosis.verdict import fault, warning
 from h9s.host.layout import Layout
 from h9s.machine.checks import control_plane
 from h9s.machine.checks.certificates import HeldCertificate, authority_findings, certificate_findings
@@ -23,7 +24,6 @@ from h9s.machine.checks.connections import (
 )
 from h9s.machine.checks.disks import DiskFacts, disk_findings, measure_disk
 from h9s.machine.checks.examination import Check, examine
-from h9s.machine.checks.finding import Finding
 from h9s.machine.checks.machine_files import read_machine_files
 from h9s.machine.checks.servers import ServerAnswer, cluster_view, load_client_config
 from h9s.machine.checks.supervised import last_lines, restarting, supervised_findings
@@ -62,8 +62,8 @@ def test_a_majority_that_answers_is_no_finding():
 
 def test_without_a_majority_the_others_have_to_start():
     (finding,) = control_plane.quorum_findings(cluster_view([answer("m1"), silent("m2"), silent("m3")]))
-    assert "1 of 3 replicas answer" in finding.what
-    assert "start the servers" in finding.remedy
+    assert "1 of 3 replicas answer" in finding.cause
+    assert "start the servers" in finding.next_step
     assert not finding.is_warning
 
 
@@ -78,8 +78,8 @@ def test_without_a_majority_the_others_have_to_start():
 )
 def test_a_silent_server_is_silent_for_a_reason(port, tls, what, remedy):
     finding = control_plane.silent_server_finding(silent("m2"), port=port, tls=tls)
-    assert what in finding.what
-    assert remedy in finding.remedy
+    assert what in finding.cause
+    assert remedy in finding.next_step
 
 
 @pytest.mark.parametrize(
@@ -94,32 +94,32 @@ def test_replication_is_judged_by_the_leader(own, what):
     findings = list(
         control_plane.replication_findings(cluster_view([answer("m2", role="leader", **own)]), "m1")
     )
-    assert [what in finding.what for finding in findings] == [True] * bool(what)
+    assert [what in finding.cause for finding in findings] == [True] * bool(what)
 
 
 def test_a_removed_server_has_to_join_again():
     view = cluster_view([answer("m2", role="leader")])
     (finding,) = control_plane.replication_findings(view, "m9")
-    assert "no replica m9" in finding.what
-    assert "h9s server --join" in finding.remedy
+    assert "no replica m9" in finding.cause
+    assert "h9s server --join" in finding.next_step
 
 
 def test_versions_are_compared():
     answers = [answer("m1"), answer("m2", version="0.1.0"), silent("m3")]
     assert not list(control_plane.version_findings(installed="0.2.0", running="0.2.0", answers=answers[:1]))
     (other,) = control_plane.version_findings(installed="0.2.0", running="0.2.0", answers=answers)
-    assert "m2:7400 runs h9s 0.1.0" in other.what
+    assert "m2:7400 runs h9s 0.1.0" in other.cause
     (old, *_) = control_plane.version_findings(installed="0.3.0", running="0.2.0", answers=answers)
-    assert old.remedy == "run `systemctl restart h9s`"
+    assert old.next_step == "run `systemctl restart h9s`"
 
 
 def test_clocks_are_compared_with_each_server():
     answers = [answer("m2", ahead=0.1), answer("m3", ahead=-400.0)]
     (apart,) = control_plane.all_clock_findings(answers, is_synchronized=True)
-    assert "7 min behind that of m3:7400" in apart.what
+    assert "7 min behind that of m3:7400" in apart.cause
     (alone,) = control_plane.all_clock_findings([], is_synchronized=False)
     assert alone.is_warning
-    assert "chrony" in alone.remedy
+    assert "chrony" in alone.next_step
 
 
 # --- ports -----------------------------------------------------------------------------------
@@ -138,7 +138,7 @@ def test_clocks_are_compared_with_each_server():
 )
 def test_a_port_that_cannot_be_reached(result, changes, remedy):
     findings = list(port_findings(replace(PortAnswer("m2", 7401, "other servers", result), **changes)))
-    assert [remedy in finding.remedy for finding in findings] == [True] * bool(remedy)
+    assert [remedy in finding.next_step for finding in findings] == [True] * bool(remedy)
 
 
 async def test_connections_tell_an_open_port_from_a_closed_one():
@@ -172,7 +172,7 @@ async def test_connections_tell_an_open_port_from_a_closed_one():
 )
 def test_a_disk_is_large_quick_and_lasting(changes, what, is_warning):
     findings = list(disk_findings(replace(DISK, **changes), reserve_bytes=256 << 20))
-    assert [(what in finding.what, finding.is_warning) for finding in findings] == [
+    assert [(what in finding.cause, finding.is_warning) for finding in findings] == [
         (True, is_warning)
     ] * bool(what)
 
@@ -204,7 +204,7 @@ def test_a_certificate_ends(days_from_now, what, is_warning):
     findings = list(
         certificate_findings(certificate(), now=now, identity=Path("machine.yaml"), is_server=False)
     )
-    assert [(what in finding.what, finding.is_warning) for finding in findings] == [
+    assert [(what in finding.cause, finding.is_warning) for finding in findings] == [
         (True, is_warning)
     ] * bool(what)
 
@@ -214,8 +214,8 @@ def test_a_certificate_of_another_cluster_is_refused():
     (finding,) = certificate_findings(
         held, now=SystemClock().wall(), identity=Path("/var/lib/h9s/machine.yaml"), is_server=False
     )
-    assert "no authority that is trusted here has signed it" in finding.what
-    assert "remove /var/lib/h9s/machine.yaml" in finding.remedy
+    assert "no authority that is trusted here has signed it" in finding.cause
+    assert "remove /var/lib/h9s/machine.yaml" in finding.next_step
 
 
 def test_the_authority_ends_too():
@@ -246,29 +246,29 @@ def test_components_that_end_again_and_again_are_shown_with_their_log():
     log = [f"12:00 ERROR howbe-proxy x: {number}" for number in range(5)] + ["12:01 INFO apiserver m1 x: up"]
     logged = last_lines(log, ["apiserver", "proxy"])
     first, second = supervised_findings(state, now=1100.0, logged=logged)
-    assert "apiserver ends again and again: 5 restarts" in first.what
-    assert "INFO apiserver m1 x: up" in first.remedy
-    assert second.remedy.count("\n") == 3
+    assert "apiserver ends again and again: 5 restarts" in first.cause
+    assert "INFO apiserver m1 x: up" in first.next_step
+    assert second.next_step.count("\n") == 3
 
 
 def test_a_supervisor_that_does_not_run_is_a_finding():
     (finding,) = supervised_findings(None, now=0.0, logged={})
-    assert "systemctl start h9s" in finding.remedy
+    assert "systemctl start h9s" in finding.next_step
 
 
 # --- all together ----------------------------------------------------------------------------
 
 
 def test_each_check_has_a_line_and_each_finding_an_advice():
-    warning = Finding("it is old", "mend it:\n  a line of its log", is_warning=True)
+    old = warning("it is old", "mend it:\n  a line of its log")
     assert list(lines_of(Check("clock", "right"))) == ["ok       clock         right"]
-    assert list(lines_of(Check("proxy", "", (warning,)))) == [
+    assert list(lines_of(Check("proxy", "", (old,)))) == [
         "warning  proxy         it is old",
         "                       -> mend it:",
         "                          a line of its log",
     ]
-    assert not has_failed([Check("proxy", "", (warning,))])
-    assert has_failed([Check("proxy", "", (warning, Finding("it is broken", "mend it")))])
+    assert not has_failed([Check("proxy", "", (old,))])
+    assert has_failed([Check("proxy", "", (old, fault("it is broken", "mend it")))])
 
 
 def test_the_servers_of_all_configurations_are_known(tmp_path):
@@ -290,6 +290,6 @@ async def test_a_damaged_file_is_a_finding_and_the_other_checks_go_on(tmp_path, 
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none.sock")
     checks = {check.name: check for check in await examine(read_machine_files(layout), clock=SystemClock())}
     (finding,) = checks["files"].findings
-    assert "there is no 'podman'" in finding.what
+    assert "there is no 'podman'" in finding.cause
     assert "neither a server nor a worker" in checks["processes"].summary
-    assert "no Docker Engine answers" in checks["docker"].findings[0].what
+    assert "no Docker Engine answers" in checks["docker"].findings[0].cause

@@ -74,7 +74,7 @@ async def test_an_engine_that_cannot_run_pods_is_refused(tmp_path, info, what, r
         server.listen_at(tmp_path / "s")
         found = await ask_engine(f"unix://{tmp_path}/s", clock=SystemClock())
     (finding,) = engine_findings(found, connects_pods=True)
-    assert (what in finding.what, remedy in finding.remedy, finding.is_warning) == (True, True, False)
+    assert (what in finding.cause, remedy in finding.next_step, finding.is_warning) == (True, True, False)
 
 
 def test_another_program_at_the_port_of_ingresses_is_named(monkeypatch, tmp_path):
@@ -89,4 +89,4 @@ def test_another_program_at_the_port_of_ingresses_is_named(monkeypatch, tmp_path
     monkeypatch.setattr(preflight, "find_listeners", lambda ports, proc: listeners)
     monkeypatch.setattr(preflight, "find_haproxy", lambda: "/usr/sbin/haproxy")
     (finding,) = preflight.ingress_findings(Layout(), proc=tmp_path)
-    assert finding.what == "TCP port 80, for Ingresses, is taken by haproxy (process 8)"
+    assert finding.cause == "TCP port 80, for Ingresses, is taken by haproxy (process 8)"

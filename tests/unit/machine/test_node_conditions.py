@@ -34,9 +34,9 @@ def node(*, reason="", **changes):
 def test_each_bad_condition_is_told_with_its_message(kind, status, is_warning):
     bad = node(**{"IngressControllerReady": "True", kind: status})
     (finding,) = node_findings(bad, has_ingress=True)
-    assert (finding.what, finding.is_warning) == (f"{kind} is {status}: why {kind}", is_warning)
+    assert (finding.cause, finding.is_warning) == (f"{kind} is {status}: why {kind}", is_warning)
     assert missing_from_node(bad, has_ingress=True) == (
-        "" if is_warning else f"its node, where {finding.what}"
+        "" if is_warning else f"its node, where {finding.cause}"
     )
 
 

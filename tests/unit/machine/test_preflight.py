@@ -6,11 +6,12 @@ from pathlib import Path
 import pytest
 
 from h9s._pb.network_pb2 import ClusterNetworkSpec
+from h9s.diagnosis.verdict import fault
 from h9s.errors import RefusedError
 from h9s.host.layout import Layout, Ports
 from h9s.host.settings import MachineSettings
 from h9s.machine.checks.clocks import clock_findings
-from h9s.machine.checks.finding import Finding, refuse
+from h9s.machine.checks.finding import refuse
 from h9s.machine.checks.kernel import KernelFacts
 from h9s.machine.checks.listeners import Listener
 from h9s.machine.checks.preflight import needed_ports, network_error, preflight_findings
@@ -61,8 +62,8 @@ def test_a_healthy_machine_has_no_findings():
 )
 def test_each_finding_says_what_to_do(changes, what, remedy):
     (finding,) = findings(**changes)
-    assert what in finding.what
-    assert remedy in finding.remedy
+    assert what in finding.cause
+    assert remedy in finding.next_step
     assert not finding.is_warning
 
 
@@ -88,11 +89,11 @@ def test_a_worker_needs_less_disk_than_a_server():
 def test_without_live_restore_there_is_only_a_warning():
     (finding,) = findings(engine=replace(ENGINE, live_restore=False))
     assert finding.is_warning
-    assert "live-restore" in finding.remedy
+    assert "live-restore" in finding.next_step
     refuse([finding], role="server")
     # Docker would not start with the setting in swarm mode.
     (finding,) = findings(engine=replace(ENGINE, live_restore=False, is_in_swarm=True))
-    assert finding.remedy.startswith("run `docker swarm leave`, write")
+    assert finding.next_step.startswith("run `docker swarm leave`, write")
 
 
 @pytest.mark.parametrize(
@@ -119,12 +120,12 @@ def test_without_live_restore_there_is_only_a_warning():
 def test_a_port_that_the_role_needs_is_taken(listener, role, expected):
     found = findings(role=role, listeners=(listener,))
     assert len(found) == bool(expected)
-    assert all(expected in finding.what for finding in found)
+    assert all(expected in finding.cause for finding in found)
 
 
 def test_processes_of_h9s_itself_can_be_taken_over():
     (finding,) = findings(listeners=(Listener("TCP", "127.0.0.1", 7401, "howbe-apiserver", 77),))
-    assert "--adopt" in finding.remedy
+    assert "--adopt" in finding.next_step
 
 
 def test_ports_follow_the_settings():
@@ -159,12 +160,12 @@ def test_clocks_may_differ_by_five_minutes(ahead, expected):
     if expected is None:
         assert found == []
     else:
-        assert expected[0] in found[0].what
+        assert expected[0] in found[0].cause
         assert found[0].is_warning == expected[1]
 
 
 def test_a_finding_is_one_line():
-    assert str(Finding("it is broken", "mend it")) == "it is broken: mend it"
+    assert str(fault("it is broken", "mend it")) == "it is broken: mend it"
 
 
 def test_the_folder_of_the_state_is_named():
@@ -174,4 +175,4 @@ def test_the_folder_of_the_state_is_named():
         layout=Layout(state=Path("/srv/h9s")),
         facts=replace(HEALTHY, free_bytes=0),
     )
-    assert "/srv/h9s" in finding.what
+    assert "/srv/h9s" in finding.cause

@@ -43,13 +43,13 @@ async def test_nobody_is_told_to_install_an_engine_that_is_slow(tmp_path):
         server.listen_at(tmp_path / "s")
         engine = await ask_engine(f"unix://{tmp_path}/s", clock=SystemClock(), timeout=expiring(0.05))
     (finding,) = engine_findings(engine, connects_pods=True)
-    assert "overloaded" in finding.remedy
-    assert "install" not in finding.remedy
+    assert "overloaded" in finding.next_step
+    assert "install" not in finding.next_step
 
 
 def test_an_engine_that_is_installed_only_has_to_start():
     (finding,) = engine_findings(replace(ENGINE, error="no answer", is_installed=True), connects_pods=True)
-    assert finding.remedy.startswith("start it")
+    assert finding.next_step.startswith("start it")
 
 
 @pytest.mark.parametrize("changes", [{"error": "no answer"}, {"live_restore": False, "is_in_swarm": True}])

@@ -8,12 +8,12 @@ import pytest
 
 from h9s._pb.machine_pb2 import MachineConfiguration
 from h9s.client.join_tokens import JoinTokens
+from h9s.diagnosis.verdict import fault
 from h9s.errors import RefusedError, TimeoutExpiredError, UsageError
 from h9s.host.layout import Layout
 from h9s.host.settings import load_settings
 from h9s.kubelet.replication import support
 from h9s.machine import default_storage, start, systemd
-from h9s.machine.checks.finding import Finding
 from h9s.machine.identity import SERVER, WORKER, MachineIdentity
 from h9s.machine.service import StartRequest
 from h9s.machine.supervisor.state import SupervisorState
@@ -67,7 +67,7 @@ def test_other_options_of_a_running_machine_need_a_restart(layout, monkeypatch, 
 def test_a_change_that_may_mend_the_node_does_not_wait_for_it(layout, monkeypatch, capsys):
     async def ready(*_, awaits_node, is_adopted):
         assert not awaits_node
-        return [Finding("IngressControllerReady is False", "look")]
+        return [fault("IngressControllerReady is False", "look")]
 
     MachineIdentity(role=WORKER, node_name="m1", cluster_id="h9s-1").save(layout.identity)
     layout.run.mkdir()

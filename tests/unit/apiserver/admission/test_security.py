@@ -263,7 +263,7 @@ def test_doctor_names_editors_who_are_root_on_the_nodes():
             binding("ci", "Group", "builders"),
         ],
     )
-    assert [finding.what.partition(": ")[2] for finding in editor_findings(access, [core_pb2.Node()])] == [
+    assert [finding.cause.partition(": ")[2] for finding in editor_findings(access, [core_pb2.Node()])] == [
         "Group builders, who may act as a service account with such rights in the namespace ci",
         "ServiceAccount ci/robot, who may run privileged pods in the namespace open",
     ]
@@ -292,4 +292,4 @@ def test_doctor_names_who_may_approve_the_certificates_of_users(signer, resource
     binding = (rbac_pb2.RoleBinding if ns else rbac_pb2.ClusterRoleBinding)(metadata=meta("a", ns), **bound)
     access = Access([], [rbac_pb2.ClusterRole(metadata=meta("approver"), rules=rules)], [binding])
     named = "any user in effect: User alice, who may approve CertificateSigningRequests"
-    assert [finding.what for finding in editor_findings(access, [])] == [named] * is_named
+    assert [finding.cause for finding in editor_findings(access, [])] == [named] * is_named
