@@ -79,6 +79,7 @@ AREAS_OF: Mapping[str, str] = {
     "h9s/monitoring": "api network",
     "h9s/network": "network machines firewalls guests",
     "h9s/pki.py": "api access machines",
+    "h9s/notifier": "controllers machines",
     "h9s/placement": "properties sim controllers soak-clusters",
     "h9s/planning": "sim controllers web",
     "h9s/presentation": "properties controllers kubernetes web",

@@ -10,7 +10,6 @@ from functools import partial
 from pathlib import Path
 
 from h9s._pb.config_pb2 import Secret
-from h9s.cli.commands.notify.notifier import notifier_for
 from h9s.cli.session import DEFAULT_REQUEST_TIMEOUT
 from h9s.client.certificate_renewal import CertificateRenewal
 from h9s.client.client import Client
@@ -21,6 +20,7 @@ from h9s.clock import SystemClock, system_random
 from h9s.conventions.notifications import NOTIFIER, Setting
 from h9s.host.forking import set_process_name
 from h9s.machine.supervisor.supervisor import stop_with
+from h9s.notifier.notifier import notifier_for
 from h9s.programs.daemon import CONTROL_LOOP_NICE, renice, run_daemon
 
 logger = logging.getLogger("h9s.machine.controller.notifier")
@@ -42,7 +42,9 @@ async def _serve(secret: Secret, machine: str, config: Path) -> None:
         Client(load_checked(config), clock=clock, rng=rng, retry=retry, name=NOTIFIER) as client,
         asyncio.TaskGroup() as group,
     ):
-        notifier = notifier_for(client, Setting.of(secret), on_sent=logger.info, warn=logger.warning)
+        notifier = notifier_for(
+            client, Setting.of(secret), on_sent=partial(logger.info, "sent: %r"), warn=logger.warning
+        )
         group.create_task(notifier.run(), name=NOTIFIER)
         group.create_task(CertificateRenewal(config, client).run(), name="certificate")
         group.create_task(IdentityLease(client, NOTIFIER, machine).run(), name="identity-lease")

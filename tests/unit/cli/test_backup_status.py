@@ -6,10 +6,10 @@ import random
 import pytest
 
 from h9s._pb.cluster_backups_pb2 import BackupTarget
-from h9s.cli.commands.notify.observer import Observer
 from h9s.client.client import Client
 from h9s.config import ClientConfig
 from h9s.errors import ForbiddenError, InvalidError, UnavailableError
+from h9s.notifier.observer import Observer
 from tests.unit.cli.test_cluster_commands import _status
 from tests.waiting import TIMEOUT_SECONDS
 

@@ -9,11 +9,11 @@ import pytest
 
 from h9s._pb.core_pb2 import Node
 from h9s._pb.replication_pb2 import CopyReport, ReplicatedVolume
-from h9s.cli.commands.notify.observer import _waiting_volumes
 from h9s.controllers.replication.observed import ObservedVolume
 from h9s.controllers.replication.summary import summary
 from h9s.conventions import volume_records as records
 from h9s.diagnosis.reading import Reader
+from h9s.notifier.observer import _waiting_volumes
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.test_volume_copies import EARLIER, apart, named, resyncing, stale, store, with_client
 

@@ -16,7 +16,6 @@ from h9s._pb.snapshots_pb2 import ClaimSnapshot
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api import replication
 from h9s.api.replication import Offer
-from h9s.cli.commands.notify.observer import Observer
 from h9s.config import ClientConfig
 from h9s.controllers.replication.observed import ObservedVolume
 from h9s.controllers.replication.summary import summary
@@ -26,6 +25,7 @@ from h9s.conventions import volume_records as records
 from h9s.errors import ForbiddenError, InvalidError
 from h9s.machine.checks.volumes import Volumes, read_volumes, volume_findings
 from h9s.monitoring.exposition import Exposition
+from h9s.notifier.observer import Observer
 from tests.scrapes import Scrape
 from tests.unit.cli.fake_cluster import START, FakeCluster, FixedClock
 from tests.waiting import TIMEOUT_SECONDS

@@ -14,7 +14,6 @@ from h9s._pb import cluster_pb2, coordination_pb2, core_pb2, services_pb2
 from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s.api.kinds import is_unknown_kind
 from h9s.api.services import SERVICE_NAME_LABEL
-from h9s.cli import backup_status
 from h9s.cli.cluster_status import (
     ClusterView,
     Component,
@@ -35,6 +34,7 @@ from h9s.conventions.gateways import API_NAMESPACE, API_SERVICE, gateways_in
 from h9s.errors import ForbiddenError, H9sError
 from h9s.files.backup_file import MAGIC, BackupCheck, BackupSummary, encode_frame
 from h9s.files.durable import replacing
+from h9s.presentation import backup_status
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -69,7 +69,7 @@ def _status(session: Session, output: str | None) -> None:
     when each certificate expires.
     """
 
-    from h9s.cli.commands.cluster.certificates import Certificates, read_certificates
+    from h9s.client.certificate_expiry import Certificates, read_certificates
 
     async def work(
         client: Client,
@@ -126,7 +126,7 @@ def _renew_certificate(session: Session) -> None:
     Components renew their certificates automatically. An administrator's new certificate is valid for a
     year, a user's for as long as the old one was.
     """
-    from h9s.cli.commands.cluster.certificates import renew_admin_certificate
+    from h9s.client.certificate_expiry import renew_admin_certificate
 
     # With contexts: the file of the cluster, not the one that lists the contexts.
     path = session.config.path or session.find_config()

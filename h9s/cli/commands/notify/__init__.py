@@ -10,6 +10,7 @@ from click.core import ParameterSource
 from h9s._pb import core_pb2
 from h9s.cli.errors import print_warning
 from h9s.cli.options import DURATION, command, pass_session
+from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
 from h9s.errors import ForbiddenError, UsageError
 
@@ -65,10 +66,10 @@ def notify_command(
     import asyncio
 
     from h9s.cli.commands.notify import saved
-    from h9s.cli.commands.notify.notifier import notifier_for
-    from h9s.cli.commands.notify.webhook import Webhook, message
     from h9s.client.election import NAMESPACE
     from h9s.conventions.notifications import Setting
+    from h9s.notifier.notifier import notifier_for
+    from h9s.notifier.webhook import Webhook, message
 
     namespace = session.explicit_namespace or ""
     _check_options(click.get_current_context(), namespace)
@@ -94,9 +95,13 @@ def notify_command(
             raise ForbiddenError(f"{error.message}; to watch only one namespace, name it with -n") from error
         scope = f"the namespace {namespace}" if namespace else "the cluster"
         click.echo(f"watching {scope}; messages go to {webhook.host}", err=True)
-        await notifier_for(client, setting, namespace, on_sent=click.echo, warn=print_warning).run()
+        await notifier_for(client, setting, namespace, on_sent=_print, warn=print_warning).run()
 
     session.run(work)
+
+
+def _print(sentence: str) -> None:
+    click.echo(printable(sentence))
 
 
 def _check_options(ctx: click.Context, namespace: str) -> None:

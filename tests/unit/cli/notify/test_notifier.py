@@ -4,13 +4,13 @@ import asyncio
 import random
 
 from h9s._pb import config_pb2, meta_pb2
-from h9s.cli.commands.notify.alerts import Observation
-from h9s.cli.commands.notify.notifier import Notifier
-from h9s.cli.commands.notify.webhook import DeliveryError, sentence
 from h9s.clock import LoopClock
 from h9s.config import ClientConfig
 from h9s.diagnosis.alerts import Problem
 from h9s.diagnosis.verdict import Subject
+from h9s.notifier.alerts import Observation
+from h9s.notifier.notifier import Notifier
+from h9s.notifier.webhook import DeliveryError, sentence
 from h9s.testing.virtual_loop import run_virtual
 from tests.unit.cli.fake_cluster import FakeCluster
 

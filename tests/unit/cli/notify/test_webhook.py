@@ -5,9 +5,9 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from h9s.cli.commands.notify.alerts import Alert
-from h9s.cli.commands.notify.webhook import DeliveryError, Webhook, message
 from h9s.diagnosis.verdict import Subject
+from h9s.notifier.alerts import Alert
+from h9s.notifier.webhook import DeliveryError, Webhook, message
 from tests.waiting import TIMEOUT_SECONDS, expiring
 
 

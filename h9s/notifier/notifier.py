@@ -14,10 +14,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import NoReturn
 
 from h9s._pb import config_pb2, meta_pb2
-from h9s.cli.commands.notify.alerts import CLUSTER, Alert, AlertTracker, Observation
-from h9s.cli.commands.notify.observer import Observer
-from h9s.cli.commands.notify.webhook import TIMEOUT_SECONDS, DeliveryError, Webhook, message, sentence
-from h9s.cli.printers.tables import printable
 from h9s.client.client import Client
 from h9s.client.election import NAMESPACE
 from h9s.client.retry import is_retriable
@@ -25,6 +21,9 @@ from h9s.conventions.notifications import Setting
 from h9s.diagnosis.alerts import Problem
 from h9s.diagnosis.verdict import Subject
 from h9s.errors import AlreadyExistsError, ConflictError, DiskFullError, H9sError, NotFoundError
+from h9s.notifier.alerts import CLUSTER, Alert, AlertTracker, Observation
+from h9s.notifier.observer import Observer
+from h9s.notifier.webhook import TIMEOUT_SECONDS, DeliveryError, Webhook, message, sentence
 
 _FIRING, _SENDER = "firing", "sender"
 #: After this many seconds, a notifier that has not finished its message counts as dead.
@@ -167,7 +166,7 @@ def notifier_for(
     async def send(alerts: Sequence[Alert]) -> None:
         await webhook.send(message(alerts, cluster=setting.cluster))
         for alert in alerts:
-            on_sent(printable(sentence(alert)))
+            on_sent(sentence(alert))
 
     return Notifier(
         client,

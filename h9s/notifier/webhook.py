@@ -10,9 +10,8 @@ from urllib.parse import urlsplit
 
 import aiohttp
 
-from h9s.cli.commands.notify.alerts import CERTIFICATE, CLUSTER, Alert
-from h9s.cli.errors import CommandError
-from h9s.errors import UsageError
+from h9s.errors import H9sError, UsageError
+from h9s.notifier.alerts import CERTIFICATE, CLUSTER, Alert
 
 #: How long a webhook may take to answer, in seconds.
 TIMEOUT_SECONDS = 10.0
@@ -27,7 +26,7 @@ _WORDS = {
 }
 
 
-class DeliveryError(CommandError):
+class DeliveryError(H9sError):
     """The webhook has not taken a message."""
 
 

@@ -9,15 +9,15 @@ from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s._pb.core_pb2 import Node
 from h9s.api import backups
 from h9s.api.kinds import kind_of
-from h9s.cli.backup_status import ages
-from h9s.cli.commands.cluster.certificates import Certificates, read_certificates
-from h9s.cli.commands.notify.alerts import CERTIFICATE, Observation
+from h9s.client.certificate_expiry import Certificates, read_certificates
 from h9s.client.client import Client
 from h9s.diagnosis.alerts import Problem, problem_of
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.rules import WORKLOAD_KINDS, listed_objects, top_level
 from h9s.diagnosis.storage import BACK_UP, of_waiting_volumes
 from h9s.diagnosis.verdict import Subject, subject_of
+from h9s.notifier.alerts import CERTIFICATE, Observation
+from h9s.presentation.backup_status import ages
 
 _KINDS = (*WORKLOAD_KINDS, "Secret", "Node", "PersistentVolumeClaim", "BackupTarget")
 #: How long one replica may take to list the certificates that it knows, in seconds.
