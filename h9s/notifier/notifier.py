@@ -17,13 +17,13 @@ from h9s._pb import config_pb2, meta_pb2
 from h9s.client.client import Client
 from h9s.client.election import NAMESPACE
 from h9s.client.retry import is_retriable
-from h9s.conventions.notifications import Setting
 from h9s.diagnosis.alerts import Problem
 from h9s.diagnosis.verdict import Subject
 from h9s.errors import AlreadyExistsError, ConflictError, DiskFullError, H9sError, NotFoundError
 from h9s.notifier.alerts import CLUSTER, Alert, AlertTracker, Observation
 from h9s.notifier.observer import Observer
 from h9s.notifier.webhook import TIMEOUT_SECONDS, DeliveryError, Webhook, message, sentence
+from h9s.settings.table import Notifications
 
 _FIRING, _SENDER = "firing", "sender"
 #: After this many seconds, a notifier that has not finished its message counts as dead.
@@ -152,7 +152,7 @@ class Notifier:
 
 def notifier_for(
     client: Client,
-    setting: Setting,
+    setting: Notifications,
     namespace: str = "",
     *,
     on_sent: Callable[[str], None],

@@ -17,11 +17,12 @@ from h9s.api import conditions, pods
 from h9s.api.components import READY
 from h9s.api.labels import Selector
 from h9s.api.objects import Key, controller_of, key_of
-from h9s.conventions.rebalancing import MOVED_FROM, Setting, last_failure
+from h9s.conventions.rebalancing import MOVED_FROM, last_failure
 from h9s.placement import state
 from h9s.placement.filters import tolerates_taints
 from h9s.placement.node import observed_node
 from h9s.placement.pod_requirements import requirements_of
+from h9s.settings.table import Rebalancing
 
 _WORKLOADS = (apps_pb2.Deployment, apps_pb2.ReplicaSet, apps_pb2.ReplicationController)
 #: The kinds that the choice depends on.
@@ -50,7 +51,7 @@ def ready_since(node: core_pb2.Node) -> float:
 class Rebalancer:
     """Gets all objects of `CLASSES`, then finds moves. `now`: seconds since 1970."""
 
-    def __init__(self, setting: Setting, *, now: float, namespace: str = "") -> None:
+    def __init__(self, setting: Rebalancing, *, now: float, namespace: str = "") -> None:
         """`namespace`: the only one whose pods move; "": all."""
         self._setting, self._now, self._namespace = setting, now, namespace
         self._state = state.SchedulingState()

@@ -64,6 +64,14 @@ def _format(whole: int) -> str:
     return text
 
 
+def exact_duration(seconds: float) -> str:
+    """Format a duration that is not negative so that `parse_duration` reads it back, to the millisecond."""
+    hours, rest = divmod(round(seconds, 3), HOUR)
+    minutes, rest = divmod(rest, MINUTE)
+    parts = (f"{hours:.0f}h", f"{minutes:.0f}m", f"{round(rest, 3):g}s")
+    return "".join(part for part in parts if part[:-1] != "0") or "0s"
+
+
 def parse_duration(text: str) -> float:
     """Parse `1h30m`, `500ms` or a plain number of seconds; return seconds. Raises ValueError."""
     body = text.strip()

@@ -13,9 +13,9 @@ from cluster.sim.whole.nodes import NodeSpec
 from h9s._pb.core_pb2 import Pod
 from h9s.api.manifests.codec import from_dict
 from h9s.client import operations
-from h9s.conventions.rebalancing import Setting
 from h9s.errors import TooManyDisruptionsError
 from h9s.placement.preemption import Preemption
+from h9s.settings.table import Rebalancing
 
 NODES = [NodeSpec("n1", cpu_millis=1100), NodeSpec("n2", cpu_millis=1100)]
 
@@ -139,7 +139,7 @@ def test_a_planted_fault_is_found(story, place, fault, findings, monkeypatch: py
 def test_rebalancing_that_swings_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     async def rebalance(cluster: SimCluster) -> None:
         await deploy(cluster, workload("web", 1))
-        await deploy(cluster, Setting(single_replicas=True).as_config_map())
+        await deploy(cluster, Rebalancing(after=0, single_replicas=True).as_object())
 
     monkeypatch.setattr("h9s.placement.rebalance._CLEAR_GAIN", -1)
     assert not violations(rebalance)

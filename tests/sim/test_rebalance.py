@@ -13,7 +13,8 @@ from h9s._pb.core_pb2 import Event, Node, Pod
 from h9s.cli.commands.rebalance import rebalance
 from h9s.cli.errors import CommandError
 from h9s.client import operations
-from h9s.conventions.rebalancing import MOVE, Setting, last_failure, ordered_to_move
+from h9s.conventions.rebalancing import MOVE, last_failure, ordered_to_move
+from h9s.settings.table import Rebalancing
 from tests.sim.planning import NAMES, THREE, budget, make, serving, workload
 
 
@@ -41,12 +42,12 @@ def test_pods_move_one_at_a_time_as_the_dry_run_says_and_start_first(capsys):
     @after_return(workload("web", 6, spec="minReadySeconds: 3"), budget("web", "maxUnavailable: 0"))
     async def _(cluster):
         before = cluster.objects(Pod)
-        await rebalance(cluster.admin, Setting(), dry_run=True)
+        await rebalance(cluster.admin, Rebalancing(after=0), dry_run=True)
         said = capsys.readouterr().out
         assert cluster.objects(Pod) == before
         assert re.findall(r"n\d -> n\d", said) == ["n1 -> n3", "n2 -> n3"]
 
-        moving, seen = asyncio.create_task(rebalance(cluster.admin, Setting())), set()
+        moving, seen = asyncio.create_task(rebalance(cluster.admin, Rebalancing(after=0))), set()
         while not moving.done():
             (replica_set,) = cluster.objects(ReplicaSet)
             running = sum(len(each.running_pods()) for each in cluster.runtimes.values())
@@ -56,7 +57,7 @@ def test_pods_move_one_at_a_time_as_the_dry_run_says_and_start_first(capsys):
         assert seen == {(6, 6, 6), (7, 6, 6)}
         assert capsys.readouterr().out == said.replace("would move", "moved")
         assert spread(cluster) == [2, 2, 2]
-        await rebalance(cluster.admin, Setting())
+        await rebalance(cluster.admin, Rebalancing(after=0))
         assert capsys.readouterr().out == "no pod that may move has a clearly better node\n"
 
 
@@ -73,14 +74,14 @@ def test_single_replicas_and_volumes_move_only_when_told(capsys):
         def on_third():
             return {name for name, node in serving(cluster) if node == "n3"}
 
-        await rebalance(cluster.admin, Setting())
+        await rebalance(cluster.admin, Rebalancing(after=0))
         said = capsys.readouterr().out
         assert on_third() == set()
         for words in ("1 pod without a second", "3 pods with volumes", "3 pods of no", "Recreate", "budgets"):
             assert words in said
-        await rebalance(cluster.admin, Setting(single_replicas=True))
+        await rebalance(cluster.admin, Rebalancing(after=0, single_replicas=True))
         assert on_third() == {"one"}
-        await rebalance(cluster.admin, Setting(with_volumes=True))
+        await rebalance(cluster.admin, Rebalancing(after=0, with_volumes=True))
         assert on_third() == {"one", "files"}
 
 
@@ -93,7 +94,7 @@ def test_a_pod_whose_replacement_fails_stays_and_is_not_tried_again(cause, capsy
         cluster.runtimes["n3"].missing_images.add("app:1")
         before = {pod.metadata.uid for pod in cluster.objects(Pod)}
         with pytest.raises(CommandError, match="1 of 1 moves failed"):
-            await rebalance(cluster.admin, Setting())
+            await rebalance(cluster.admin, Rebalancing(after=0))
         assert cause in capsys.readouterr().err
         await cluster.rest(4)
         assert {pod.metadata.uid for pod in cluster.objects(Pod)} == before
@@ -147,17 +148,17 @@ def test_no_pod_goes_back_to_a_node_that_was_left_nor_leaves_a_cordoned_one():
             await cluster.edit(
                 first, lambda node, value=is_cordoned: setattr(node.spec, "unschedulable", value)
             )
-            await rebalance(cluster.admin, Setting(max_moves=1))
+            await rebalance(cluster.admin, Rebalancing(after=0, max_moves=1))
             assert spread(cluster)[0] == expected
         await cluster.edit(first, lambda node: node.metadata.labels.update(fast="yes"))
-        await rebalance(cluster.admin, Setting())
+        await rebalance(cluster.admin, Rebalancing(after=0))
         assert spread(cluster) == [1, 1, 1]
 
 
 def test_the_setting_acts_once_for_each_return_when_the_node_has_stayed():
     @after_return(workload("web", 9))
     async def _(cluster):
-        setting = await cluster.admin.create(Setting(after=30, max_moves=2).as_config_map())
+        setting = await cluster.admin.create(Rebalancing(after=30, max_moves=2).as_object())
         for _ in range(2):
             await asyncio.sleep(15)
             assert spread(cluster)[2] == 0
@@ -181,7 +182,7 @@ def test_the_setting_acts_once_for_each_return_when_the_node_has_stayed():
 def test_a_replacement_keeps_apart_from_the_other_replicas_also_on_the_fullest_node():
     @after_return(workload("web", 4), workload("other", cpu="300m", pod="nodeName: n3"))
     async def _(cluster):
-        await rebalance(cluster.admin, Setting())
+        await rebalance(cluster.admin, Rebalancing(after=0))
         assert spread(cluster) == [1, 2, 1]
 
 

@@ -17,7 +17,6 @@ from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.core_pb2 import Node, Pod
 from h9s.client import operations
 from h9s.client.election import NAMESPACE
-from h9s.conventions.rebalancing import Setting
 from h9s.errors import (
     AlreadyExistsError,
     ConflictError,
@@ -26,6 +25,7 @@ from h9s.errors import (
     TimeoutExpiredError,
     TooManyDisruptionsError,
 )
+from h9s.settings.table import Rebalancing
 
 #: Longer than any controller waits before it tries again.
 _QUIET_SECONDS = 35.0
@@ -196,8 +196,8 @@ def run_seed(seed: int) -> Result:
         try:
             await cluster.create(generate_objects(rng, nodes))
             if rng.random() < 0.7:
-                setting = Setting(after=rng.choice((1, 10)), single_replicas=rng.random() < 0.5)
-                await cluster.create([setting.as_config_map()])
+                setting = Rebalancing(after=rng.choice((1, 10)), single_replicas=rng.random() < 0.5)
+                await cluster.create([setting.as_object()])
             await cluster.rest(4.0)
             cluster.trace(f"the scenario {scenario.__name__} begins")
             cluster.network.stalls = rng.choice((0.0, 0.01, 0.05))

@@ -130,7 +130,7 @@ async def scopes_of(provider: Provider, *, offline: bool) -> list[str]:
     """Those of the setting, or the usual ones. Some providers refuse a scope that they do not have."""
     supported = (await provider.metadata()).get("scopes_supported")
     supported = supported if isinstance(supported, list) else ["email", "profile", _OFFLINE]
-    wanted = provider.setting.scopes.split() or [each for each in _USUAL_SCOPES if each in supported]
+    wanted = provider.setting.scopes or [each for each in _USUAL_SCOPES if each in supported]
     return [each for each in dict.fromkeys(("openid", *wanted)) if offline or each != _OFFLINE]
 
 

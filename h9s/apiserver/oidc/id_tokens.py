@@ -6,10 +6,11 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from h9s.api.tokens import MAX_TOKEN_BYTES
-from h9s.conventions.oidc import NAMESPACE, RESERVED, SECRET_NAME, Setting
+from h9s.conventions.oidc import NAMESPACE, RESERVED, SECRET_NAME
 from h9s.conventions.sessions import SESSION_SECONDS
 from h9s.errors import UnauthenticatedError
 from h9s.pki import ROLE_USER, Identity, Validity
+from h9s.settings.table import Oidc
 
 #: By the type of key. Not those with a shared secret: whoever knows the client's could sign.
 _ALGORITHMS = {
@@ -72,7 +73,7 @@ def issuer_of(text: str) -> object:
         return None
 
 
-def verified_claims(text: str, keys: Sequence[Key], setting: Setting) -> dict[str, Any]:
+def verified_claims(text: str, keys: Sequence[Key], setting: Oidc) -> dict[str, Any]:
     """The claims of an ID token that one of the keys has signed for the cluster, expired or not. Raises
     UnauthenticatedError."""
     import jwt
@@ -107,7 +108,7 @@ def verified_claims(text: str, keys: Sequence[Key], setting: Setting) -> dict[st
     raise UnknownKeyError(f"no public key of {setting.issuer} has signed the ID token")
 
 
-def _checked(claims: dict[str, Any], setting: Setting) -> dict[str, Any]:
+def _checked(claims: dict[str, Any], setting: Oidc) -> dict[str, Any]:
     # PyJWT 2.10.0 accepts a part of the issuer.
     if claims.get("iss") != setting.issuer:
         raise UnauthenticatedError(f"the ID token is not from {setting.issuer}")
@@ -117,7 +118,7 @@ def _checked(claims: dict[str, Any], setting: Setting) -> dict[str, Any]:
     return claims
 
 
-def user_of(claims: Mapping[str, Any], setting: Setting, *, uid: str) -> Identity:
+def user_of(claims: Mapping[str, Any], setting: Oidc, *, uid: str) -> Identity:
     """The user of verified claims. `uid`: of the setting's Secret. Raises UnauthenticatedError."""
     name = claims.get(setting.username_claim)
     if not _is_name(name):

@@ -17,10 +17,11 @@ from urllib.parse import quote
 from h9s.apiserver.oidc import id_tokens
 from h9s.apiserver.oidc.http import Answer, Http, ProviderError
 from h9s.clock import Clock
-from h9s.conventions.oidc import Setting, is_https
+from h9s.conventions.oidc import is_https
 from h9s.errors import UnauthenticatedError
 from h9s.monitoring.certificates import date_of
 from h9s.pki import BACKDATE_SECONDS, Identity
+from h9s.settings.table import Oidc
 
 logger = logging.getLogger(__name__)
 
@@ -45,7 +46,7 @@ class IdToken(NamedTuple):
 class Provider:
     """`uid`: of the setting's Secret."""
 
-    def __init__(self, setting: Setting, *, uid: str, http: Http, clock: Clock) -> None:
+    def __init__(self, setting: Oidc, *, uid: str, http: Http, clock: Clock) -> None:
         self.setting = setting
         self.uid = uid
         self._http = http

@@ -12,9 +12,10 @@ from h9s.apiserver.oidc.provider import Provider
 from h9s.apiserver.secret_encryption import SecretEncryption
 from h9s.apiserver.stored_objects import require
 from h9s.clock import Clock
-from h9s.conventions.oidc import NAMESPACE, SECRET_NAME, Setting
+from h9s.conventions.oidc import NAMESPACE, SECRET_NAME
 from h9s.errors import InvalidError, UnauthenticatedError
 from h9s.pki import Identity
+from h9s.settings.table import Oidc
 from h9s.store.protocol import Store
 
 _KEY = object_key(kind_of(Secret), NAMESPACE, SECRET_NAME)
@@ -39,7 +40,7 @@ class CurrentProvider:
         if self._known is None or self._known[0] != stored.mod_revision:
             secret = require(self._encryption.view(view), Secret, NAMESPACE, SECRET_NAME)
             try:
-                setting = Setting.of(secret.data)
+                setting = Oidc.from_data(secret.data)
             except InvalidError as error:
                 raise UnauthenticatedError(f"the Secret {SECRET_NAME} is wrong: {error.message}") from error
             provider = Provider(setting, uid=secret.metadata.uid, http=Https(setting.ca), clock=self._clock)

@@ -28,9 +28,10 @@ from h9s.apiserver.rpc.calls import Service, ServicerContext, grpc_method
 from h9s.apiserver.rpc.sessions import behind
 from h9s.apiserver.stored_objects import DecodedObjects
 from h9s.conventions.gateways import API_NAMESPACE, gateways_in
-from h9s.conventions.oidc import OIDC_LEVEL, Setting
+from h9s.conventions.oidc import OIDC_LEVEL
 from h9s.errors import InvalidError, RefusedError, UnauthenticatedError, UnsupportedError
 from h9s.pki import Identity
+from h9s.settings.table import Oidc
 from h9s.syntax.addresses import format_address
 
 #: What the audit log calls a sign-in at the provider, and a refresh.
@@ -59,7 +60,7 @@ class IdentityProvidersService(Service, access_pb2_grpc.IdentityProvidersService
     ) -> access_pb2.TryProviderResponse:
         """Raises InvalidError, or RefusedError with what is wrong at the provider."""
         authorize_provider_trial(caller)
-        setting = Setting.of(request.setting)
+        setting = Oidc.from_data(request.setting)
         await self.current_view(context)
         if self.store.cluster_level() < OIDC_LEVEL:
             raise UnsupportedError("there is no OpenID Connect until all apiservers are upgraded")

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
-from typing import IO, TYPE_CHECKING
+from typing import IO, TYPE_CHECKING, Any
 
 import click
 
 from h9s._pb.config_pb2 import Secret
-from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.options import group, pass_session
 from h9s.cli.printers.tables import align, printable
 from h9s.cli.session import Session
 from h9s.client import operations
-from h9s.conventions.oidc import NAMESPACE, SECRET_NAME, Setting
+from h9s.conventions.oidc import NAMESPACE, SECRET_NAME
 from h9s.errors import InvalidError, RefusedError, UsageError
+from h9s.settings.table import Oidc
 
 if TYPE_CHECKING:
     from h9s._pb.access_pb2 import TryProviderResponse
@@ -52,17 +52,17 @@ def _set(session: Session, /, **options: str | IO[bytes] | None) -> None:
     \b
     howbectl oidc set --issuer https://id.example.com --client-id h9s --client-secret-file secret.txt
     """
-    changes = {
+    changes: dict[str, Any] = {
         name: value if isinstance(value, str) else value.read().decode(errors="replace").strip()
         for name, value in options.items()
         if value is not None
     }
     if "scopes" in changes:
-        changes["scopes"] = changes["scopes"].replace(",", " ")
+        changes["scopes"] = tuple(changes["scopes"].replace(",", " ").split())
 
-    async def write(client: Client) -> tuple[Setting, TryProviderResponse]:
+    async def write(client: Client) -> tuple[Oidc, TryProviderResponse]:
         old, _ = await client.look_up(Secret, SECRET_NAME, NAMESPACE)
-        before = _setting_in(old) if old else Setting()
+        before = _setting_in(old) if old else Oidc()
         if changes.get("issuer", before.issuer) != before.issuer:
             # The secret must not go to another provider.
             before = replace(before, client_secret="", ca="")
@@ -75,8 +75,7 @@ def _set(session: Session, /, **options: str | IO[bytes] | None) -> None:
             raise CommandError(f"{error.message}. Nothing was changed") from error
         if old is None or dict(old.data) != setting.data():
             # A new uid ends what the old setting has admitted.
-            metadata = ObjectMeta(name=SECRET_NAME, namespace=NAMESPACE)
-            create = operations.create(Secret(metadata=metadata, data=setting.data(), immutable=True))
+            create = operations.create(setting.as_object())
             await client.commit([operations.delete(old), create] if old else [create])
         return setting, tried
 
@@ -108,15 +107,15 @@ def _remove(session: Session) -> None:
     click.echo("OpenID Connect provider removed")
 
 
-def _setting_in(secret: Secret) -> Setting:
+def _setting_in(secret: Secret) -> Oidc:
     try:
-        return Setting.of(secret.data)
+        return Oidc.from_data(secret.data)
     except InvalidError as error:
         message = f"the Secret {SECRET_NAME} is wrong: {error.message}. `howbectl oidc rm` removes it"
         raise CommandError(message) from error
 
 
-def _print_setting(setting: Setting) -> None:
+def _print_setting(setting: Oidc) -> None:
     rows = [
         ("Issuer:", setting.issuer + (" (with its own CA)" if setting.ca else "")),
         ("Client:", setting.client_id + (" (with a secret)" if setting.client_secret else "")),

@@ -24,9 +24,9 @@ from h9s.client.served_objects import find_object, get_object
 from h9s.client.updates import read_merge_write, write_operation
 from h9s.concurrency.bounded import gather_bounded
 from h9s.conventions import rebalancing
-from h9s.conventions.rebalancing import Setting
 from h9s.errors import ConflictError, NotFoundError, UsageError
 from h9s.placement.rebalance import CLASSES, Rebalancer
+from h9s.settings.table import Rebalancing
 from h9s.syntax.durations import human_duration, parse_duration
 
 if TYPE_CHECKING:
@@ -72,7 +72,7 @@ def rebalance_command(
     howbectl rebalance --max-moves 3
     howbectl rebalance --auto 10m
     """
-    setting = Setting(0.0, max_moves or 0, single_replicas, with_volumes)
+    setting = Rebalancing(0.0, max_moves or 0, single_replicas, with_volumes)
     namespace = session.explicit_namespace or ""
     if auto is not None and (dry_run or namespace):
         raise UsageError("--auto is a setting of the whole cluster: leave out --dry-run and -n")
@@ -99,10 +99,10 @@ def _seconds(text: str) -> float:
     return seconds
 
 
-async def _save(client: Client, setting: Setting | None) -> None:
+async def _save(client: Client, setting: Rebalancing | None) -> None:
     async def write(current: ConfigMap | None) -> None:
         if setting is not None:
-            await commit(client, [write_operation(setting.as_config_map(), exists=current is not None)])
+            await commit(client, [write_operation(setting.as_object(), exists=current is not None)])
         elif current is not None:
             await commit(client, [operations.delete(current)])
 
@@ -117,7 +117,7 @@ async def _save(client: Client, setting: Setting | None) -> None:
 
 
 async def rebalance(
-    client: Client, setting: Setting, *, namespace: str = "", dry_run: bool = False, timeout: float = 0.0
+    client: Client, setting: Rebalancing, *, namespace: str = "", dry_run: bool = False, timeout: float = 0.0
 ) -> None:
     """Move pods and print that. Raises CommandError at the end if a move has failed."""
     if namespace:
@@ -148,7 +148,7 @@ async def rebalance(
         raise CommandError(f"{failed} of {moved + failed} moves failed")
 
 
-async def _read(client: Client, setting: Setting, namespace: str, timeout: float | None) -> Rebalancer:
+async def _read(client: Client, setting: Rebalancing, namespace: str, timeout: float | None) -> Rebalancer:
     """The cluster at one revision. With a `timeout`, at one without a move under way."""
     listing = await client.list(Pod)
     while timeout is not None and (other := next(filter(rebalancing.is_moving, listing.items), None)):

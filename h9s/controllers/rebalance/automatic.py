@@ -18,13 +18,14 @@ from h9s.client import operations
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote, earliest
-from h9s.conventions.rebalancing import NAME, NAMESPACE, Setting, is_moving, ordered_to_move
+from h9s.conventions.rebalancing import NAME, NAMESPACE, PROGRESS, is_moving, ordered_to_move
 from h9s.errors import InvalidError
 from h9s.placement.rebalance import CLASSES, Move, Rebalancer, ready_since
+from h9s.settings.table import Rebalancing
 
 _KEY = (NAMESPACE, NAME)
-#: On the ConfigMap: when the last node became ready, then a space and the number of moves since, or `_DONE`.
-_PROGRESS, _DONE = "h9s.io/rebalanced", "done"
+#: `PROGRESS` says when the last node became ready, then a space and the number of moves since, or `_DONE`.
+_DONE = "done"
 _MOVE_SECONDS = 2.0
 #: How many objects are read before other controllers can run.
 _SLICE = 200
@@ -53,7 +54,7 @@ class RebalanceController(Controller[Key]):
         if (stored := cluster.config_maps.get(*key)) is None:
             return NOTHING_TO_DO
         try:
-            setting = Setting.of(stored)
+            setting = Rebalancing.of(stored)
         except InvalidError as error:
             return Decision(event_notes=(EventNote(stored, "Warning", "InvalidSetting", error.message),))
         returns = {
@@ -83,7 +84,7 @@ class RebalanceController(Controller[Key]):
         elif old is not None and new is not None and old.spec.unschedulable and not new.spec.unschedulable:
             self._uncordoned[new.metadata.name] = int(self._clock.wall())
 
-    async def _next_move(self, setting: Setting, now: float) -> Move | None:
+    async def _next_move(self, setting: Rebalancing, now: float) -> Move | None:
         rebalancer = Rebalancer(setting, now=now)
         objects = [obj for cls in CLASSES for obj in self._cluster.cache.of(cls).items()]
         for index, obj in enumerate(objects, 1):
@@ -99,7 +100,7 @@ class RebalanceController(Controller[Key]):
 
 def _progress(stored: config_pb2.ConfigMap, now: float) -> tuple[int, int | None]:
     """The return that was dealt with last, and its moves so far; None if it is done."""
-    known, _, moves = stored.metadata.annotations.get(_PROGRESS, "").partition(" ")
+    known, _, moves = stored.metadata.annotations.get(PROGRESS, "").partition(" ")
     try:
         return (int(known), None if moves == _DONE else int(moves)) if int(known) <= now else (-1, None)
     except ValueError:
@@ -108,7 +109,7 @@ def _progress(stored: config_pb2.ConfigMap, now: float) -> tuple[int, int | None
 
 def _record(stored: config_pb2.ConfigMap, progress: str) -> api_pb2.Operation:
     changed = copy.deepcopy(stored)
-    changed.metadata.annotations[_PROGRESS] = progress
+    changed.metadata.annotations[PROGRESS] = progress
     return operations.update(changed)
 
 

@@ -17,11 +17,12 @@ from h9s.client.configuration import load_checked
 from h9s.client.identity_lease import IdentityLease
 from h9s.client.retry import DEFAULT_POLICY
 from h9s.clock import SystemClock, system_random
-from h9s.conventions.notifications import NOTIFIER, Setting
+from h9s.conventions.notifications import NOTIFIER
 from h9s.host.forking import set_process_name
 from h9s.machine.supervisor.supervisor import stop_with
 from h9s.notifier.notifier import notifier_for
 from h9s.programs.daemon import CONTROL_LOOP_NICE, renice, run_daemon
+from h9s.settings.table import Notifications
 
 logger = logging.getLogger("h9s.machine.controller.notifier")
 
@@ -43,7 +44,7 @@ async def _serve(secret: Secret, machine: str, config: Path) -> None:
         asyncio.TaskGroup() as group,
     ):
         notifier = notifier_for(
-            client, Setting.of(secret), on_sent=partial(logger.info, "sent: %r"), warn=logger.warning
+            client, Notifications.of(secret), on_sent=partial(logger.info, "sent: %r"), warn=logger.warning
         )
         group.create_task(notifier.run(), name=NOTIFIER)
         group.create_task(CertificateRenewal(config, client).run(), name="certificate")

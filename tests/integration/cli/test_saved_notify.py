@@ -16,8 +16,9 @@ from h9s.client.client import Client
 from h9s.clock import SystemClock
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.config import ClientConfig
-from h9s.conventions.notifications import NAME, NAMESPACE, Setting
+from h9s.conventions.notifications import NAME, NAMESPACE
 from h9s.machine.controller.notifications import Notifications
+from h9s.settings import table
 from tests.waiting import until
 
 
@@ -51,7 +52,9 @@ async def test_a_server_follows_the_setting_and_outlives_a_bad_one(config, run, 
         await until(lambda: "the notifier has ended" in caplog.text)
         said = await asyncio.to_thread(run, f"notify --webhook {url} --after 0s --name lab --save")
         assert "servers that send them: h1" in said
-        assert Setting.of(Secret.FromString(copy.read_bytes())) == Setting(url, 0, "lab")
+        assert table.Notifications.of(Secret.FromString(copy.read_bytes())) == table.Notifications(
+            url, 0, "lab"
+        )
         assert copy.stat().st_mode & 0o777 == 0o600
 
         target = await client.create(
@@ -81,7 +84,7 @@ async def test_a_server_that_starts_without_the_cluster_reports_that(config, tmp
         tmp_path / "config"
     )
     async with webhook() as (url, received):
-        (tmp_path / "copy").write_bytes(Setting(url, 0, "lab").as_secret().SerializeToString())
+        (tmp_path / "copy").write_bytes(table.Notifications(url, 0, "lab").as_object().SerializeToString())
         async with following(tmp_path / "config", tmp_path / "copy"):
             await until(lambda: received)
     assert received[0].startswith("[lab] Cluster lab does not answer")

@@ -27,9 +27,10 @@ from h9s.cli.root import howbectl
 from h9s.cli.session import Session
 from h9s.client import Client
 from h9s.config import ClientConfig
-from h9s.conventions.oidc import NAMESPACE, OIDC_LEVEL, PROVIDER_PATH, SECRET_NAME, Setting
+from h9s.conventions.oidc import NAMESPACE, OIDC_LEVEL, PROVIDER_PATH, SECRET_NAME
 from h9s.errors import ForbiddenError, InvalidError, RefusedError, UnauthenticatedError, UnsupportedError
 from h9s.gateway.tls import _server_context
+from h9s.settings.table import Oidc
 from tests.id_tokens import Issuer
 from tests.integration.apiserver.serving import CA, CLOCK, PATIENT
 from tests.integration.apiserver.users import allow, create_account, create_user, named
@@ -50,7 +51,7 @@ class Provider(Issuer):
 
     def __init__(self, port: int) -> None:
         super().__init__(f"https://127.0.0.1:{port}")
-        self.setting = Setting(self.url, "h9s", ca=CA.certificate.decode())
+        self.setting = Oidc(self.url, "h9s", ca=CA.certificate.decode())
         self.nonce, self.requests = "", 0
         self.override: web.Response | None = None
         self.is_answering = asyncio.Event()

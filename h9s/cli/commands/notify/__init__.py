@@ -67,16 +67,16 @@ def notify_command(
 
     from h9s.cli.commands.notify import saved
     from h9s.client.election import NAMESPACE
-    from h9s.conventions.notifications import Setting
     from h9s.notifier.notifier import notifier_for
     from h9s.notifier.webhook import Webhook, message
+    from h9s.settings.table import Notifications
 
     namespace = session.explicit_namespace or ""
     _check_options(click.get_current_context(), namespace)
     if show or remove:
         session.run(saved.show if show else saved.remove)
         return
-    setting = Setting((file.read() if file else url or "").strip(), after, name)
+    setting = Notifications((file.read() if file else url or "").strip(), after, name)
     webhook = Webhook(setting.url)
     if is_test:
         asyncio.run(webhook.send(message([], cluster=name) | {"text": "A test message of howbectl notify."}))

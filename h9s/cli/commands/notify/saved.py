@@ -14,9 +14,10 @@ from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.printers.tables import printable
 from h9s.client import election
 from h9s.client.client import Client
-from h9s.conventions.notifications import NAME, NAMESPACE, NOTIFIER, Setting
+from h9s.conventions.notifications import NAME, NAMESPACE, NOTIFIER
 from h9s.errors import NotFoundError
 from h9s.notifier.webhook import Webhook
+from h9s.settings.table import Notifications
 from h9s.syntax.durations import human_duration
 
 #: How often, and at which interval in seconds, to look whether all servers have taken up a new setting.
@@ -25,12 +26,12 @@ _UNSET = "no setting is saved; `howbectl notify --save` saves one"
 _CURE = "start or upgrade servers that are down or older, and see `journalctl -u h9s` on the others"
 
 
-async def save(client: Client, setting: Setting) -> None:
+async def save(client: Client, setting: Notifications) -> None:
     """Replace the setting, and wait for the servers. Raises CommandError if none follows it."""
     try:
-        secret = await client.update(setting.as_secret())
+        secret = await client.update(setting.as_object())
     except NotFoundError:
-        secret = await client.create(setting.as_secret())
+        secret = await client.create(setting.as_object())
     await _describe(client, secret, looks=_LOOKS)
 
 
@@ -53,7 +54,7 @@ async def remove(client: Client) -> None:
 
 
 async def _describe(client: Client, secret: Secret, *, looks: int) -> None:
-    setting = Setting.of(secret)
+    setting = Notifications.of(secret)
     options = f"--name {setting.cluster}, --after {human_duration(setting.after)}"
     click.echo(printable(f"saved: messages go to {Webhook(setting.url).host} ({options})"))
     servers = len((await client.cluster_status()).replicas)

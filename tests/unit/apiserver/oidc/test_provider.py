@@ -17,12 +17,12 @@ from h9s.api.tokens import ISSUER
 from h9s.apiserver.oidc import flows, id_tokens
 from h9s.apiserver.oidc.http import Answer, ProviderError
 from h9s.apiserver.oidc.provider import MAX_AGE_SECONDS, MAX_REQUESTS, PAUSE_SECONDS, Provider
-from h9s.conventions.oidc import Setting
 from h9s.errors import InvalidError, UnauthenticatedError
+from h9s.settings.table import Oidc
 from tests.id_tokens import Issuer
 from tests.waiting import until
 
-SETTING = Setting(issuer="https://id.example.com", client_id="h9s")
+SETTING = Oidc(issuer="https://id.example.com", client_id="h9s")
 NOW = 1_700_000_000
 
 
@@ -80,13 +80,13 @@ def world():
 )
 def test_wrong_settings_are_refused(changes, message):
     with pytest.raises(InvalidError, match=message):
-        Setting.of(replace(SETTING, **changes).data())
+        Oidc.from_data(replace(SETTING, **changes).data())
 
 
 def test_a_setting_has_defaults_and_no_unknown_keys():
-    assert Setting.of({"issuer": SETTING.issuer.encode(), "client-id": b"h9s"}) == SETTING
+    assert Oidc.from_data({"issuer": SETTING.issuer.encode(), "client-id": b"h9s"}) == SETTING
     with pytest.raises(InvalidError, match="unknown key 'required-claim'"):
-        Setting.of(SETTING.data() | {"required-claim": b"hd"})
+        Oidc.from_data(SETTING.data() | {"required-claim": b"hd"})
 
 
 @pytest.mark.parametrize(

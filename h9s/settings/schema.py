@@ -1,0 +1,160 @@
+"""The terms in which the table describes a setting: its type, its group, and the place where it is kept."""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+from collections.abc import Callable, Mapping
+from typing import Any, ClassVar, NamedTuple, Self, dataclass_transform
+
+from h9s._pb.config_pb2 import ConfigMap, Secret
+from h9s._pb.meta_pb2 import ObjectMeta
+from h9s.errors import InvalidError
+from h9s.syntax.durations import exact_duration, parse_duration
+
+_MAX_VALUE_BYTES = 256 * 1024
+
+
+class Type(NamedTuple):
+    """How a value is written. `parse` reads text and raises ValueError, `store` gives the text that is
+    stored, and `show` gives the value for a document."""
+
+    name: str
+    parse: Callable[[str], Any] = str
+    store: Callable[[Any], str] = str
+    show: Callable[[Any], Any] = lambda value: value
+
+
+def _in_range(value: float, limit: float) -> float:
+    if not 0 <= value < limit:
+        raise ValueError(value)
+    return value
+
+
+TEXT = Type("text")
+HOST = Type("a DNS name", lambda text: text.lower().removesuffix("."))
+NUMBER = Type("a whole number from 0", lambda text: _in_range(int(text), 2**31))
+FLAG = Type("true or false", lambda text: bool(("false", "true").index(text)), lambda flag: str(flag).lower())
+DURATION = Type(
+    "a duration such as 10m",
+    lambda text: _in_range(round(parse_duration(text), 3), math.inf),
+    lambda seconds: f"{seconds:.3f}".removesuffix(".000") + "s",
+    exact_duration,
+)
+LIST = Type("a list", lambda text: tuple(text.split()), " ".join, list)
+MAPPING = Type("a mapping", show=dict)
+
+
+class Field(NamedTuple):
+    """One setting."""
+
+    type: Type
+    meaning: str
+    #: None means that a value is required.
+    default: Any
+    #: Returns what is wrong with a value, or "". The apiserver checks what is kept in typed objects.
+    check: Callable[[Any], str] = lambda _: ""
+    attribute: str = ""
+    #: Its name in documents. The default is the attribute in camel case.
+    name: str = ""
+    #: The key under which it is stored. The default is its name.
+    key: str = ""
+    #: A credential is never shown.
+    credential: bool = False
+    #: The setting that says where this credential is sent. If that changes, it must be given again.
+    sent_to: str = ""
+    #: If it cannot be changed, what a user can do instead.
+    fixed: str = ""
+
+
+def setting(type_: Type, default: Any, meaning: str, **options: Any) -> Any:
+    """Declare a setting in a `Group`. The options are those of `Field`."""
+    return Field(type_, meaning, default, **options)
+
+
+class Place(NamedTuple):
+    """Where a group is kept: in one object, or without a name in all objects of a kind."""
+
+    #: How the values lie in the objects; `places.py` reads and writes each layout.
+    layout: str
+    kind: Any
+    name: str = ""
+    namespace: str = ""
+    #: In a typed object, the path of the message with the values.
+    path: str = "spec"
+    #: Entries are taken exactly as they are and checked on every read. Changing them makes a new object.
+    immutable: bool = False
+    allows_other_keys: bool = False
+    #: An annotation that a change removes.
+    resets: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.kind.__name__} {self.namespace}{'/' * bool(self.namespace)}{self.name}".rstrip()
+
+
+@dataclass_transform(frozen_default=True)
+class Group:
+    """Settings that are kept together. A subclass describes them, and its instances are their values."""
+
+    section: ClassVar[str]
+    place: ClassVar[Place]
+    #: The other way to set them.
+    command: ClassVar[str]
+    fields: ClassVar[dict[str, Field]]
+
+    def __init_subclass__(cls, *, section: str, place: Place, command: str) -> None:
+        cls.section, cls.place, cls.command, cls.fields = section, place, command, {}
+        for attribute, field in list(vars(cls).items()):
+            if isinstance(field, Field):
+                first, *rest = attribute.split("_")
+                name = field.name or first + "".join(map(str.title, rest))
+                cls.fields[name] = field._replace(attribute=attribute, name=name, key=field.key or name)
+                setattr(cls, attribute, dataclasses.field(default=field.default, repr=not field.credential))
+        dataclasses.dataclass(frozen=True)(cls)
+
+    def __getitem__(self, field: Field) -> Any:
+        return getattr(self, field.attribute)
+
+    @classmethod
+    def of(cls, stored: Secret | ConfigMap) -> Self:
+        """Read the values from the group's Secret or ConfigMap. Raises InvalidError."""
+        try:
+            return cls.from_data(stored.data)
+        except InvalidError as error:
+            raise InvalidError(
+                f"the {cls.place} is wrong: {error.message}; write it again with `{cls.command}`"
+            ) from error
+
+    @classmethod
+    def from_data(cls, data: Mapping[str, bytes | str]) -> Self:
+        """Read the values from stored entries. Raises InvalidError, which never quotes a value."""
+        fields = {field.key: field for field in cls.fields.values()}
+        if not cls.place.allows_other_keys and (unknown := sorted(data.keys() - fields.keys())):
+            raise InvalidError(f"unknown key {unknown[0][:64]!r}; known are {', '.join(fields)}")
+        values = {}
+        for key, field in fields.items():
+            if (entry := data.get(key)) is None:
+                if field.default is None:
+                    raise InvalidError(f"the key {key} is missing")
+                continue
+            if len(entry) > _MAX_VALUE_BYTES:
+                raise InvalidError(f"no value may have more than {_MAX_VALUE_BYTES} bytes")
+            text = entry if isinstance(entry, str) else entry.decode(errors="replace")
+            try:
+                values[field.attribute] = field.type.parse(text if cls.place.immutable else text.strip())
+            except ValueError:
+                raise InvalidError(f"{key} must be {field.type.name}") from None
+            if cls.place.immutable and (problem := field.check(values[field.attribute])):
+                raise InvalidError(f"the {key.replace('-', ' ')} {problem}")
+        return cls(**values)
+
+    def data(self) -> dict[str, bytes]:
+        """Return the entries that store these values."""
+        fields = self.fields.values()
+        return {field.key: field.type.store(self[field]).encode(errors="replace") for field in fields}
+
+    def as_object(self) -> Any:
+        """Return a new Secret or ConfigMap with these values."""
+        place = self.place
+        metadata = ObjectMeta(name=place.name, namespace=place.namespace)
+        return place.kind(metadata=metadata, data=self.data(), immutable=place.immutable or None)
