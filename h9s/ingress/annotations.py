@@ -6,7 +6,6 @@ is closed: its requests get the status 503.
 
 from __future__ import annotations
 
-import ipaddress
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -17,16 +16,15 @@ from h9s._pb import networking_pb2
 from h9s.conventions.ingresses import NGINX_PREFIX, auth_secret_of
 from h9s.ingress import auth_annotations
 from h9s.ingress.auth_annotations import ExternalAuth
+from h9s.syntax.ingress_options import parse_ranges, parse_size
 
 T = TypeVar("T")
 
 #: In a redirect, a rewrite or a prefix: a group of the path's regular expression, or a variable of nginx.
 VARIABLE = re.compile(r"\$([1-9]|request_uri\b|host\b|scheme\b)")
 _MAX_TEXT_LENGTH = 1024
-_MAX_RANGES = 10_000
 #: HAProxy counts milliseconds in 31 bits.
 _MAX_TIMEOUT_SECONDS = 24 * 86_400
-_UNITS = {"": 1, "k": 2**10, "m": 2**20, "g": 2**30}
 _PROTOCOLS = {"HTTP": "http", "AUTO_HTTP": "http", "HTTPS": "https", "GRPC": "h2", "GRPCS": "h2-tls"}
 #: As Go reads them.
 _BOOLEANS = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
@@ -293,32 +291,9 @@ def _boolean(text: str) -> bool:
     return _BOOLEANS[text.lower()]
 
 
-def parse_size(text: str) -> int:
-    """The bytes of a size as nginx writes it. Raises ValueError."""
-    found = re.fullmatch(r"([0-9]{1,18})([kmg]?)", text.lower())
-    if found is None:
-        raise ValueError("expected a size such as 512k, 8m or 1g")
-    return min(int(found[1]) * _UNITS[found[2]], 2**62)
-
-
 def _timeout(text: str) -> int:
     seconds = _matching(r"0*[1-9]\d{0,17}s?", "a number of seconds above 0")(text)
     return min(int(seconds.removesuffix("s")), _MAX_TIMEOUT_SECONDS)
-
-
-def parse_ranges(text: str) -> tuple[str, ...]:
-    """The networks in a list of addresses and ranges. Raises ValueError."""
-    parts = text.replace(",", " ").split()
-    if not 0 < len(parts) <= _MAX_RANGES:
-        raise ValueError(f"expected 1 to {_MAX_RANGES} addresses or ranges")
-    found = []
-    for part in parts:
-        try:
-            # Python accepts the name of an interface after "%"; HAProxy does not.
-            found.append(str(ipaddress.ip_network(part.replace("%", "?"), strict=False)))
-        except ValueError:
-            raise ValueError(f"{part[:60]!r} is no address or range") from None
-    return tuple(found)
 
 
 def _realm(text: str) -> str:

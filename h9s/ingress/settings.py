@@ -9,13 +9,12 @@ import click
 from h9s.api.rules.check import subdomain
 from h9s.conventions.ingress_classes import DEFAULT_CLASS
 from h9s.errors import UsageError
-from h9s.ingress.annotations import parse_ranges, parse_size
 from h9s.programs.command_line import combined
+from h9s.syntax.ingress_options import parse_header_size, parse_ranges
 
 #: Without --max-header-size: the limit, and how far the annotation proxy-buffer-size raises it. HAProxy has
 #: one size for all its buffers, so one Ingress costs memory for the requests of all.
 DEFAULT_HEADER_BYTES, MAX_ANNOTATED_HEADER_BYTES = 32 << 10, 256 << 10
-_MIN_HEADER_BYTES, _MAX_HEADER_BYTES = 16 << 10, 512 << 10
 
 class_option = click.option(
     "--ingress-class",
@@ -67,12 +66,9 @@ class IngressSettings:
     def header_bytes(self) -> int:
         """0: not set."""
         try:
-            size = parse_size(self.max_header_size or "0")
-        except ValueError:
-            size = 0
-        if self.max_header_size and not _MIN_HEADER_BYTES <= size <= _MAX_HEADER_BYTES:
-            raise UsageError(f"--max-header-size: {self.max_header_size!r} is not a size from 16k to 512k")
-        return size
+            return parse_header_size(self.max_header_size) if self.max_header_size else 0
+        except ValueError as error:
+            raise UsageError(f"--max-header-size: {error}") from None
 
     def require_ingress(self, has_ingress: bool) -> None:
         """Raise UsageError if an option is given where no howbe-ingress runs."""

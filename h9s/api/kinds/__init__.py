@@ -16,6 +16,7 @@ from h9s.api.kinds.descriptions import BUILT_IN
 from h9s.api.kinds.descriptions import EXTENSIONS_LEVEL as EXTENSIONS_LEVEL
 from h9s.api.kinds.descriptions import RBAC_GROUP as RBAC_GROUP
 from h9s.api.kinds.descriptions import REPLICATION_LEVEL as REPLICATION_LEVEL
+from h9s.api.kinds.descriptions import SETTINGS_LEVEL as SETTINGS_LEVEL
 from h9s.api.kinds.descriptions import ApiObject as ApiObject
 from h9s.api.kinds.descriptions import Kind as Kind
 from h9s.errors import H9sError, InvalidError

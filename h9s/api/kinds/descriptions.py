@@ -20,6 +20,7 @@ from h9s._pb import (
     certificates_pb2,
     cluster_backups_pb2,
     cluster_pb2,
+    cluster_settings_pb2,
     config_pb2,
     coordination_pb2,
     core_pb2,
@@ -99,6 +100,7 @@ ApiObject: TypeAlias = (
     | cluster_backups_pb2.BackupTarget
     | cluster_backups_pb2.ClusterBackup
     | cluster_backups_pb2.BackupRestore
+    | cluster_settings_pb2.ClusterSettings
 )
 
 RBAC_GROUP = "rbac.authorization.k8s.io"
@@ -117,6 +119,8 @@ BACKUPS_LEVEL = 10
 _CERTIFICATES_LEVEL = 11
 #: The feature level that brought ImagePins and StandbyImageSets.
 _IMAGE_PINS_LEVEL = 13
+#: The feature level that brought the ClusterSettings.
+SETTINGS_LEVEL = 14
 
 
 # There is one of each: comparing and hashing them field by field would take long for nothing.
@@ -415,6 +419,10 @@ BUILT_IN = (
           feature_level=BACKUPS_LEVEL,
           columns={"Backup": "spec.backup_name", "Status": "status.phase", "Message": "status.message"},
           description="An order to bring a namespace, a stack or a claim back from a ClusterBackup."),
+    _kind(cluster_settings_pb2.ClusterSettings, "h9s.io/v1", "clustersettings", namespaced=False,
+          rules="cluster_settings", feature_level=SETTINGS_LEVEL, is_owner=False,
+          columns={"VIP": "spec.machine_defaults.vip", "Ingress": "spec.machine_defaults.ingress"},
+          description='Settings of the cluster, and defaults for new machines. Its name is "cluster".'),
 )
 # fmt: on
 

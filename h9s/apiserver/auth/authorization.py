@@ -3,7 +3,8 @@ them: `authorizer` decides about those.
 
 - admin: everything, but only the apiserver writes Allocations.
 - component (scheduler, controllers, other clients of the control plane): everything but join tokens, and
-  writing the ClusterNetwork or orders to upgrade machines; a list or watch of all kinds leaves out Secrets.
+  writing the ClusterNetwork, the ClusterSettings or orders to upgrade machines; a list or watch of all kinds
+  leaves out Secrets.
   Users, backups, and what intercepts requests (webhooks, ...), it may only delete or release. h9s's own
   components have only the permissions that they need (`component_permissions`), and write no roles either.
 - node (a howbelet, and what serves beside it: howbe-proxy, howbe-ingress): reads everything but join
@@ -31,6 +32,7 @@ from h9s._pb import (
     api_pb2,
     cluster_backups_pb2,
     cluster_pb2,
+    cluster_settings_pb2,
     config_pb2,
     coordination_pb2,
     core_pb2,
@@ -83,6 +85,7 @@ _USER_KIND = kind_of(access_pb2.User)
 _API_KINDS = (kind_of(extensions_pb2.CustomResourceDefinition), kind_of(extensions_pb2.APIService))
 _IMAGE_KIND = kind_of(images_pb2.LoadedImage)
 _STANDBY_KIND = kind_of(image_pins_pb2.StandbyImageSet)
+_SETTINGS_KINDS = (CLUSTER_NETWORK, kind_of(cluster_settings_pb2.ClusterSettings))
 #: Who writes them decides where the cluster's keys go, and which data is replaced.
 _BACKUP_KINDS = (
     kind_of(cluster_backups_pb2.BackupTarget),
@@ -333,7 +336,7 @@ def _may_write(caller: Identity, verb: api_pb2.Operation.Verb.ValueType, kind: K
     if kind in _PRIVILEGED_KINDS and verb in (api_pb2.Operation.CREATE, api_pb2.Operation.UPDATE):
         # Other programs with a component's certificate could always write roles and bindings.
         return caller.role in _UNRESTRICTED or (kind.group == RBAC_GROUP and permissions_of(caller) is None)
-    return kind is not CLUSTER_NETWORK or caller.role in _UNRESTRICTED
+    return kind not in _SETTINGS_KINDS or caller.role in _UNRESTRICTED
 
 
 def _node_may_write(

@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
-import re
 import ssl
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from urllib.parse import urlsplit
 
 import click
 
 from h9s.api.manifests.text_encoding import decode
 from h9s.errors import InvalidError, UsageError
 from h9s.programs.command_line import combined
+from h9s.syntax.ingress_options import require_email, require_https_url
 
 LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
-#: What a mailto: URL can have without encoding.
-_EMAIL = re.compile(r"[A-Za-z0-9._+'=~-]{1,64}@[A-Za-z0-9-]{1,63}(\.[A-Za-z0-9-]{1,63})+")
 
 acme_options = combined(
     click.option(
@@ -78,10 +75,14 @@ class AcmeSettings:
             return
         if not has_ingress:
             yield "--acme-email needs --ingress"
-        if not _EMAIL.fullmatch(self.email):
-            yield f"--acme-email: {self.email!r} is not an e-mail address"
-        if self.server and not _is_https(self.server):
-            yield f"--acme-server: {self.server!r} is not of the form https://host[:port]/path"
+        for name, text, require in (
+            ("email", self.email, require_email),
+            ("server", self.directory_url, require_https_url),
+        ):
+            try:
+                require(text)
+            except ValueError as error:
+                yield f"--acme-{name}: {error}"
 
 
 def given_settings(email: str | None, server: str | None, ca_file: str | None) -> AcmeSettings:
@@ -90,12 +91,3 @@ def given_settings(email: str | None, server: str | None, ca_file: str | None) -
     if server == "":
         raise UsageError("--acme-server: is empty")
     return AcmeSettings(email or "", server or "", ca_file or "")
-
-
-def _is_https(url: str) -> bool:
-    try:
-        parts = urlsplit(url)
-        is_address = bool(parts.hostname) and parts.port != 0 and parts.username is None
-    except ValueError:
-        return False
-    return is_address and parts.scheme == "https" and re.fullmatch(r"[!-~]+", url) is not None

@@ -84,8 +84,8 @@ restores can get all data of the cluster |
 be any user of the provider, in any group but the system's |
 | `replicas` | `create`, `update`, `delete` | adding, promoting and removing a replica of the control \
 plane |
-| `users`, `clusternetworks` | all | managing them; `users/certificate` and `users/token` give credentials \
-|
+| `users`, `clusternetworks`, `clustersettings` | all | managing them; `users/certificate` and \
+`users/token` give credentials |
 | `loadedimages` | all | `howbectl image`. Whoever writes them decides what the pods of all namespaces run \
 |
 

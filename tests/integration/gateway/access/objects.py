@@ -14,9 +14,16 @@ from tests.integration.gateway.serving import Https
 from tools.reference.access.cluster import NAME, NAMESPACE, NODE, OTHER_NAMESPACE
 
 #: The apiservers create these, or `create_examples` does under another name.
-_NAMED_OTHERWISE = ("Allocation", "APIService", "ClusterNetwork", "CustomResourceDefinition", "JoinToken")
+_NAMED_OTHERWISE = (
+    "Allocation",
+    "APIService",
+    "ClusterNetwork",
+    "ClusterSettings",
+    "CustomResourceDefinition",
+    "JoinToken",
+)
 #: The name of these follows from their content. So their copy has it too, and exists already.
-FIXED_NAMES = ("APIService", "ClusterNetwork", "CustomResourceDefinition", "LoadedImage")
+FIXED_NAMES = ("APIService", "ClusterNetwork", "ClusterSettings", "CustomResourceDefinition", "LoadedImage")
 
 _WORKLOAD: Any = DEPLOYMENT["spec"]
 _TEMPLATE, _SELECTOR = _WORKLOAD["template"], _WORKLOAD["selector"]
@@ -94,6 +101,7 @@ async def create_examples(admin: Https) -> None:
     for name in (NAMESPACE, OTHER_NAMESPACE):
         await created(admin, "/api/v1/namespaces", {"metadata": {"name": name}})
     await created(admin, "/api/v1/nodes", {"metadata": {"name": NODE}})
+    await created(admin, "/apis/h9s.io/v1/clustersettings", {"metadata": {"name": "cluster"}})
     await define(admin)
     await created(admin, f"/apis/example.com/v1/namespaces/{NAMESPACE}/widgets", widget(NAME, size=1))
     for kind in KINDS:

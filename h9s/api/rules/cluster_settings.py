@@ -1,0 +1,64 @@
+"""Rules for the ClusterSettings. They refuse every default that a machine would refuse as its own setting."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from ipaddress import IPv4Address
+
+from h9s._pb.cluster_settings_pb2 import ClusterSettings, MachineDefaults
+from h9s.api import cluster_settings, rules
+from h9s.api.rules import check
+from h9s.api.rules.check import FieldErrors
+from h9s.syntax import ingress_options
+from h9s.syntax.addresses import is_ip
+
+
+@rules.spec
+def cluster_settings_errors(settings: ClusterSettings) -> FieldErrors:
+    """Errors of the spec and the name."""
+    errors = _defaults_errors(settings.spec.machine_defaults, "spec.machineDefaults")
+    if settings.metadata.name != cluster_settings.NAME:
+        errors += check.error("metadata.name", f"there is one ClusterSettings, {cluster_settings.NAME!r}")
+    return errors
+
+
+def _defaults_errors(defaults: MachineDefaults, path: str) -> FieldErrors:
+    texts: tuple[tuple[str, str, Callable[[str], object]], ...] = (
+        ("vip", defaults.vip, _require_host_address),
+        ("maxHeaderSize", defaults.max_header_size, ingress_options.parse_header_size),
+        ("acmeEmail", defaults.acme_email, ingress_options.require_email),
+        ("acmeServer", defaults.acme_server, ingress_options.require_https_url),
+        ("acmeCa", defaults.acme_ca, _require_certificates),
+    )
+    errors: FieldErrors = []
+    for name, text, parse in texts:
+        if text:
+            errors += _errors(f"{path}.{name}", text, parse)
+    for index, name in enumerate(defaults.ingress_classes):
+        errors += check.reference(f"{path}.ingressClasses[{index}]", name)
+    for index, text in enumerate(defaults.trusted_proxies):
+        errors += _errors(f"{path}.trustedProxies[{index}]", text, ingress_options.parse_ranges)
+    if (defaults.acme_server or defaults.acme_ca) and not defaults.acme_email:
+        errors += check.error(f"{path}.acmeEmail", "is required if acmeServer or acmeCa is set")
+    return errors
+
+
+def _errors(path: str, text: str, parse: Callable[[str], object]) -> FieldErrors:
+    try:
+        parse(text)
+    except ValueError as error:
+        return check.error(path, str(error))
+    return []
+
+
+def _require_host_address(text: str) -> None:
+    if ":" in text or not is_ip(text):
+        raise ValueError(f"{text[:60]!r} is not an IPv4 address")
+    address = IPv4Address(text)
+    if address.is_multicast or address.is_unspecified or address.is_reserved:
+        raise ValueError(f"no machine can have the address {address}")
+
+
+def _require_certificates(text: str) -> None:
+    if cluster_settings.certificates_in(text).split() != text.split():
+        raise ValueError("expected only certificates in PEM format")
