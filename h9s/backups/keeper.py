@@ -16,6 +16,7 @@ from h9s._pb.core_pb2 import Node
 from h9s.api import backups
 from h9s.backups import records, schedule
 from h9s.backups.create import Creation
+from h9s.backups.inventory import node_problem
 from h9s.backups.state import DAMAGED_TAG, NAME_TAG, UID_TAG, damage_of, read_description
 from h9s.backups.target import Target
 from h9s.backups.tasks import Tasks
@@ -30,7 +31,8 @@ from h9s.restic.repository import Repository, Snapshot
 
 logger = logging.getLogger(__name__)
 
-_ROUND_SECONDS = 20.0
+#: The pause between rounds, and the same while the target has a warning about a node.
+_ROUND_SECONDS, _NODE_SECONDS = 20.0, 5.0
 #: How often the target is looked at and a failed cleanup is repeated; how often if it could not be opened.
 _CHECK_SECONDS, _RETRY_SECONDS = 3600.0, 300.0
 
@@ -55,6 +57,8 @@ class Keeper:
         #: The name of the task that makes a backup.
         self._last_created = ""
         self._next_check, self._may_clean_again = 0.0, True
+        #: By name: the nodes that could not open the target, each with its `node_problem` at that time.
+        self._failed_nodes: dict[str, str] = {}
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -67,9 +71,8 @@ class Keeper:
                 except H9sError as error:
                     logger.warning("target %s: %s", self.target.record.metadata.name, error.message)
                 due_in = schedule.next_backup_time(self.target.record) - self._client.clock.wall()
-                await is_set_within(
-                    self.woken, max(due_in, 1) if -1 < due_in < _ROUND_SECONDS else _ROUND_SECONDS
-                )
+                pause = _NODE_SECONDS if self._failed_nodes else _ROUND_SECONDS
+                await is_set_within(self.woken, max(due_in, 1) if -1 < due_in < pause else pause)
 
     async def _round(self, tasks: Tasks) -> None:
         """One backup at a time, and beside it one trial."""
@@ -84,7 +87,11 @@ class Keeper:
         waiting = [each for each in found if backups.is_unfinished(each) and not each.spec.remove]
         is_creating = self._last_created in busy
         phase = target.record.status.phase
-        is_doubtful = phase != backups.READY or any(each.status.attempts for each in waiting)
+        if await self._has_failed_node_changed():
+            self._next_check = 0.0
+        is_doubtful = (
+            phase != backups.READY or self._failed_nodes or any(each.status.attempts for each in waiting)
+        )
         if not phase or (
             not is_creating and (clock.monotonic() >= self._next_check or (waiting and is_doubtful))
         ):
@@ -140,7 +147,7 @@ class Keeper:
     async def _check(self) -> None:
         """Open it from here, and from all nodes if it is new, was changed, or some of them could not."""
         target, clock = self.target, self._client.clock
-        before = target.record.status
+        before, self._failed_nodes = target.record.status, {}
         if before.owner != self._owner:
             now = now_timestamp(clock)
             await self._note(owner=self._owner, owner_time=now, last_schedule_time=now)
@@ -149,7 +156,7 @@ class Keeper:
             await self._mirror()
             volumes = await target.for_nodes(backups.volumes_repository(target.record), may_create=True)
             nodes = (await self._client.list(Node)).items if before.warnings or not before.phase else []
-            problems = await gather_bounded(self._problem_of(node.metadata.name, volumes) for node in nodes)
+            problems = await gather_bounded(self._problem_of(node, volumes) for node in nodes)
             problems += [await asyncio.to_thread(self._same_disk), self._coming_loss(await self._backups())]
         except (H9sError, OSError) as error:
             await self._note(phase=backups.FAILED, message=str(error))
@@ -157,7 +164,16 @@ class Keeper:
         else:
             warnings = list(filter(None, problems))
             await self._note(phase=backups.READY, message="", warnings=warnings, server=self._server)
-            self._next_check, self._may_clean_again = clock.monotonic() + _CHECK_SECONDS, True
+            # A node that is away is tried when it returns, but nothing tells when a ready one is repaired.
+            pause = _CHECK_SECONDS if all(self._failed_nodes.values()) else _RETRY_SECONDS
+            self._next_check, self._may_clean_again = clock.monotonic() + pause, True
+
+    async def _has_failed_node_changed(self) -> bool:
+        """Whether a node that could not open the target has returned, been upgraded or left since."""
+        for name, problem in self._failed_nodes.items():
+            if node_problem((await self._client.look_up(Node, name))[0], name) != problem:
+                return True
+        return False
 
     def _same_disk(self) -> str:
         folder = Path(self.target.record.spec.url)
@@ -173,10 +189,12 @@ class Keeper:
             * bool(count)
         )
 
-    async def _problem_of(self, node: str, repository: Repository) -> str:
+    async def _problem_of(self, node: Node, repository: Repository) -> str:
+        name = node.metadata.name
         try:
-            await self.target.run_job(node, BackupJobRequest(), lambda _: None, repository)
+            await self.target.run_job(name, BackupJobRequest(), lambda _: None, repository)
         except H9sError as error:
+            self._failed_nodes[name] = node_problem(node, name)
             return error.message
         return ""
 
