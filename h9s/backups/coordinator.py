@@ -12,7 +12,7 @@ from typing import Any
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
 from h9s._pb.core_pb2 import Namespace, Node, Pod
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
-from h9s.api import backups, loaded_images, pods, storage
+from h9s.api import backups, pods, storage
 from h9s.api.backups import LEASE
 from h9s.api.revisions import REVISION_GAP
 from h9s.backups import records
@@ -26,6 +26,8 @@ from h9s.client.election import LeaderElection, LeaseTimings
 from h9s.client.events import EventRecorder
 from h9s.client.informer import Informer, follow_new_kind
 from h9s.concurrency.time_limit import is_set_within
+from h9s.conventions.heartbeats import give_up_time
+from h9s.conventions.last_copies import ready_names
 from h9s.syntax.durations import DAY
 
 #: Longer than the scheduler's: to lose it is to begin a backup again.
@@ -138,12 +140,16 @@ class Coordinator:
             )
 
     async def _advise(self) -> None:
-        """Tell the pods that wait for a lost volume how to get it back."""
+        """Tell the pods that wait for a lost volume how to get it back. That gives up all writes since the
+        backup, so a node first gets time to return."""
         await asyncio.sleep(_ADVICE_SECONDS)
         if self._is_rebuilding() or not self._backups.items():
             return
         client = self._client
-        ready = {node.metadata.name for node in loaded_images.ready_nodes((await client.list(Node)).items)}
+        nodes = (await client.list(Node)).items
+        expected = ready_names(nodes) | {
+            node.metadata.name for node in nodes if client.clock.wall() < give_up_time(node)
+        }
         volumes = {each.metadata.name: each for each in (await client.list(PersistentVolume)).items}
         for claim in (await client.list(PersistentVolumeClaim)).items:
             namespace, name, volume = (
@@ -153,7 +159,7 @@ class Coordinator:
             )
             node = volume.metadata.labels.get(storage.HOSTNAME_LABEL) if volume else None
             is_lost = (
-                storage.is_local_path(volume) and node not in ready
+                storage.is_local_path(volume) and node not in expected
                 if volume
                 else claim.status.phase == "Lost"
             )
@@ -165,7 +171,7 @@ class Coordinator:
                 having, key=lambda it: (it.status.owner in owners, it.status.revision), default=None
             ):
                 cause = (
-                    f"is on node {node!r}, which is away. If that will not return"
+                    f"is on node {node!r}, which is away. Start it again. If it will not return"
                     if node
                     else "is lost. For a new one"
                 )

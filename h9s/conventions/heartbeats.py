@@ -15,6 +15,8 @@ from h9s.api import components, conditions
 LEASE_NAMESPACE = "kube-node-lease"
 #: As a kubelet renews its Lease. Within one period, all gateways show the same.
 PERIOD_SECONDS, _LEASE_SECONDS = 10, 40
+#: A machine may only be restarting. No advice gives up its data before it has been away for this long.
+GIVE_UP_SECONDS = 600
 #: The leader and the howbelet keep these. Whoever writes other conditions may give them times too.
 _OWN_CONDITIONS = (
     *components.LIVENESS,
@@ -33,6 +35,13 @@ def last_heartbeat(node: Node, now: float) -> int:
         return max(int(now // PERIOD_SECONDS) * PERIOD_SECONDS, ready.last_transition_time.seconds)
     # Older leaders have noted none.
     return ready.last_heartbeat_time.seconds or ready.last_transition_time.seconds
+
+
+def give_up_time(node: Node) -> int:
+    """Return from when advice may give up the data of a node that is not ready, in seconds since 1970."""
+    ready = conditions.get(node.status.conditions, components.READY)
+    since = ready.last_transition_time if ready else node.metadata.creation_timestamp
+    return since.seconds + GIVE_UP_SECONDS
 
 
 def show_heartbeats(node: Node, now: float) -> None:

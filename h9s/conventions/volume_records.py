@@ -25,11 +25,23 @@ what DRBD does.
 from __future__ import annotations
 
 import copy
+from collections.abc import Collection
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.replication_pb2 import RememberedStatus, ReplicatedVolume, VolumeCopy
-from h9s.api.replication import CLOSED, CLOSING, CURRENT, NEW, OPEN, STALE, copy_on, peer_of
+from h9s.api.replication import (
+    CLOSED,
+    CLOSING,
+    CURRENT,
+    NEW,
+    OPEN,
+    STALE,
+    UNAVAILABLE,
+    copy_on,
+    is_proven,
+    peer_of,
+)
 from h9s.errors import RefusedError
 
 #: After a restore the epoch continues this much higher, beyond what a node that is away can remember.
@@ -175,9 +187,17 @@ def promote_all_command(node: str) -> str:
     return f"`howbectl volume promote --lost-node {node}`"
 
 
-def waits_for(record: ReplicatedVolume, node: str) -> bool:
-    """Whether the volume is unavailable until this node returns, or a person gives it up."""
-    return promote_all_command(node) in record.status.message
+def waits_for(record: ReplicatedVolume, node: str, ready: Collection[str]) -> bool:
+    """Whether the volume is unavailable until this node returns, or a person gives it up in favor of the
+    copy on one of the `ready` nodes."""
+    status, left = record.status, peer_of(record, node)
+    if status.phase != UNAVAILABLE or status.restored or copy_on(record, node) is None:
+        return False
+    if left is None or left.node_name not in ready or left.state == NEW:
+        return False
+    if status.primary == node:
+        return not (status.successor and is_proven(left))
+    return left.attachment != left.report.attachment and status.link != CLOSED
 
 
 def _copy(record: ReplicatedVolume, node: str) -> VolumeCopy:

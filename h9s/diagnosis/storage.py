@@ -10,6 +10,8 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api import backups, replication, storage
 from h9s.conventions import volume_records
+from h9s.conventions.heartbeats import GIVE_UP_SECONDS, give_up_time
+from h9s.conventions.last_copies import ready_names
 from h9s.diagnosis.full_volumes import with_fullness
 from h9s.diagnosis.host_folders import lost_folder
 from h9s.diagnosis.snapshot import Query, Snapshot
@@ -115,11 +117,15 @@ def of_waiting_volumes(node: Node, snapshot: Snapshot) -> Verdict | None:
     """If the node is not ready, and replicated volumes cannot start without it."""
     name = node.metadata.name
     records = () if condition(node, "Ready", "True") else snapshot.find(ReplicatedVolume)
-    claims = sorted(claim_of(each) for each in records if volume_records.waits_for(each, name))
+    ready = ready_names(snapshot.find(Node) if records else ())
+    claims = sorted(claim_of(each) for each in records if volume_records.waits_for(each, name, ready))
     if not claims:
         return None
     cause = f"{count(len(claims), 'replicated volume')} cannot start without it: {listed(claims)}"
     step = f"if {name} is lost for good, switch it off and run {volume_records.promote_all_command(name)}"
+    if snapshot.is_before(give_up_time(node)):
+        minutes = GIVE_UP_SECONDS // 60
+        step = f"if {name} stays away for {minutes} minutes, `howbectl why node/{name}` says how to go on"
     return Verdict("error", "Volumes wait", cause, step)
 
 

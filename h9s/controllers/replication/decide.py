@@ -9,12 +9,12 @@ from dataclasses import replace
 from h9s._pb import api_pb2, core_pb2, meta_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import conditions, replication
-from h9s.api.replication import CURRENT, PROVISIONER, current_nodes
+from h9s.api.replication import CURRENT, PROVISIONER, UNAVAILABLE, current_nodes
 from h9s.client import operations
 from h9s.controllers.decision import Decision, EventNote, first_batch
 from h9s.controllers.replication import copies, placement, sizes
 from h9s.controllers.replication.observed import ObservedVolume
-from h9s.controllers.replication.summary import summary
+from h9s.controllers.replication.summary import seconds_until_advice, summary
 from h9s.controllers.storage import replicated
 from h9s.controllers.storage.changes import operations_to, without_finalizer
 from h9s.placement.volume_matching import capacity
@@ -41,7 +41,10 @@ def decide(observed: ObservedVolume) -> Decision:
             changes += _evict(after, pod, message)
             notes.append(EventNote(pod, "Warning", "VolumeMoved", message))
     own = operations_to(old, record) or ((operations.unchanged(old),) if changes else ())
-    return Decision((*own, *changes), tuple(notes), copies.seconds_until_replacement(observed) or None)
+    waits = [copies.seconds_until_replacement(observed)]
+    if record.status.phase == UNAVAILABLE:
+        waits.append(seconds_until_advice(after))
+    return Decision((*own, *changes), tuple(notes), min(filter(None, waits), default=None))
 
 
 def _end(observed: ObservedVolume) -> tuple[api_pb2.Operation, ...] | None:

@@ -21,6 +21,7 @@ from h9s.controllers.decision import format_names
 from h9s.controllers.replication import copies, placement, sizes
 from h9s.controllers.replication.observed import ObservedVolume, is_broken
 from h9s.conventions import volume_records as records
+from h9s.conventions.heartbeats import GIVE_UP_SECONDS, give_up_time
 from h9s.syntax.quantity import format_bytes
 
 
@@ -44,6 +45,13 @@ def summary(observed: ObservedVolume) -> tuple[str, str]:
     return phase, "; ".join(filter(None, remarks))
 
 
+def seconds_until_advice(observed: ObservedVolume) -> int:
+    """Return how long the message keeps quiet about promoting a copy, which may lose writes, because one
+    of the volume's nodes has only just left or returned."""
+    nodes = (observed.nodes.get(each.node_name) for each in observed.record.status.copies)
+    return max([0, *(give_up_time(node) - observed.now.seconds for node in nodes if node)])
+
+
 def _phase(observed: ObservedVolume) -> tuple[str, str]:
     record = observed.record
     status = record.status
@@ -63,7 +71,9 @@ def _phase(observed: ObservedVolume) -> tuple[str, str]:
         return CREATING, ""
     if not replication.current_nodes(record):
         return UNAVAILABLE, f"no copy is current: {way_out}"
-    if peer is not None and observed.is_ready(own.node_name) != observed.is_ready(peer.node_name):
+    if seconds_until_advice(observed):
+        way_out = f"look again after {GIVE_UP_SECONDS // 60} minutes for a way to go on without it"
+    elif peer is not None and observed.is_ready(own.node_name) != observed.is_ready(peer.node_name):
         lost, left = (peer, own) if observed.is_ready(own.node_name) else (own, peer)
         if left.state != NEW:
             command = records.promote_all_command(lost.node_name)

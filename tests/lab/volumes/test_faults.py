@@ -102,7 +102,7 @@ def test_a_copy_that_loses_its_source_during_a_resync_is_not_promoted(cluster, d
     db.volume.await_record(lambda record: any(each.report.seconds_left for each in record.status.copies))
     assert "%" in cluster.howbectl("volume", "describe", db.volume.claim)
     cluster.cut_power(db.first)
-    db.volume.await_message("howbectl volume promote")
+    db.volume.await_message("a way to go on without it")
     cluster.howbectl("annotate", "storageclass", "replicated", f"{replication.RESYNC_RATE}-")
     cluster.power_on(db.first)
     assert not db.volume.device(db.second).is_primary

@@ -15,6 +15,7 @@ from cluster.lab.machines import MachineError
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import replication
 from h9s.client.client import Client
+from h9s.conventions.volume_records import waits_for
 from h9s.kubelet.replication import drbd
 from tests.lab.volumes.support import FOLDER, ask, deaf, eventually, is_ready
 
@@ -179,7 +180,7 @@ def test_one_command_starts_all_volumes_after_a_blackout(cluster, dozen):
     cluster.power_on(survivor)
 
     command = f"howbectl volume promote --lost-node {lost}"
-    await_all(cluster, lambda each: command in each.status.message)
+    await_all(cluster, lambda each: waits_for(each, lost, [survivor]))
     assert f"{len(found)} replicated volumes cannot start" in cluster.howbectl("why", "node", lost)
     said = cluster.howbectl(*command.split()[1:], "--yes")
     assert said.count(f"promoted on {survivor}") == len(found)

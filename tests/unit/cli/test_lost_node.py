@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import click
 import pytest
 
-from h9s._pb.core_pb2 import Node
+from h9s._pb.cluster_backups_pb2 import ClusterBackup
+from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.replication_pb2 import CopyReport, ReplicatedVolume
+from h9s.backups import coordinator
+from h9s.clock import now_timestamp
+from h9s.controllers.replication.decide import decide
 from h9s.controllers.replication.observed import ObservedVolume
 from h9s.controllers.replication.summary import summary
 from h9s.conventions import volume_records as records
@@ -133,3 +139,40 @@ def test_why_and_the_notification_name_the_command(cluster, howbectl, record, wa
     alerts = with_client(cluster, lambda client: _waiting_volumes(nodes, Reader(client)))
     said = [(str(subject), COMMAND in problem.next_step) for subject, problem in alerts.items()]
     assert said == [("Node n1/volumes", True)] * waits
+
+
+@pytest.mark.parametrize(("ago", "is_advised"), [(4, False), (599, False), (600, True)])
+def test_a_node_has_ten_minutes_before_anybody_advises_to_give_up_its_copy(
+    cluster, howbectl, ago, is_advised
+):
+    store(cluster, former_primary(), ready="n2", ago=ago)
+    assert "1 replicated volume cannot start" in howbectl("why node n1").stdout
+    for line in ("why node n1", "why pvc db", "why", "volume describe db"):
+        assert ("volume promote" in howbectl(line).stdout) == is_advised
+
+
+def test_the_controller_looks_again_when_that_advice_is_due(cluster, clock):
+    store(cluster, record := former_primary(), ready="n2", ago=4)
+    nodes = {name: cluster.stored(Node, name) for name in ("n1", "n2")}
+    assert decide(ObservedVolume(record, nodes, now=now_timestamp(clock))).requeue_after == 596
+
+
+@pytest.mark.parametrize(("ago", "is_advised"), [(4, False), (600, True)])
+def test_a_node_has_ten_minutes_before_a_backup_is_to_replace_its_volume(
+    cluster, monkeypatch, ago, is_advised
+):
+    store(cluster, works(), ready="n1", ago=ago)
+    volumes = [{"name": "v", "persistent_volume_claim": {"claim_name": "notes"}}]
+    cluster.put(named(Pod, "editor", "default", spec={"volumes": volumes}))
+    parts = [{"namespace": "default", "name": "notes", "snapshot": "1"}]
+    backup, recorder = named(ClusterBackup, "monday", status={"phase": "Complete", "parts": parts}), Mock()
+    monkeypatch.setattr(coordinator, "_ADVICE_SECONDS", 0)
+
+    async def advise(client):
+        made = coordinator.Coordinator(client, recorder, server="n1", apiserver_config=Path())
+        made._backups.apply(("", "monday"), backup)
+        await made._advise()
+
+    with_client(cluster, advise)
+    said = [call.args[-1] for call in recorder.record.call_args_list]
+    assert [each.index("Start it again") < each.index("--replace") for each in said] == [True] * is_advised

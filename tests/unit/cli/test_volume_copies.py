@@ -83,17 +83,24 @@ def restored(*reporters: str) -> ReplicatedVolume:
     return record
 
 
-def store(cluster: FakeCluster, record: ReplicatedVolume, ready: str = "n1 n2") -> None:
-    """With the controller's phase, its claim `db`, and the local claim `notes` on n2."""
+def store(cluster: FakeCluster, record: ReplicatedVolume, ready: str = "n1 n2", *, ago: int = 3600) -> None:
+    """With the controller's phase, its claim `db`, and the local claim `notes` on n2. The nodes last
+    changed `ago` seconds ago."""
+    now = Timestamp(seconds=int(FixedClock().wall()))
     nodes = {name: named(Node, name) for name in ("n1", "n2")}
     for name, node in nodes.items():
         node.status.conditions.add(type="Ready", status="True" if name in ready else "Unknown")
-    phase, message = record.status.phase, record.status.message = summary(ObservedVolume(record, nodes))
+        node.status.conditions[0].last_transition_time.seconds = now.seconds - ago
+    phase, message = record.status.phase, record.status.message = summary(
+        ObservedVolume(record, nodes, now=now)
+    )
     db, notes = claim("db", "replicated"), claim("notes", "local-path")
     db.status.conditions.add(
         type="Replicated", status=str(phase == "Replicated"), reason=phase, message=message
     )
-    volume = local_path.new_volume("pv-notes", notes, StorageClass(), nodes["n2"], "/volumes")
+    volume = local_path.new_volume(
+        "pv-notes", notes, StorageClass(provisioner="rancher.io/local-path"), nodes["n2"], "/volumes"
+    )
     volume.status.phase = "Bound"
     for each in (*nodes.values(), record, db, notes, volume):
         cluster.put(each)
