@@ -28,6 +28,7 @@ from benchmarks.report import Result, at_most, at_most_times, ratio
 from benchmarks.usage import usage_of
 from h9s.clock import SystemClock
 from h9s.errors import DiskFullError, RefusedError, UsageError
+from h9s.host.layout import BACKUPS
 from h9s.kubelet.eviction.policy import EvictionPolicy, Signal
 from h9s.local.manager import LocalCluster
 from h9s.local.temporary import temporary_cluster
@@ -103,8 +104,7 @@ async def run_backup(folder: Path, settings: BackupSettings) -> list[Result]:
     for case in cases:
         home = (folder / case.name).absolute()
         async with temporary_cluster(home / "h9s", workers=1) as running:
-            with _coordinator(running.cluster) as pid:
-                results += await asyncio.to_thread(_Comparison(case, home, running.cluster, pid).run)
+            results += await asyncio.to_thread(_Comparison(case, home, running.cluster).run)
         shutil.rmtree(home)
     return results
 
@@ -128,25 +128,16 @@ def _require_room(folder: Path, case: _Case) -> None:
         )
 
 
-@contextmanager
-def _coordinator(cluster: LocalCluster) -> Iterator[int]:
-    command = [str(cluster.programs / "h9s"), "run-backups", f"--state-dir={cluster.layout.state_dir}"]
-    with cluster.layout.log_file("backups").open("ab") as log, subprocess.Popen(command, stderr=log) as child:
-        try:
-            yield child.pid
-        finally:
-            child.terminate()
-
-
 class _Comparison:
     """Of one case. Its methods block."""
 
-    def __init__(self, case: _Case, home: Path, cluster: LocalCluster, coordinator: int) -> None:
+    def __init__(self, case: _Case, home: Path, cluster: LocalCluster) -> None:
         self._case, self._home, self._cluster = case, home, cluster
         self._password = home / "password"
-        howbelet = cluster.record(cluster.node_names[0])
+        howbelet, coordinator = cluster.record(cluster.node_names[0]), cluster.record(BACKUPS)
         assert howbelet is not None
-        self._daemons = {howbelet.pid: "howbelet", coordinator: "coordinator"}
+        assert coordinator is not None
+        self._daemons = {howbelet.pid: "howbelet", coordinator.pid: "coordinator"}
 
     def run(self) -> list[Result]:
         case, manifest = self._case, self._home / "writer.yaml"

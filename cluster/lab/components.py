@@ -6,8 +6,8 @@ from dataclasses import replace
 
 from cluster.lab.layout import PORTS, LabLayout
 from cluster.lab.topology import Host, Topology
-from h9s.host.layout import HOWBELET, PROXY
-from h9s.host.plan import CONTROL_PLANE, Component, MachineSpec, plan
+from h9s.host.layout import APISERVER, CONTROLLER_MANAGER, GATEWAY, HOWBELET, PROXY, SCHEDULER
+from h9s.host.plan import Component, MachineSpec, plan
 from h9s.host.settings import MachineSettings
 
 
@@ -29,7 +29,11 @@ def _machine(host: Host, layout: LabLayout) -> MachineSpec:
         state_metrics="all",
         log_dir="/var/log",
     )
-    kinds = (*(CONTROL_PLANE if host.replica_id else ()), PROXY, HOWBELET)
+    kinds = (
+        *((APISERVER, GATEWAY, SCHEDULER, CONTROLLER_MANAGER) if host.replica_id else ()),
+        PROXY,
+        HOWBELET,
+    )
     return MachineSpec(settings, layout.machine(host.name), host.address, kinds, listens_everywhere=False)
 
 

@@ -1,4 +1,4 @@
-"""Tasks by name, none of which can take its process down: that also holds the virtual addresses."""
+"""Tasks by name, none of which can take its process down: other components run in it too."""
 
 from __future__ import annotations
 

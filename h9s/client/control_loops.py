@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from pathlib import Path
-from typing import NoReturn, Protocol
+from typing import Protocol
 
 import click
 
@@ -20,7 +20,7 @@ from h9s.client.informer import Collection
 from h9s.clock import SystemClock, system_random
 from h9s.errors import H9sError
 from h9s.monitoring.metrics import measure_turns
-from h9s.programs.daemon import CONTROL_LOOP_NICE, NICE_HELP, renice, run_daemon
+from h9s.programs.daemon import CONTROL_LOOP_NICE, NICE_HELP, Daemon
 
 config_option = click.option("--client-config", required=True, help="The client configuration file (YAML).")
 identity_option = click.option(
@@ -48,10 +48,10 @@ class ControlLoops(Protocol):
         """Act, while this process holds the lease."""
 
 
-def run_elected(
+def elected_daemon(
     component: str, start: Callable[[Client], ControlLoops], *, client_config: str, identity: str, nice: int
-) -> NoReturn:
-    """Be a daemon that runs what `start` makes of its client. The other arguments are the options above."""
+) -> Daemon:
+    """Return a daemon that runs what `start` makes of its client. The other arguments are options above."""
     try:
         config = load_checked(client_config)
     except H9sError as error:
@@ -78,5 +78,4 @@ def run_elected(
                 )
                 group.create_task(election.run(loops.lead), name="election")
 
-    renice(nice)
-    run_daemon(serve, name=component)
+    return Daemon(component, serve, nice)

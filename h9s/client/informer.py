@@ -40,7 +40,7 @@ def call_handler(handler: Callable[[M | None, M | None], None], old: M | None, n
         obj = old if new is None else new
         assert obj is not None
         logger.exception("a handler failed at %s %s", type(obj).__name__, "/".join(key_of(obj)))
-        metrics.CACHE_HANDLER_CRASHES.inc()
+        metrics.CACHE_HANDLER_CRASHES.own.inc()
 
 
 def _call_directly(handler: Callable[[M | None, M | None], None], old: M | None, new: M | None) -> None:

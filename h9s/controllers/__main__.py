@@ -9,17 +9,24 @@ import click
 
 from h9s import __version__
 from h9s.client import Client
-from h9s.client.control_loops import config_option, identity_option, metrics_option, nice_option, run_elected
+from h9s.client.control_loops import (
+    config_option,
+    elected_daemon,
+    identity_option,
+    metrics_option,
+    nice_option,
+)
 from h9s.controllers.manager import COMPONENT, ControllerManager, Settings, parse_seconds
 from h9s.controllers.state_metrics.exporter import AUDIENCES
 from h9s.monitoring.metrics import serve_metrics
 from h9s.programs.command_line import Duration
+from h9s.programs.daemon import Daemon, DaemonCommand
 
 _DURATION = Duration(parse_seconds)
 _DEFAULTS = Settings()
 
 
-@click.command()
+@click.command(cls=DaemonCommand)
 @click.version_option(__version__)
 @config_option
 @identity_option
@@ -61,7 +68,7 @@ _DEFAULTS = Settings()
     help="How often autoscalers read the resource usage of pods.",
 )
 @nice_option
-def main(client_config: str, identity: str, metrics_address: str, nice: int, **settings: Any) -> None:
+def main(client_config: str, identity: str, metrics_address: str, nice: int, **settings: Any) -> Daemon:
     """Run the controllers of workloads, volumes, services, namespaces and nodes."""
 
     def start(client: Client) -> ControllerManager:
@@ -70,7 +77,7 @@ def main(client_config: str, identity: str, metrics_address: str, nice: int, **s
             serve_metrics(metrics_address, more=manager.states.scrape)
         return manager
 
-    run_elected(COMPONENT, start, client_config=client_config, identity=identity, nice=nice)
+    return elected_daemon(COMPONENT, start, client_config=client_config, identity=identity, nice=nice)
 
 
 if __name__ == "__main__":

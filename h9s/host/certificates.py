@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 from ipaddress import ip_address
 
 from cryptography import x509
 
 from h9s import pki
-from h9s._pb import network_pb2
+from h9s._pb import apiserver_pb2, network_pb2
 from h9s.api.cluster_network import ranges_of
 from h9s.apiserver.settings import Settings
 from h9s.client.kubeconfig import GATEWAY_NAME
@@ -17,7 +18,7 @@ from h9s.config import ClientConfig
 from h9s.conventions import generations
 from h9s.errors import usage_error_from_os
 from h9s.host.layout import GATEWAY
-from h9s.host.plan import ClientFile, MachineSpec
+from h9s.host.plan import ClientFile, MachineSpec, plan
 from h9s.monitoring.certificates import problem_of
 from h9s.server_names import apiserver_name
 from h9s.syntax.addresses import is_ip
@@ -56,6 +57,21 @@ def write_client(file: ClientFile, machine: MachineSpec, ca: pki.Credential, *, 
         clock=clock,
     )
     ClientConfig(machine.servers, ca.certificate, credential.certificate, credential.key).save(file.path)
+
+
+def write_missing_clients(server: MachineSpec, kinds: Iterable[str], *, clock: Clock) -> None:
+    """Give these components of a server a client configuration if they have none. Raises UsageError."""
+    apiserver = Settings.load(server.layout.apiserver_config)
+    ca = pki.Credential.load(apiserver.pki.ca, apiserver.pki.ca_key)
+    replicas = [
+        apiserver_pb2.ReplicaConfiguration(api_address=each.api_address) for each in apiserver.replicas
+    ]
+    server = replace(server, cluster_id=apiserver.cluster_id, replicas=replicas)
+    paths = {server.layout.client_config(kind) for kind in kinds}
+    for file in plan(server).clients:
+        if file.path in paths and not file.path.exists():
+            with usage_error_from_os(f"cannot write {file.path}"):
+                write_client(file, server, ca, clock=clock)
 
 
 def _gateway_hosts(machine: MachineSpec, network: network_pb2.ClusterNetwork) -> set[str]:

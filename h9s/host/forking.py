@@ -11,14 +11,18 @@ import importlib
 import logging
 import os
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from functools import partial
+from pathlib import Path
+
+import click
 
 from h9s.errors import H9sError
 from h9s.host.layout import MACHINE_CONTROLLER, PROXY
 from h9s.host.plan import PROGRAMS, Component
-from h9s.monitoring.metrics import REGISTRY
-from h9s.programs.daemon import freeze_startup_objects
+from h9s.monitoring.metrics import SCOPE, Scope
+from h9s.programs.daemon import Daemon, configure_logging, freeze_startup_objects, run_together
 
 logger = logging.getLogger(__name__)
 
@@ -48,7 +52,7 @@ def fork(work: Callable[[], object], *, failure: str) -> int:
         code = 0
     except SystemExit as error:
         code = error.code if isinstance(error.code, int) else 1
-    except H9sError as error:
+    except (H9sError, click.ClickException) as error:
         logger.critical("%s", error.message)
         code = error.exit_code
     except KeyboardInterrupt:
@@ -60,23 +64,45 @@ def fork(work: Callable[[], object], *, failure: str) -> int:
         os._exit(code)
 
 
-def fork_component(component: Component, prepare: Callable[[], None]) -> int:
-    """Start a component in a new process, which calls `prepare` first; return its id."""
-    return fork(partial(_run, component, prepare), failure=f"{component.name} cannot run")
+def fork_components(name: str, components: Sequence[Component], prepare: Callable[[], None]) -> int:
+    """Start components in one new process, which calls `prepare` first; return its id."""
+    return fork(partial(_run, name, components, prepare), failure=f"{name} cannot run")
 
 
-def set_process_name(name: str) -> None:
-    """Set the name in `ps` and `top`, of which the kernel keeps 15 characters."""
+def name_process(name: str, command: Sequence[str]) -> None:
+    """Set what `ps` and `top` show of this process. The kernel keeps 15 characters of the name, and the
+    command line is cut to the length of the real one."""
     ctypes.CDLL(None).prctl(_PR_SET_NAME, name.encode(), 0, 0, 0)
+    # The kernel shows the memory between arg_start and arg_end, fields 48 and 49 in proc_pid_stat(5).
+    start, end = map(int, Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()[45:47])
+    words = b"\0".join(map(os.fsencode, command))[: end - start - 1]
+    ctypes.memmove(start, words.ljust(end - start, b"\0"), end - start)
 
 
-def _run(component: Component, prepare: Callable[[], None]) -> None:
+def _run(name: str, components: Sequence[Component], prepare: Callable[[], None]) -> None:
     # Ctrl-C reaches only the parent, and the priority of control loops counts among sessions.
     os.setsid()
     prepare()
-    # The metrics of the others are loaded too, and would say 0 forever. The machine controller has a part of
-    # the proxy.
+    configure_logging(name)
+    if len(components) > 1:
+        run_together([_daemon(each) for each in components], name=name)
+    (component,) = components
+    SCOPE.set(Scope(hidden=_metrics_of_others(component)))
+    command = importlib.import_module(component.module).main
+    command.main(args=list(component.arguments), prog_name=f"h9s {name}", standalone_mode=False)
+
+
+def _daemon(component: Component) -> Daemon:
+    daemon: Daemon = importlib.import_module(component.module).main.daemon(component.arguments)
+
+    async def main() -> None:
+        SCOPE.set(Scope(component.name, _metrics_of_others(component)))
+        await daemon.main()
+
+    return replace(daemon, main=main)
+
+
+def _metrics_of_others(component: Component) -> tuple[str, ...]:
+    # The machine controller has a part of the proxy.
     own = PROXY if component.kind == MACHINE_CONTROLLER else component.kind
-    REGISTRY.hidden = tuple(name for kind, other in PROGRAMS.items() if kind != own for name in other.metrics)
-    module = importlib.import_module(component.module)
-    module.main.main(args=list(component.arguments), prog_name=f"h9s {component.name}")
+    return tuple(name for kind, other in PROGRAMS.items() if kind != own for name in other.metrics)

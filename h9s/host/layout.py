@@ -13,6 +13,8 @@ APISERVER = "apiserver"
 GATEWAY = "gateway"
 SCHEDULER = "scheduler"
 CONTROLLER_MANAGER = "controller-manager"
+NOTIFIER = "notifier"
+BACKUPS = "backups"
 MACHINE_CONTROLLER = "machine-controller"
 HOWBELET = "howbelet"
 PROXY = "proxy"
@@ -196,6 +198,8 @@ class Ports:
             SCHEDULER: 40,
             CONTROLLER_MANAGER: 50,
             MACHINE_CONTROLLER: 52,
+            NOTIFIER: 53,
+            BACKUPS: 54,
             PROXY: 55,
             INGRESS: 56,
             HOWBELET: 61,

@@ -14,11 +14,13 @@ from h9s._pb import apiserver_pb2, network_pb2
 from h9s.api.stacks import SERVER_LABEL
 from h9s.host.layout import (
     APISERVER,
+    BACKUPS,
     CONTROLLER_MANAGER,
     GATEWAY,
     HOWBELET,
     INGRESS,
     MACHINE_CONTROLLER,
+    NOTIFIER,
     PROXY,
     SCHEDULER,
     Layout,
@@ -35,27 +37,34 @@ _ADMIN_DAYS = 3650
 @dataclass(frozen=True)
 class Program:
     """What runs as a kind of component: the click command `main` of `module`. `command`: its name as a
-    program, if it is installed as one. `metrics`: how the names of its own metrics begin."""
+    program, if it is installed as one. `metrics`: how the names of its own metrics begin. `process`: the name
+    of the process that it shares with others under a supervisor, if it does."""
 
     module: str
     command: str = ""
     metrics: tuple[str, ...] = ()
+    process: str = ""
 
 
+CONTROL_LOOPS = "control-loops"
 #: In start order. The proxy is before the howbelet, so that pods can resolve names from the beginning.
 PROGRAMS = {
     APISERVER: Program(
         "h9s.apiserver.__main__", "howbe-apiserver", ("h9s_apiserver_", "h9s_raft_", "h9s_store_")
     ),
     GATEWAY: Program("h9s.gateway.__main__", "howbe-gateway", ("h9s_gateway_",)),
-    SCHEDULER: Program("h9s.scheduler.__main__", "howbe-scheduler", ("h9s_scheduler_",)),
-    CONTROLLER_MANAGER: Program("h9s.controllers.__main__", "howbe-controller-manager", ("h9s_controller_",)),
+    SCHEDULER: Program("h9s.scheduler.__main__", "howbe-scheduler", ("h9s_scheduler_",), CONTROL_LOOPS),
+    CONTROLLER_MANAGER: Program(
+        "h9s.controllers.__main__", "howbe-controller-manager", ("h9s_controller_",), CONTROL_LOOPS
+    ),
+    NOTIFIER: Program("h9s.notifier.__main__", "howbe-notifier", process=CONTROL_LOOPS),
+    BACKUPS: Program("h9s.backups.__main__", "howbe-backups", process=CONTROL_LOOPS),
     MACHINE_CONTROLLER: Program("h9s.machine.controller.__main__"),
-    PROXY: Program("h9s.proxy.__main__", "howbe-proxy", ("h9s_proxy_", "h9s_dns_")),
+    PROXY: Program("h9s.proxy.__main__", "howbe-proxy", ("h9s_proxy_", "h9s_dns_"), PROXY),
     HOWBELET: Program("h9s.kubelet.__main__", "howbelet", ("h9s_kubelet_",)),
-    INGRESS: Program("h9s.ingress.__main__", "howbe-ingress", ("h9s_ingress_",)),
+    INGRESS: Program("h9s.ingress.__main__", "howbe-ingress", ("h9s_ingress_",), PROXY),
 }
-CONTROL_PLANE = (APISERVER, GATEWAY, SCHEDULER, CONTROLLER_MANAGER)
+CONTROL_PLANE = (APISERVER, GATEWAY, SCHEDULER, CONTROLLER_MANAGER, NOTIFIER, BACKUPS)
 
 
 def kinds_of(settings: MachineSettings, *, is_server: bool) -> tuple[str, ...]:
@@ -126,18 +135,26 @@ class MachineSpec:
     def certificate_name(self, kind: str) -> str:
         """The apiservers see by the end of this name what a component may do."""
         end = "" if kind == HOWBELET else f".{kind}"
-        return self.names.get(kind) or self.settings.node_name[: LONGEST_NAME - len(end)] + end
+        if kind == BACKUPS:
+            # A restore creates objects that are older than a rule of validation. Apiservers of all versions
+            # allow that to a machine controller.
+            end += f".{MACHINE_CONTROLLER}"
+        elif kind in self.names:
+            return self.names[kind]
+        return self.settings.node_name[: LONGEST_NAME - len(end)] + end
 
 
 @dataclass(frozen=True)
 class Component:
-    """One process: the click command `main` of `module` runs in it. `ports`: what each of them is for."""
+    """The click command `main` of `module`, with its arguments. `ports`: what each of them is for.
+    `process`: as in `Program`."""
 
     name: str
     module: str
     arguments: tuple[str, ...] = ()
     kind: str = ""
     ports: Mapping[int, str] = field(default_factory=dict)
+    process: str = ""
 
     def with_options(self, *options: str, ports: Mapping[int, str] | None = None) -> Component:
         """Return it with further options, and the ports that these add."""
@@ -206,6 +223,12 @@ def _component(kind: str, machine: MachineSpec) -> Component:
         arguments = [*client, "--identity", machine.names.get(kind, f"{settings.node_name}.{kind}"), *metrics]
         if kind == CONTROLLER_MANAGER and settings.state_metrics:
             arguments += ["--state-metrics", settings.state_metrics]
+    elif kind == NOTIFIER:
+        arguments = [*client, "--identity", settings.node_name, *metrics]
+        arguments += ["--checkpoint", str(layout.notify_copy)]
+    elif kind == BACKUPS:
+        arguments = [*client, "--identity", settings.node_name, *metrics]
+        arguments += ["--apiserver-config", str(layout.apiserver_config)]
     elif kind == MACHINE_CONTROLLER:
         arguments = ["--address", machine.address, *metrics]
     elif kind == PROXY:
@@ -217,7 +240,8 @@ def _component(kind: str, machine: MachineSpec) -> Component:
         arguments = [*client, *on_node, *settings.requests.arguments(), *settings.acme.arguments()]
         arguments += [] if settings.access_log else ["--no-access-log"]
     listens[ports.metrics(kind)] = "metrics"
-    return Component(machine.names.get(kind, kind), PROGRAMS[kind].module, tuple(arguments), kind, listens)
+    name, program = machine.names.get(kind, kind), PROGRAMS[kind]
+    return Component(name, program.module, tuple(arguments), kind, listens, program.process)
 
 
 def _rejoin(machine: MachineSpec) -> list[str]:
@@ -260,7 +284,9 @@ def _clients(machine: MachineSpec) -> tuple[ClientFile, ...]:
     roles = {
         SCHEDULER: pki.ROLE_COMPONENT,
         CONTROLLER_MANAGER: pki.ROLE_COMPONENT,
-        # It changes the cluster's members and makes backups: only administrators may do so.
+        # Only administrators may read the cluster's own Secrets, copy its state and change its members.
+        NOTIFIER: pki.ROLE_ADMIN,
+        BACKUPS: pki.ROLE_ADMIN,
         MACHINE_CONTROLLER: pki.ROLE_ADMIN,
     }
     roles = {kind: role for kind, role in roles.items() if machine.is_server and kind in machine.kinds}

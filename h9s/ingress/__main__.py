@@ -4,6 +4,7 @@ Ingresses."""
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import pwd
 import shutil
@@ -39,7 +40,8 @@ from h9s.ingress.ports import check_ports
 from h9s.ingress.settings import IngressSettings, request_options
 from h9s.ingress.status import StatusSyncer
 from h9s.monitoring.metrics import serve_metrics
-from h9s.programs.daemon import run_daemon
+from h9s.programs.daemon import Daemon, DaemonCommand
+from h9s.programs.journal import with_priority
 
 _DEFAULT_CERTIFICATE_NAME = "ingress.invalid"
 #: The user for HAProxy's workers if it is started as root; its package creates this user.
@@ -65,7 +67,7 @@ class Arguments:
     requests: IngressSettings
 
 
-@click.command()
+@click.command(cls=DaemonCommand)
 @click.version_option(__version__)
 @click.option(
     "--client-config",
@@ -109,7 +111,7 @@ class Arguments:
 @click.option("--metrics-address", default="", help="HOST:PORT for /metrics.")
 @request_options
 @acme_options
-def main(acme_email: str | None, acme_server: str | None, acme_ca_file: str | None, **options: Any) -> None:
+def main(acme_email: str | None, acme_server: str | None, acme_ca_file: str | None, **options: Any) -> Daemon:
     """Forward HTTP requests to services."""
     try:
         requests = IngressSettings((), options.pop("trusted_proxies"), options.pop("max_header_size") or "")
@@ -120,7 +122,7 @@ def main(acme_email: str | None, acme_server: str | None, acme_ca_file: str | No
         program = _find(arguments.haproxy)
     except H9sError as error:
         raise click.ClickException(error.message) from error
-    run_daemon(partial(_serve, arguments, config, program, connect), name=COMPONENT)
+    return Daemon(COMPONENT, partial(_serve, arguments, config, program, connect))
 
 
 async def _serve(arguments: Arguments, config: ClientConfig, program: str, connect: Connect | None) -> None:
@@ -221,7 +223,7 @@ def _authority(arguments: Arguments) -> Connect | None:
         if not has_configuration(arguments.data_dir):
             raise
         # A lost file must not stop the sites. Each order reads it again, and reports it.
-        click.echo(f"Warning: {error.message}", err=True)
+        click.echo(with_priority(f"Warning: {error.message}", logging.WARNING), err=True)
     # Not at the top: these libraries take memory that others need not spend.
     from h9s.ingress.acme.acme_client import connect
 

@@ -11,7 +11,17 @@ from ipaddress import IPv4Address
 from pathlib import Path
 
 from h9s._pb import network_pb2
-from h9s.host.layout import APISERVER, CONTROLLER_MANAGER, GATEWAY, HOWBELET, INGRESS, PROXY, SCHEDULER
+from h9s.host.layout import (
+    APISERVER,
+    BACKUPS,
+    CONTROLLER_MANAGER,
+    GATEWAY,
+    HOWBELET,
+    INGRESS,
+    NOTIFIER,
+    PROXY,
+    SCHEDULER,
+)
 from h9s.host.plan import PROGRAMS, Component, MachineSpec, passed_on_metrics, plan
 from h9s.host.settings import MachineSettings
 from h9s.local.layout import GATEWAYS, HOST, REPLICA_IDS, Layout, MachinePaths, node_names
@@ -35,7 +45,8 @@ def machines(layout: Layout, settings: Settings) -> list[MachineSpec]:
         {APISERVER: replica, **({GATEWAY: gateway} if settings.gateways else {})}
         for replica, gateway in zip(REPLICA_IDS, GATEWAYS, strict=True)
     ]
-    names[0] |= {SCHEDULER: SCHEDULER, CONTROLLER_MANAGER: CONTROLLER_MANAGER, PROXY: PROXY, HOWBELET: first}
+    names[0] |= {kind: kind for kind in (SCHEDULER, CONTROLLER_MANAGER, NOTIFIER, BACKUPS, PROXY)}
+    names[0] |= {HOWBELET: first}
     names[0] |= {INGRESS: INGRESS} if settings.ingress else {}
     names += [{HOWBELET: worker} for worker in workers]
     found = [_machine(layout, settings, each) for each in names]

@@ -24,7 +24,7 @@ _COMMANDS: dict[str, str] = {
     "status": "Describe this machine: what runs, and what the cluster says of it.",
     "doctor": "Find out what is wrong with this machine, and what to do.",
     "backup": "Back up the cluster and its keys, or list this server's backups.",
-    "run-backups": "Carry out `howbectl backup` for the local cluster.",
+    "run-backups": "Run a further coordinator of backups; `h9s up` already has one.",
     "image": "Make a container image of the installed version.",
 }
 #: Only programs call these.

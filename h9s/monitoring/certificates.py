@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives import serialization
 from prometheus_client import Counter, Gauge
 
 from h9s.errors import InvalidError
-from h9s.monitoring.metrics import REGISTRY
+from h9s.monitoring.metrics import PerComponent
 from h9s.pki import UNREADABLE, Credential, is_pair
 
 #: A certificate is renewed when both less than this part of its validity and less than this many seconds
@@ -24,23 +24,23 @@ from h9s.pki import UNREADABLE, Credential, is_pair
 _LAST_PART = 1 / 3
 _LAST_SECONDS = 122 * 86_400
 
-ENDS = Gauge(
+ENDS = PerComponent(
+    Gauge,
     "h9s_certificate_expiration_timestamp_seconds",
     "When this process's own certificate and that of the CA expire, in seconds since 1970",
     ["certificate"],
-    registry=REGISTRY,
 )
-RENEWALS = Counter(
+RENEWALS = PerComponent(
+    Counter,
     "h9s_certificate_renewals_total",
     "How often this process requested a renewal of its own certificate, by result",
     ["result"],
-    registry=REGISTRY,
 )
-TLS_FAILURES = Counter(
+TLS_FAILURES = PerComponent(
+    Counter,
     "h9s_tls_failures_total",
     "Connections that failed because of a certificate, by its holder: client, server or peer",
     ["certificate_of"],
-    registry=REGISTRY,
 )
 
 

@@ -13,9 +13,10 @@ import io
 import socket
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from contextvars import ContextVar, copy_context
 from functools import partial
 from ipaddress import ip_address
-from typing import Any, NoReturn
+from typing import Any, Generic, NamedTuple, NoReturn, TypeVar
 from urllib.parse import parse_qs
 from wsgiref.simple_server import make_server
 
@@ -30,6 +31,8 @@ from prometheus_client import (
     make_wsgi_app,
 )
 from prometheus_client.exposition import ThreadingWSGIServer, _SilentHandler, gzip_accepted
+from prometheus_client.metrics import MetricWrapperBase
+from prometheus_client.registry import Collector
 
 from h9s.clock import Clock, thread_seconds
 from h9s.concurrency.periods import until_next
@@ -37,19 +40,60 @@ from h9s.concurrency.time_limit import time_limit
 from h9s.errors import H9sError, UsageError
 from h9s.monitoring.exposition import CONTENT_TYPE
 
+M = TypeVar("M", bound=MetricWrapperBase)
 
-class _Registry(CollectorRegistry):
-    #: Metrics whose names begin so are left out: they belong to other components, which are only loaded.
+
+class Scope(NamedTuple):
+    """Whose metrics a task counts and serves. `component` is empty if it has the process to itself. Metrics
+    whose names begin with one of `hidden` belong to other components."""
+
+    component: str = ""
     hidden: tuple[str, ...] = ()
 
+
+_WHOLE_PROCESS = Scope()
+SCOPE = ContextVar("scope", default=_WHOLE_PROCESS)
+
+
+class _Registry(CollectorRegistry):
     def collect(self) -> Iterable[Metric]:
-        return (metric for metric in super().collect() if not metric.name.startswith(self.hidden))
+        return (metric for metric in super().collect() if not metric.name.startswith(SCOPE.get().hidden))
 
 
 REGISTRY = _Registry()
 ProcessCollector(registry=REGISTRY)
 PlatformCollector(registry=REGISTRY)
 GCCollector(registry=REGISTRY)
+
+
+class PerComponent(Collector, Generic[M]):
+    """A metric of code that several components use. Where they share a process, each has its own values,
+    so that Prometheus does not collect the same ones from several ports."""
+
+    def __init__(self, cls: type[M], *arguments: Any, **options: Any) -> None:
+        """The other arguments are those of `cls`."""
+        self._create = partial(cls, *arguments, **options, registry=None)
+        self._metrics: dict[str, M] = {}
+        REGISTRY.register(self)
+
+    @property
+    def own(self) -> M:
+        """The metric of the component that is running."""
+        component = SCOPE.get().component
+        return self._metrics.get(component) or self._metrics.setdefault(component, self._create())
+
+    def labels(self, *values: str) -> M:
+        """Return the running component's series with these labels."""
+        return self.own.labels(*values)
+
+    def collect(self) -> Iterable[Metric]:
+        """Return the samples of the component whose port is read."""
+        return self.own.collect()
+
+    def describe(self) -> Iterable[Metric]:
+        """Return the names by which a scrape can select this metric."""
+        return self.own.describe()
+
 
 #: Bucket bounds, in seconds, for operations that should take milliseconds.
 LATENCY_BUCKETS = (0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0)
@@ -117,11 +161,12 @@ def _application(loop: asyncio.AbstractEventLoop, checks: dict[str, Check], more
         metrics = _with_more(metrics, loop, more)
     alive = {"event-loop": checks["event-loop"]}
     by_path = {"/livez": alive, "/readyz": checks, "/healthz": checks}
+    context = copy_context()
 
     def application(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         path = environ["PATH_INFO"].rstrip("/")
         if path == "/metrics":
-            return metrics(environ, start_response)
+            return context.copy().run(metrics, environ, start_response)
         if path in by_path:
             problems = {name: _problem(loop, check) for name, check in by_path[path].items()}
             status, text = _report(path, problems, verbose="verbose" in environ.get("QUERY_STRING", ""))
@@ -225,19 +270,23 @@ _CALM_SECONDS = 1.0
 #: The share of a processor from which a loop has more than little to do.
 _BUSY_SHARE = 0.1
 
-TURN_SECONDS = Histogram(
+TURN_SECONDS = PerComponent(
+    Histogram,
     "h9s_event_loop_turn_seconds",
     "Processor time of turns of the event loop that took 10 ms and more.",
     buckets=(0.02, 0.03, 0.05, 0.075, 0.1, 0.2, 0.5, 1.0, 2.0),
-    registry=REGISTRY,
 )
+
+
+def _observe_turn(seconds: float) -> None:
+    TURN_SECONDS.own.observe(seconds)
 
 
 async def measure_turns(
     clock: Clock,
     *,
     processor_seconds: Callable[[], float] = thread_seconds,
-    observe: Callable[[float], None] = TURN_SECONDS.observe,
+    observe: Callable[[float], None] = _observe_turn,
 ) -> NoReturn:
     """Observe the long turns of the running loop until cancelled. They are measured in processor time:
     otherwise a turn that waits for a processor would look long."""

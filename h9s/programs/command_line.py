@@ -69,15 +69,24 @@ def run_command(command: click.Command, *, name: str, interrupted: str) -> int:
         print(interrupted, file=sys.stderr)
         return 130
     except H9sError as error:
-        print(f"error: {error.message}", file=sys.stderr)
+        _print_error(error.message)
         return error.exit_code
     except BaseExceptionGroup as group:
         expected, others = group.split(H9sError)
         if expected is None or others is not None:
             raise
         for failure in _leaves(expected):
-            print(f"error: {failure}", file=sys.stderr)
+            _print_error(str(failure))
         return 1
+
+
+def _print_error(message: str) -> None:
+    # Not at the top: `--help` should not wait for logging.
+    from logging import ERROR
+
+    from h9s.programs.journal import with_priority
+
+    print(with_priority(f"error: {message}", ERROR), file=sys.stderr)
 
 
 def _leaves(group: BaseExceptionGroup[BaseException]) -> list[BaseException]:

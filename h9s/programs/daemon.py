@@ -17,14 +17,18 @@ import sys
 import threading
 import time
 import traceback
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
+from contextvars import ContextVar
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NoReturn
 
+import click
 import uvloop
 
 from h9s.clock import thread_seconds
 from h9s.errors import H9sError, UsageError
+from h9s.programs.journal import with_priority
 
 logger = logging.getLogger(__name__)
 
@@ -45,12 +49,42 @@ _LEVELS = ("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL")
 _EXIT_INTERRUPTED = 130
 
 
+#: The daemon that the running task belongs to, where several share a process.
+_writer = ContextVar("writer", default="")
+
+
+@dataclass(frozen=True)
+class Daemon:
+    """A program that is ready to run. `name` is written into its log, and `nice` is as for `renice`."""
+
+    name: str
+    main: Callable[[], Coroutine[Any, Any, None]]
+    nice: int = 0
+
+
+class DaemonCommand(click.Command):
+    """A command whose function returns a `Daemon`, which can then also share a process with others. It
+    returns None if there is nothing left to do."""
+
+    def invoke(self, ctx: click.Context) -> None:
+        """Run the daemon alone in this process."""
+        if (daemon := super().invoke(ctx)) is not None:
+            run_together([daemon], name=daemon.name)
+
+    def daemon(self, arguments: Sequence[str]) -> Daemon:
+        """Return the daemon for a command line without running it. Raises ClickException."""
+        with self.make_context(self.name, list(arguments)) as ctx:
+            daemon: Daemon = super().invoke(ctx)
+        return daemon
+
+
 class LineFormatter(logging.Formatter):
     """One line per record: time (UTC), level, logger, message; a traceback is folded into the line."""
 
     def format(self, record: logging.LogRecord) -> str:
-        text = super().format(record)
-        return text.replace("\n", "\\n")
+        if writer := _writer.get():
+            record.writer = writer
+        return with_priority(super().format(record).replace("\n", "\\n"), record.levelno)
 
     def formatTime(self, record: logging.LogRecord, datefmt: str | None = None) -> str:
         """ISO 8601 with milliseconds, in UTC."""
@@ -65,7 +99,8 @@ def configure_logging(name: str, *, level: str = "") -> None:
     if wanted not in _LEVELS:
         raise UsageError(f"H9S_LOG_LEVEL: there is no level {wanted!r}; there are {', '.join(_LEVELS)}")
     handler = logging.StreamHandler(sys.stderr)
-    handler.setFormatter(LineFormatter(f"%(asctime)s %(levelname)s {name} %(name)s: %(message)s"))
+    line = "%(asctime)s %(levelname)s %(writer)s %(name)s: %(message)s"
+    handler.setFormatter(LineFormatter(line, defaults={"writer": name}))
     logging.basicConfig(level=wanted, handlers=[handler], force=True)
     logging.captureWarnings(True)
 
@@ -85,6 +120,20 @@ def raise_file_limit() -> None:
     """Allow as many open files as the system does, for a process with many connections."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+
+
+def run_together(daemons: Sequence[Daemon], *, name: str) -> NoReturn:
+    """Run daemons on one event loop, as `run_daemon` runs one. If one fails, the others are stopped too."""
+
+    async def main() -> None:
+        async with asyncio.TaskGroup() as group:
+            for daemon in daemons:
+                # A task keeps the value that the variable has when it is created.
+                _writer.set(daemon.name)
+                group.create_task(daemon.main(), name=daemon.name)
+
+    renice(min(daemon.nice for daemon in daemons))
+    run_daemon(main, name=name)
 
 
 def run_daemon(main: Callable[[], Coroutine[Any, Any, None]], *, name: str, level: str = "") -> NoReturn:

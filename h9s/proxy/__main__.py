@@ -35,7 +35,7 @@ from h9s.errors import H9sError, UsageError
 from h9s.monitoring.metrics import serve_metrics
 from h9s.network.local_address import remove_local
 from h9s.network.nftables import NftablesError
-from h9s.programs.daemon import raise_file_limit, run_daemon
+from h9s.programs.daemon import Daemon, DaemonCommand, raise_file_limit
 from h9s.proxy.backend import Backend
 from h9s.proxy.dns.cluster_dns import ClusterDns
 from h9s.proxy.local_api import LocalApi
@@ -66,7 +66,7 @@ class Arguments:
     cleanup: bool
 
 
-@click.command()
+@click.command(cls=DaemonCommand)
 @click.version_option(__version__)
 @click.option(
     "--client-config",
@@ -110,17 +110,17 @@ class Arguments:
     help="A port of 127.0.0.1 that leads to all gateways, for kubectl. Default: none.",
 )
 @click.option("--cleanup", is_flag=True, help="Remove the proxy's rules from the kernel, and exit.")
-def main(**options: Any) -> None:
+def main(**options: Any) -> Daemon | None:
     """Forward services to their endpoints."""
     arguments = Arguments(**options)
     try:
         config = load_checked(arguments.client_config)
         if arguments.cleanup:
             _clean_up(_label(config, arguments), arguments.data_dir)
-            return
+            return None
     except H9sError as error:
         raise click.ClickException(error.message) from error
-    run_daemon(partial(_serve, arguments, config), name=COMPONENT)
+    return Daemon(COMPONENT, partial(_serve, arguments, config))
 
 
 async def _serve(arguments: Arguments, config: ClientConfig) -> None:

@@ -15,15 +15,11 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from h9s.apiserver.settings import Settings
 from h9s.backups.new_cluster import choose_backup
 from h9s.cli import root as program
-from h9s.config import ClientConfig
 from h9s.errors import RefusedError
 from h9s.local.layout import Layout
-from h9s.local.machines import machines
 from h9s.local.manager import take_down
-from h9s.machine.commands.run_backups import as_machine_controller
 from tests.backup_programs import system_program
 from tests.backup_targets import PASSWORD, damage_largest_pack, plain_restic, quick_target, repository_at
 from tests.e2e.conftest import start
@@ -124,13 +120,6 @@ class Site:
 
     def __init__(self, cluster):
         self.cluster, self.namespace = cluster, "default"
-        self.start_coordinator()
-
-    def start_coordinator(self):
-        layout = self.cluster.layout
-        with layout.log_file("backups").open("ab") as log:
-            command = [self.cluster.programs / "h9s", "run-backups", "--state-dir", layout.state_dir]
-            self.coordinator = subprocess.Popen(command, stderr=log)
 
     def run(self, line, *more, stdin=None):
         namespace = ["-n", self.namespace] if self.namespace else []
@@ -172,8 +161,7 @@ def shared_site(tmp_path_factory):
     try:
         site = Site(start(state_dir, runtime="process").cluster)
         yield site
-        site.coordinator.terminate()
-        site.coordinator.wait()
+        site.cluster.stop("backups")
         for log in site.cluster.layout.log_dir.iterdir():
             assert PASSWORD not in log.read_text()
         assert "Traceback" not in site.cluster.layout.log_file("backups").read_text()
@@ -275,12 +263,10 @@ def test_a_namespace_is_copied_replaced_and_brought_back(site):
     assert [pod["metadata"]["name"] for pod in site.get("pods")["items"]] == ["db-0"]
 
 
-def test_an_object_that_is_older_than_a_rule_is_restored(site, tmp_path):
+def test_an_object_that_is_older_than_a_rule_is_restored(site):
     layout, creating = site.cluster.layout, "create -f -"
-    apiserver = Settings.load(machines(layout, site.cluster.settings)[0].layout.apiserver_config)
-    as_machine_controller(ClientConfig.load(layout.admin_config), apiserver).save(tmp_path / "lenient")
     assert "longer than terminationGracePeriodSeconds" in site.run(creating, stdin=OLDER_THAN_A_RULE).output
-    site.ok(f"--config {tmp_path}/lenient {creating}", stdin=OLDER_THAN_A_RULE)
+    site.ok(f"--config {layout.clients_dir}/backups.yaml {creating}", stdin=OLDER_THAN_A_RULE)
     stored = site.get("podtemplate old")["template"]
     site.ok("backup create monday")
     site.ok("delete podtemplate old")
@@ -440,6 +426,21 @@ def test_a_damaged_pack_restores_nothing_and_the_next_backup_is_whole(site):
     assert "is gone: is its disk mounted?" in site.fails("backup create wednesday")
 
 
+def test_run_backups_still_coordinates_a_cluster_that_an_earlier_version_started(site):
+    layout = site.cluster.layout
+    site.cluster.stop("backups")
+    (layout.clients_dir / "backups.yaml").unlink()
+    with subprocess.Popen(
+        [site.cluster.programs / "h9s", "run-backups", "--state-dir", layout.state_dir]
+    ) as own:
+        try:
+            site.ok("backup create monday")
+        finally:
+            own.terminate()
+    site.cluster.start("backups")
+    assert own.returncode == 0
+
+
 def test_a_backup_outlasts_its_coordinator_and_is_partial_without_a_volume(site):
     (site.folder("data") / "broken").touch()
     assert "h9s.io/before-backup of pod shop/db-0 has failed: exit code 1" in site.fails(
@@ -452,10 +453,9 @@ def test_a_backup_outlasts_its_coordinator_and_is_partial_without_a_volume(site)
     site.ok("create -f -", stdin=MONDAY)
     block_until(lambda: any((site.target / "volumes/locks").iterdir()))
     assert site.ok("exec db-0 -- echo thawed") == "thawed\n"
-    site.coordinator.kill()
-    site.coordinator.wait()
+    site.cluster.kill("backups")
     site.ok("patch backuptarget away -p", '{"spec": {"uploadLimit": "0"}}')
-    site.start_coordinator()
+    site.cluster.start("backups")
     site.ok("delete lease backups -n h9s-system")
     block_until(lambda: site.get("clusterbackup monday")["status"]["phase"] != "Running")
     assert "it was begun again" in site.ok("backup describe monday")

@@ -93,7 +93,6 @@ _BACKUPS = """\
   only port 53 and the API, once that machine is upgraded. Operators in other namespaces act on its custom
   objects. Its own policies lose what they allowed outside it. Where other pods run in its namespace, it needs
   `--reach all`.
-- The cluster of `h9s up` does all this only while `h9s run-backups` runs.
 """
 _SNAPSHOTS = """\
 ## Volume snapshots

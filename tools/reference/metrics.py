@@ -29,8 +29,9 @@ A gateway serves its metrics also on its API port, to whoever may `get` the path
 [Operating](../operating.md#monitoring) says how to collect them with Prometheus.
 
 Each program serves `/metrics`, `/livez` and `/readyz` on 127.0.0.1: apiserver 7402, gateway 7405, scheduler
-7440, controller manager 7450, machine controller 7452, proxy 7455, ingress 7456, howbelet 7461. An apiserver
-is ready if a majority confirms a read. For alerts of your own, begin with these metrics:
+7440, controller manager 7450, machine controller 7452, notifier 7453, coordinator of backups 7454,
+proxy 7455, ingress 7456, howbelet 7461. An apiserver is ready if a majority confirms a read.
+For alerts of your own, begin with these metrics:
 
 | metric | it shows |
 |---|---|
@@ -43,7 +44,8 @@ is behind |
 
 ## The programs of h9s
 
-Beside these, each program has the usual `process_*` and `python_*` metrics. The REST API has those of all
+Beside these, each program has the usual `process_*` and `python_*` metrics. Components that share a
+process each report those of the whole process, so do not add them up. The REST API has those of all
 programs of a machine at `/api/v1/nodes/NODE/proxy/metrics/components`, where `h9s_component_up` says whether
 each has answered.
 """
@@ -108,7 +110,7 @@ def _declared() -> Iterator[Row]:
             match call:
                 case ast.Call(
                     ast.Name("Counter" | "Gauge" | "Histogram" | "Summary" as kind), [name, meaning, *rest]
-                ):
+                ) | ast.Call(ast.Name("PerComponent"), [ast.Name(kind), name, meaning, *rest]):
                     given = [*rest, *(each.value for each in call.keywords if each.arg == "labelnames")]
                     labels = code(ast.literal_eval(given[0])) if given else ""
                     served = ast.literal_eval(name)

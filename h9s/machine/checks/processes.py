@@ -10,12 +10,10 @@ from pathlib import Path
 
 from h9s.host.layout import INGRESS, Layout
 from h9s.host.plan import PROGRAMS
-from h9s.machine.supervisor.state import SupervisorState
+from h9s.machine.supervisor.state import TITLE, SupervisorState
 
 _PROGRAMS = {program.command for program in PROGRAMS.values() if program.command}
 _SUPERVISORS = (("h9s", "server"), ("h9s", "agent"))
-#: The kernel keeps 15 characters of a process's name.
-_COMPONENTS = {name[:15]: name for name in PROGRAMS}
 _PATH_OPTIONS = ("--config", "--client-config")
 #: The settings of a local cluster, in its state directory (`h9s.local.layout`).
 _LOCAL_SETTINGS = "cluster.yaml"
@@ -55,16 +53,8 @@ def find_processes(*, proc: Path = Path("/proc")) -> list[ProgramProcess]:
 def find_supervised(*, proc: Path = Path("/proc")) -> dict[str, int]:
     """The process ids of the components of `h9s server` or `h9s agent`, by name, for users who may not read
     the supervisor's own file."""
-    found = {}
-    for pid, arguments in _command_lines(proc):
-        if _is_supervisor(arguments):
-            try:
-                name = (proc / str(pid) / "comm").read_text(encoding="utf-8").strip()
-            except (FileNotFoundError, ProcessLookupError):
-                continue
-            if name in _COMPONENTS:
-                found[_COMPONENTS[name]] = pid
-    return found
+    titles = ((pid, words[1:]) for pid, words in _command_lines(proc) if words[0] == TITLE)
+    return {name: pid for pid, names in titles for name in names if name in PROGRAMS}
 
 
 def runs_supervisor(*, proc: Path = Path("/proc")) -> bool:
@@ -75,7 +65,7 @@ def runs_supervisor(*, proc: Path = Path("/proc")) -> bool:
 def is_of_ingress(pid: int, layout: Layout, *, proc: Path = Path("/proc")) -> bool:
     """Whether the process is this machine's howbe-ingress, or an HAProxy with its configuration."""
     arguments = dict(_command_lines(proc)).get(pid, [])
-    return _is_supervisor(arguments) or any(str(layout.data(INGRESS)) in word for word in arguments)
+    return TITLE in arguments[:1] or any(str(layout.data(INGRESS)) in word for word in arguments)
 
 
 def _is_supervisor(arguments: Sequence[str]) -> bool:
@@ -101,7 +91,7 @@ def _command_lines(proc: Path) -> Iterator[tuple[int, list[str]]]:
             content = (process / "cmdline").read_bytes()
         except (FileNotFoundError, ProcessLookupError):
             continue
-        # The launcher of `h9s up` pads with many zeros; two are an empty last argument.
+        # `name_process` pads with many zeros; two are an empty last argument.
         text = content.decode(errors="replace")
         yield (
             int(process.name),

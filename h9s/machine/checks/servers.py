@@ -18,7 +18,16 @@ from h9s.clock import Clock, system_random
 from h9s.config import ClientConfig
 from h9s.conventions.generations import OUTDATED, REPLACED
 from h9s.errors import H9sError, TimeoutExpiredError, UsageError
-from h9s.host.layout import CONTROLLER_MANAGER, GATEWAY, HOWBELET, MACHINE_CONTROLLER, SCHEDULER, Layout
+from h9s.host.layout import (
+    BACKUPS,
+    CONTROLLER_MANAGER,
+    GATEWAY,
+    HOWBELET,
+    MACHINE_CONTROLLER,
+    NOTIFIER,
+    SCHEDULER,
+    Layout,
+)
 from h9s.host.probes import leader_of
 from h9s.machine.checks.connections import is_listening
 from h9s.machine.pace import slowness
@@ -44,7 +53,7 @@ class ServerAnswer:
 
 def client_configs(layout: Layout) -> list[Path]:
     """The client configurations that this machine may have; those that may read the most come first."""
-    components = (MACHINE_CONTROLLER, SCHEDULER, CONTROLLER_MANAGER, HOWBELET, GATEWAY)
+    components = (MACHINE_CONTROLLER, SCHEDULER, CONTROLLER_MANAGER, HOWBELET, GATEWAY, NOTIFIER, BACKUPS)
     return [layout.admin_config, *(layout.client_config(component) for component in components)]
 
 

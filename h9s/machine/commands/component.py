@@ -33,7 +33,8 @@ def command() -> None:
     """Kill, freeze or start processes of the cluster of `h9s up`, to see what the others do.
 
     NAME is r1, r2, r3 or leader (apiservers), g1, g2, g3 (gateways), scheduler, controller-manager, proxy,
-    ingress, or n1, n2, ... (howbelets). `h9s up` brings all of them back, and waits until they answer.
+    ingress, notifier, backups, or n1, n2, ... (howbelets). `h9s up` brings all of them back, and waits
+    until they answer.
     """
 
 

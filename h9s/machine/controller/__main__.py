@@ -7,7 +7,6 @@ from functools import partial
 
 import click
 
-from h9s.backups.coordinator import Coordinator
 from h9s.client import Client
 from h9s.client.certificate_renewal import CertificateRenewal
 from h9s.client.configuration import load_checked
@@ -22,7 +21,6 @@ from h9s.machine.backups.schedule import ScheduledBackups
 from h9s.machine.controller.admin_config import AdminConfigUpdater
 from h9s.machine.controller.firewall_updater import FirewallUpdater
 from h9s.machine.controller.gateway_updater import GatewayUpdater
-from h9s.machine.controller.notifications import Notifications
 from h9s.machine.default_storage import apply_once
 from h9s.machine.firewall.commands import installed_firewalls, this_machine
 from h9s.machine.gateway_files import GatewayFiles
@@ -103,13 +101,7 @@ async def _serve(
             group.create_task(updater.run(), name="gateway-files")
             backups = ScheduledBackups(client, settings=settings.backups, layout=layout, clock=clock, rng=rng)
             group.create_task(backups.run(), name="backups")
-            coordinator = Coordinator(
-                client, recorder, server=identity.node_name, apiserver_config=layout.apiserver_config
-            )
-            group.create_task(coordinator.run(), name="backups to targets")
             group.create_task(apply_once(client, settings.default_storage, layout), name="default-storage")
-            notify = Notifications(client, machine=identity.node_name, config=path, copy=layout.notify_copy)
-            group.create_task(notify.run(), name="notifications")
             if settings.acme.email:
                 group.create_task(allow_acme(client), name="acme")
 

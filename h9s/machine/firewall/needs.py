@@ -12,13 +12,13 @@ from h9s.api import cluster_network, replication
 from h9s.api.pods import is_terminal
 from h9s.conventions import node_addresses
 from h9s.host import layout
+from h9s.host.plan import CONTROL_PLANE
 from h9s.host.settings import MachineSettings
 from h9s.syntax.addresses import is_ip
 
 VXLAN_PORT, WIREGUARD_PORT = 8472, 8473
 _DNS_PORT = 53
 _INGRESS_PORTS = (80, 443)
-_OF_SERVERS = (layout.APISERVER, layout.GATEWAY, layout.SCHEDULER, layout.CONTROLLER_MANAGER)
 
 #: A protocol ("": any) and ports.
 PortRange = tuple[str, range]
@@ -184,7 +184,7 @@ def _volume_peers(machine: Machine, facts: ClusterFacts, addresses: tuple[str, .
 def _components(machine: Machine) -> list[str]:
     return [
         layout.MACHINE_CONTROLLER,
-        *(_OF_SERVERS if machine.is_server else ()),
+        *(CONTROL_PLANE if machine.is_server else ()),
         *((layout.PROXY, layout.HOWBELET) if machine.runs_pods else ()),
         *((layout.INGRESS,) if machine.runs_pods and machine.settings.ingress else ()),
     ]

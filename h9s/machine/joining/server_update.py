@@ -15,7 +15,18 @@ from h9s.concurrency.waiting import becomes_true
 from h9s.config import ClientConfig
 from h9s.files.durable import replace_file
 from h9s.files.yaml_files import read_yaml
-from h9s.host.layout import CONTROLLER_MANAGER, GATEWAY, HOWBELET, MACHINE_CONTROLLER, SCHEDULER, Layout
+from h9s.host.certificates import write_missing_clients
+from h9s.host.layout import (
+    BACKUPS,
+    CONTROLLER_MANAGER,
+    GATEWAY,
+    HOWBELET,
+    MACHINE_CONTROLLER,
+    NOTIFIER,
+    SCHEDULER,
+    Layout,
+)
+from h9s.host.plan import MachineSpec
 from h9s.host.settings import MachineSettings
 from h9s.machine.gateway_files import GatewayFiles
 from h9s.machine.joining.addresses import find_address
@@ -46,7 +57,7 @@ def update_server(settings: MachineSettings, layout: Layout, *, clock: Clock) ->
     if has_moved:
         logger.warning("this machine's address was %s and is %s now", before, address)
     ca = Credential(certificate=read_pem(apiserver.pki.ca), key=read_pem(apiserver.pki.ca_key))
-    components = (GATEWAY, SCHEDULER, CONTROLLER_MANAGER, MACHINE_CONTROLLER, HOWBELET)
+    components = (GATEWAY, SCHEDULER, CONTROLLER_MANAGER, NOTIFIER, BACKUPS, MACHINE_CONTROLLER, HOWBELET)
     for path in (*map(layout.client_config, components), layout.admin_config):
         if path.exists():
             config = found = ClientConfig.load(path)
@@ -64,6 +75,9 @@ def update_server(settings: MachineSettings, layout: Layout, *, clock: Clock) ->
         moved = yaml.safe_dump(with_host(document, before, address), sort_keys=False)
         replace_file(layout.apiserver_config, moved.encode())
     GatewayFiles(settings, layout).write_certificate(address, clock=clock)
+    # Earlier versions ran these with the machine controller's certificate.
+    server = MachineSpec.alone(settings, layout, address, is_server=True)
+    write_missing_clients(server, (NOTIFIER, BACKUPS), clock=clock)
     return address
 
 

@@ -1,6 +1,7 @@
 """Starts, restarts and stops the components of a machine.
 
-The supervisor forks them (`h9s.host.forking`), so it uses neither threads nor gRPC.
+The supervisor forks them (`h9s.host.forking`), so it uses neither threads nor gRPC. Some share a process
+to save memory. If that process fails, each of them gets its own, so that one cannot keep the others down.
 
 Signals: SIGTERM and SIGINT stop everything, the apiserver last. SIGHUP does the same, and then the installed
 version starts in this process. SIGUSR1, before the machine shuts down, has the howbelet end its pods.
@@ -13,17 +14,17 @@ import logging
 import os
 import signal
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
 from h9s import __version__
 from h9s.clock import Clock
-from h9s.host.forking import fork_component, set_process_name
+from h9s.host.forking import fork_components, name_process
 from h9s.host.layout import APISERVER, HOWBELET
 from h9s.host.plan import Component
 from h9s.kubelet import oom_scores
-from h9s.machine.supervisor.state import ComponentState, SupervisorState
+from h9s.machine.supervisor.state import TITLE, ComponentState, SupervisorState
 
 logger = logging.getLogger(__name__)
 
@@ -44,9 +45,10 @@ def restart_delay(failures: int) -> float:
 
 @dataclass
 class _Process:
-    """A component and its process, if it runs."""
+    """One or more components and their process, if it runs."""
 
-    component: Component
+    name: str
+    components: list[Component]
     pid: int = 0
     started_at: float = 0.0
     started_monotonic: float = 0.0
@@ -62,7 +64,10 @@ class Supervisor:
     """Runs components until a signal comes."""
 
     def __init__(self, components: Iterable[Component], *, state_file: Path, clock: Clock) -> None:
-        self._processes = {component.name: _Process(component) for component in components}
+        self._processes: dict[str, _Process] = {}
+        for component in components:
+            name = component.process or component.name
+            self._processes.setdefault(name, _Process(name, [])).components.append(component)
         self._state_file = state_file
         self._clock = clock
         self._started_at = clock.wall()
@@ -95,11 +100,13 @@ class Supervisor:
         process.started_at, process.started_monotonic = self._clock.wall(), self._clock.monotonic()
         process.restart_at = None
         try:
-            process.pid = _fork(process.component)
+            process.pid = fork_components(
+                process.name, process.components, partial(_prepare, process, os.getpid())
+            )
         except OSError as error:
             # Too little memory, or too many processes. The other components must not suffer from that.
             delay = self._restart_later(process)
-            logger.error("cannot start %s, trying again in %.1f s: %s", process.component.name, delay, error)
+            logger.error("cannot start %s, trying again in %.1f s: %s", process.name, delay, error)
         return bool(process.pid)
 
     def _restart_due(self) -> None:
@@ -110,7 +117,7 @@ class Supervisor:
         for process in due:
             process.restarts += 1
             if self._start(process):
-                logger.info("%s runs again, as process %d", process.component.name, process.pid)
+                logger.info("%s runs again, as process %d", process.name, process.pid)
         if due:
             self._save()
 
@@ -118,14 +125,24 @@ class Supervisor:
         """Note which components have ended, and when they start again."""
         ended = [process for process in self._processes.values() if process.pid and self._has_ended(process)]
         for process in ended:
-            name = process.component.name
+            name = process.name
             if not process.is_wanted:
                 logger.info("%s has stopped", name)
                 continue
             delay = self._restart_later(process)
             logger.warning("%s has ended %s; it starts again in %.1f s", name, _how(process.last_exit), delay)
+            # A single signal from outside says nothing against the components.
+            if len(process.components) > 1 and (process.failures > 1 or (process.last_exit or 0) > 0):
+                self._split(process)
         if ended:
             self._save()
+
+    def _split(self, process: _Process) -> None:
+        names = ", ".join(each.name for each in process.components)
+        logger.warning("these components run in separate processes until h9s is restarted: %s", names)
+        del self._processes[process.name]
+        for each in process.components:
+            self._processes[each.name] = replace(process, name=each.name, components=[each])
 
     def _restart_later(self, process: _Process) -> float:
         """Return in how many seconds it starts again."""
@@ -173,7 +190,7 @@ class Supervisor:
         while running := [process for process in running if not self._has_ended(process)]:
             left = deadline - self._clock.monotonic()
             if left <= 0:
-                names = ", ".join(process.component.name for process in running)
+                names = ", ".join(process.name for process in running)
                 logger.warning("killing what did not stop within %.0f s: %s", _STOP_GRACE_SECONDS, names)
                 for process in running:
                     os.kill(process.pid, signal.SIGKILL)
@@ -184,13 +201,14 @@ class Supervisor:
     def _save(self) -> None:
         components = tuple(
             ComponentState(
-                name=name,
+                name=component.name,
                 pid=process.pid,
                 started_at=process.started_at,
                 restarts=process.restarts,
                 last_exit=process.last_exit,
             )
-            for name, process in self._processes.items()
+            for process in self._processes.values()
+            for component in process.components
         )
         try:
             SupervisorState(__version__, os.getpid(), self._started_at, components).save(self._state_file)
@@ -205,11 +223,6 @@ def _how(code: int | None) -> str:
     return f"with exit code {code}"
 
 
-def _fork(component: Component) -> int:
-    """Start a component in a new process; return its id."""
-    return fork_component(component, partial(_prepare, component, os.getpid()))
-
-
 def stop_with(parent: int) -> None:
     """Have this process get SIGTERM when its parent ends, in whatever way."""
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
@@ -218,10 +231,10 @@ def stop_with(parent: int) -> None:
         os._exit(1)
 
 
-def _prepare(component: Component, parent: int) -> None:
+def _prepare(process: _Process, parent: int) -> None:
     # If the supervisor is killed, its components stop. Pods go on.
     stop_with(parent)
-    set_process_name(component.name)
+    name_process(process.name, [TITLE, *(each.name for each in process.components)])
     # The howbelet unblocks SIGUSR1 itself, when it can handle it.
-    own = {signal.SIGUSR1} if component.name == HOWBELET else set()
+    own = {signal.SIGUSR1} if process.name == HOWBELET else set()
     signal.pthread_sigmask(signal.SIG_UNBLOCK, _SIGNALS - own)

@@ -13,6 +13,7 @@ from h9s.client.client import Client
 from h9s.clock import Clock, SystemClock
 from h9s.errors import H9sError, RefusedError, TimeoutExpiredError, UnavailableError, UsageError
 from h9s.host.layout import Layout
+from h9s.host.plan import PROGRAMS
 from h9s.host.probes import fetch
 from h9s.host.settings import MachineSettings, load_settings
 from h9s.machine import environment, systemd
@@ -228,7 +229,8 @@ class MachineUpgrade:
         if missing := missing_components(state, started_after=started_after):
             return missing
         assert state is not None
-        for component in state.components:
+        # The version that runs now may have components whose ports this one does not know.
+        for component in (each for each in state.components if each.name in PROGRAMS):
             port = self._settings.ports.metrics(component.name)
             try:
                 await fetch(self._settings.metrics_host, port, "/readyz", timeout=_ANSWER_SECONDS)

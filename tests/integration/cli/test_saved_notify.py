@@ -1,4 +1,4 @@
-"""`howbectl notify --save`, and the part of the machine controller that follows it, with real notifiers."""
+"""`howbectl notify --save`, and the notifier of a server that follows it."""
 
 import asyncio
 import random
@@ -17,7 +17,7 @@ from h9s.clock import SystemClock
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.config import ClientConfig
 from h9s.conventions.notifications import NAME, NAMESPACE
-from h9s.machine.controller.notifications import Notifications
+from h9s.notifier.follower import Follower
 from h9s.settings import table
 from tests.waiting import until
 
@@ -37,7 +37,7 @@ async def webhook():
 @asynccontextmanager
 async def following(config, copy):
     async with Client(ClientConfig.load(config), clock=SystemClock(), rng=random.Random()) as client:
-        task = asyncio.create_task(Notifications(client, machine="h1", config=config, copy=copy).run())
+        task = asyncio.create_task(Follower(client, machine="h1", copy=copy).run())
         try:
             yield client
             assert not task.done()
@@ -45,7 +45,8 @@ async def following(config, copy):
             await cancel_and_wait(task)
 
 
-async def test_a_server_follows_the_setting_and_outlives_a_bad_one(config, run, tmp_path, caplog, capfd):
+async def test_a_server_follows_the_setting_and_outlives_a_bad_one(config, run, tmp_path, caplog):
+    caplog.set_level("INFO", "h9s")
     copy = tmp_path / "copy"
     async with webhook() as (url, received), following(config, copy) as client:
         await client.create(Secret(metadata=ObjectMeta(name=NAME, namespace=NAMESPACE)))
@@ -72,7 +73,7 @@ async def test_a_server_follows_the_setting_and_outlives_a_bad_one(config, run, 
         await asyncio.to_thread(run, "notify --remove")
         await until(lambda: not copy.exists())
         assert not (await client.list(Lease, "h9s-system")).items
-    logged = capfd.readouterr().err
+    logged = caplog.text
     assert "write it again with" in logged
     assert "credential" not in logged + said
 

@@ -1,5 +1,6 @@
 """Runs a supervisor with the components that its arguments name: NAME=FILE or NAME=FILE:EXIT_CODE. With the
-variable NO_PROCESS set, the kernel refuses the first process."""
+variable NO_PROCESS set, the kernel refuses the first process. With SHARED set, all share a process, and the
+number is the port of their metrics."""
 
 from __future__ import annotations
 
@@ -15,6 +16,7 @@ from h9s.machine.supervisor.supervisor import Supervisor
 from h9s.programs.daemon import configure_logging
 
 _MODULE = "tests.integration.machine.waiting_component"
+_SHARING = "tests.integration.machine.sharing_component"
 
 
 def _refuse_first_process() -> None:
@@ -34,7 +36,10 @@ def main() -> None:
     for argument in sys.argv[2:]:
         name, _, rest = argument.partition("=")
         file, _, code = rest.partition(":")
-        components.append(Component(name, _MODULE, (file, f"--fail={code or 0}")))
+        if "SHARED" in os.environ:
+            components.append(Component(name, _SHARING, (file, code), process="shared"))
+        else:
+            components.append(Component(name, _MODULE, (file, f"--fail={code or 0}")))
     if "NO_PROCESS" in os.environ:
         _refuse_first_process()
     preload(components)

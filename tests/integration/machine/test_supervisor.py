@@ -1,13 +1,18 @@
 """A supervisor with real processes."""
 
+import json
 import os
+import random
 import signal
 import subprocess
 import sys
+from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
 
 from cluster.slowness import scaled
+from h9s.local.ports import find_base_port
 from h9s.machine.supervisor.state import SupervisorState
 from h9s.machine.supervisor.supervisor import restart_delay
 from tests.waiting import block_until
@@ -127,3 +132,53 @@ def test_components_stop_when_the_supervisor_is_killed(start):
     block_until(lambda: supervised.notes("proxy"))
     supervised.process.kill()
     block_until(lambda: supervised.notes("proxy") == ["runs", "SIGTERM"])
+
+
+@pytest.fixture
+def ports(monkeypatch):
+    monkeypatch.setenv("SHARED", "1")
+    base = find_base_port(workers=0, rng=random.Random())
+    return {"scheduler": base, "notifier": base + 1}
+
+
+def redirects(port):
+    try:
+        with urlopen(f"http://127.0.0.1:{port}/metrics", timeout=TIMEOUT) as answer:
+            return [line for line in answer.read().decode().splitlines() if "redirects_total{" in line]
+    except OSError:
+        return []
+
+
+def test_components_that_share_a_process_keep_their_names_logs_and_metrics(start, ports):
+    supervised = start(**ports)
+    for name, port in ports.items():
+        found = block_until(lambda port=port: redirects(port))
+        assert found == [f'h9s_client_redirects_total{{client="{name}"}} 1.0']
+    (pid,) = {block_until(lambda name=name: supervised.component(name)).pid for name in ports}
+    assert Path(f"/proc/{pid}/comm").read_text() == "shared\n"
+    assert (
+        subprocess.check_output(["ps", "-o", "args=", str(pid)], text=True).strip()
+        == "h9s: scheduler notifier"
+    )
+    # This is the file that an earlier version reads while it carries out the upgrade.
+    assert [each["name"] for each in json.loads(supervised.state_file.read_text())["components"]] == [
+        "scheduler"
+    ]
+
+    os.kill(pid, signal.SIGKILL)
+    block_until(lambda: supervised.component("notifier").restarts)
+    assert supervised.component("notifier").pid == supervised.component("scheduler").pid
+    _, log = supervised.end(signal.SIGTERM)
+    assert "WARNING scheduler test: I am scheduler" in log
+    assert "WARNING notifier test: I am notifier" in log
+
+
+def test_a_component_that_keeps_failing_does_not_keep_the_others_down(start, ports, tmp_path):
+    (tmp_path / "notifier").touch()
+    supervised = start(**ports)
+    block_until(lambda: (found := supervised.component("notifier")) and found.restarts >= 3)
+    block_until(lambda: redirects(ports["scheduler"]))
+    assert supervised.component("scheduler").restarts == 1
+    _, log = supervised.end(signal.SIGTERM)
+    assert "run in separate processes until h9s is restarted: scheduler, notifier" in log
+    assert "CRITICAL notifier h9s.programs.daemon: notifier is broken" in log

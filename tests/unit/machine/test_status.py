@@ -105,11 +105,11 @@ def test_processes_that_somebody_started_are_found(tmp_path):
 
 
 def test_components_are_found_without_the_file_of_the_supervisor(tmp_path):
-    for pid, name in ((5, "h9s"), (6, "apiserver"), (7, "controller-mana")):
-        process(tmp_path, pid, "/opt/h9s/bin/python", "/opt/h9s/bin/h9s", "server")
-        (tmp_path / str(pid) / "comm").write_text(f"{name}\n")
+    process(tmp_path, 5, "/opt/h9s/bin/python", "/opt/h9s/bin/h9s", "server")
+    process(tmp_path, 6, "h9s:", "apiserver", "", "", "")
+    process(tmp_path, 7, "h9s:", "scheduler", "controller-manager", "")
     process(tmp_path, 8, "/opt/h9s/bin/python", "/opt/h9s/bin/h9s", "status")
-    assert find_supervised(proc=tmp_path) == {"apiserver": 6, "controller-manager": 7}
+    assert find_supervised(proc=tmp_path) == {"apiserver": 6, "scheduler": 7, "controller-manager": 7}
 
 
 def test_a_supervisor_is_found_before_it_writes_its_file(tmp_path):

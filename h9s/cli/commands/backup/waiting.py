@@ -69,4 +69,4 @@ async def _warn_of_silence(client: Client) -> None:
     before, _ = await client.look_up(Lease, backups.LEASE, backups.NAMESPACE)
     await asyncio.sleep(_SILENCE_SECONDS if before and before.spec.holder_identity else _ELECTION_SECONDS)
     if (await client.look_up(Lease, backups.LEASE, backups.NAMESPACE))[0] == before:
-        print_warning("no server coordinates backups now. For a cluster of `h9s up`, start `h9s run-backups`")
+        print_warning("no server coordinates backups now. Run `h9s status` on a server to see why")

@@ -62,10 +62,7 @@ async def _describe(client: Client, secret: Secret, *, looks: int) -> None:
         looks -= 1
         await asyncio.sleep(_INTERVAL)
     if not senders:
-        raise CommandError(
-            "no server follows the setting, so no message is sent. A cluster of `h9s up` never does: keep "
-            f"`howbectl notify` running beside it. With `h9s server`, {_CURE}"
-        )
+        raise CommandError(f"no server follows the setting, so no message is sent: {_CURE}")
     click.echo(printable(f"servers that send them: {', '.join(senders)}"))
     if len(senders) < servers:
         print_warning(f"these are only {len(senders)} of {servers}: {_CURE}")

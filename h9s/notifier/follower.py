@@ -1,41 +1,31 @@
-"""Runs the notifier on a server while the cluster has the setting of `howbectl notify --save`.
-
-The notifier is a process of its own. It judges all pods at once, which must not delay the leases of virtual
-addresses, and no server should hold its modules in memory without the setting.
-"""
+"""Runs the notifier on a server while the cluster has the setting of `howbectl notify --save`."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import os
-import sys
-from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
 from h9s._pb.config_pb2 import Secret
 from h9s.client.client import Client
+from h9s.client.identity_lease import IdentityLease
 from h9s.client.informer import Informer
+from h9s.concurrency.imports import load_modules
 from h9s.concurrency.tasks import cancel_and_wait
-from h9s.concurrency.time_limit import time_limit
-from h9s.conventions.notifications import NAME, NAMESPACE
+from h9s.conventions.notifications import NAME, NAMESPACE, NOTIFIER
 from h9s.errors import H9sError
 from h9s.files.checkpoint import Checkpoint
 
 logger = logging.getLogger(__name__)
 
-_STOP_SECONDS = 2.0
 
-
-class Notifications:
+class Follower:
     """Follows the setting. A copy on disk lets a server that starts without a majority report just that."""
 
-    def __init__(
-        self, client: Client, *, machine: str, config: Path, copy: Path, retry_seconds: float = 30.0
-    ) -> None:
-        """`config`: the notifier's client configuration."""
-        self._command = (sys.executable, "-m", "h9s.machine.controller.notifier", machine, str(config))
+    def __init__(self, client: Client, *, machine: str, copy: Path, retry_seconds: float = 30.0) -> None:
+        self._client, self._machine = client, machine
         self._copy = Checkpoint(copy, Secret.FromString, Secret.SerializeToString)
         self._secrets = Informer(client, Secret, namespace=NAMESPACE, field_selector=f"metadata.name={NAME}")
         self._retry_seconds = retry_seconds
@@ -76,25 +66,27 @@ class Notifications:
     async def _keep_running(self, secret: Secret) -> NoReturn:
         while True:
             try:
-                failure = f"has ended with code {await self._run_notifier(secret)}"
-            except OSError as error:
-                failure = f"cannot start: {error}"
-            logger.warning("the notifier %s; trying again in %g s", failure, self._retry_seconds)
+                await self._notify(secret)
+            except* Exception as errors:
+                # The scheduler and the controllers may run in this process too, and must go on.
+                for error in errors.exceptions:
+                    logger.warning(
+                        "the notifier has ended, and starts again in %g s: %s",
+                        self._retry_seconds,
+                        error,
+                        exc_info=not isinstance(error, H9sError),
+                    )
             await asyncio.sleep(self._retry_seconds)
 
-    async def _run_notifier(self, secret: Secret) -> int:
-        # A file in memory: arguments are public, and a write to a pipe fails if its reader ends early.
-        with os.fdopen(os.memfd_create(NAME), "w+b") as setting:
-            setting.write(secret.SerializeToString())
-            setting.seek(0)
-            process = await asyncio.create_subprocess_exec(
-                *self._command, str(os.getpid()), stdin=setting, cwd="/"
+    async def _notify(self, secret: Secret) -> None:
+        await load_modules("h9s.notifier.notifier")
+        from h9s.notifier.notifier import notifier_for
+        from h9s.settings.table import Notifications
+
+        on_sent = partial(logger.info, "sent: %r")
+        notifier = notifier_for(self._client, Notifications.of(secret), on_sent=on_sent, warn=logger.warning)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(notifier.run(), name=NOTIFIER)
+            group.create_task(
+                IdentityLease(self._client, NOTIFIER, self._machine).run(), name="identity-lease"
             )
-        try:
-            return await process.wait()
-        finally:
-            for stop in (process.terminate, process.kill):
-                with suppress(ProcessLookupError, TimeoutError):
-                    stop()
-                    async with time_limit(_STOP_SECONDS):
-                        await process.wait()
