@@ -42,7 +42,16 @@ def test_no_two_processes_share_a_port(workers: int, base_port: int):
 
 def test_apiservers_start_first():
     names = list(components(Layout(Path("/state")), settings(), programs=Path("/bin")))
-    assert names == [*REPLICA_IDS, "scheduler", "controller-manager", "proxy", "n1", "n2"]
+    assert names == [
+        *REPLICA_IDS,
+        "scheduler",
+        "controller-manager",
+        "notifier",
+        "backups",
+        "proxy",
+        "n1",
+        "n2",
+    ]
 
 
 def test_the_ingress_is_optional_and_remembered():

@@ -20,7 +20,15 @@ def arguments(name, *, role="server", **settings):
     return components(role, **settings)[name].arguments
 
 
-SERVER = ["apiserver", "gateway", "scheduler", "controller-manager", "machine-controller"]
+SERVER = [
+    "apiserver",
+    "gateway",
+    "scheduler",
+    "controller-manager",
+    "notifier",
+    "backups",
+    "machine-controller",
+]
 
 
 @pytest.mark.parametrize(

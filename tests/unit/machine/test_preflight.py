@@ -130,7 +130,7 @@ def test_processes_of_h9s_itself_can_be_taken_over():
 
 def test_ports_follow_the_settings():
     server = replace(SETTINGS, worker=False, ports=Ports(9000))
-    assert {9000, 9001, 9002, 9003, 9004, 9005, 9040, 9043, 9050, 9052} == {
+    assert {9000, 9001, 9002, 9003, 9004, 9005, 9040, 9043, 9050, 9052, 9053, 9054} == {
         one.port for one in needed_ports(server, "server")
     }
     assert {9043, 9060, 9061, 9055, 8472, 53} == {one.port for one in needed_ports(server, "worker")}

@@ -70,7 +70,7 @@ def test_a_server_without_pods_forwards_nothing_and_ports_follow_the_settings() 
     assert [each.ports for each in needs.openings] == [
         (8400, 8403, 8404),
         (8401,),
-        (8402, 8405, 8440, 8450, 8452),
+        (8402, 8405, 8440, 8450, 8452, 8453, 8454),
     ]
 
 
