@@ -70,6 +70,7 @@ NAMES = (
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
 @click.argument("benchmark", type=click.Choice(NAMES))
 @click.option("--peer", is_flag=True, help="Also measure the systems that h9s is compared with.")
+@click.option("--beside", metavar="COMMIT", help="idle: also measure this version of h9s.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object instead of a table.")
 @click.option(
     "--seconds",
@@ -134,6 +135,7 @@ NAMES = (
 def main(
     benchmark: str,
     peer: bool,
+    beside: str | None,
     as_json: bool,
     seconds: float | None,
     rounds: int | None,
@@ -169,6 +171,7 @@ def main(
     try:
         requested: dict[str, Any] = {
             "objects": tuple(sorted(objects)) or None,
+            "beside": beside,
             "seconds": seconds,
             "rounds": rounds,
             "replicas": replicas or None,

@@ -9,10 +9,11 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class Usage:
-    """The processor time of a process in seconds, and its resident memory in MiB."""
+    """The processor time of a process in seconds, its resident memory, and what it has written to disks."""
 
     cpu_seconds: float
     memory_mib: float
+    written_bytes: int = 0
 
 
 def usage_of(pid: int) -> Usage:
@@ -26,7 +27,8 @@ def proportional_usage_of(pid: int) -> Usage:
     Needs the right to trace the process."""
     for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines():
         if line.startswith("Pss:"):
-            return Usage(_cpu_seconds(pid), int(line.split()[1]) / 1024)
+            written = Path(f"/proc/{pid}/io").read_text().partition("\nwrite_bytes:")[2].split()[0]
+            return Usage(_cpu_seconds(pid), int(line.split()[1]) / 1024, int(written))
     raise ValueError(f"/proc/{pid}/smaps_rollup has no Pss")
 
 
