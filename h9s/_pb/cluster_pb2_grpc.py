@@ -64,6 +64,11 @@ class ClusterStub(object):
                 request_serializer=h9s_dot_v1_dot_cluster__pb2.AnnounceGatewayRequest.SerializeToString,
                 response_deserializer=h9s_dot_v1_dot_cluster__pb2.AnnounceGatewayResponse.FromString,
                 _registered_method=True)
+        self.KeepAlive = channel.unary_unary(
+                '/h9s.v1.Cluster/KeepAlive',
+                request_serializer=h9s_dot_v1_dot_cluster__pb2.KeepAliveRequest.SerializeToString,
+                response_deserializer=h9s_dot_v1_dot_cluster__pb2.KeepAliveResponse.FromString,
+                _registered_method=True)
         self.ReviewSelf = channel.unary_unary(
                 '/h9s.v1.Cluster/ReviewSelf',
                 request_serializer=h9s_dot_v1_dot_cluster__pb2.ReviewSelfRequest.SerializeToString,
@@ -115,6 +120,13 @@ class ClusterServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def KeepAlive(self, request, context):
+        """A component tells the leader that it still runs, instead of renewing its identity lease in the log.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ReviewSelf(self, request, context):
         """Who the caller is, and what it may do. Any replica answers.
         """
@@ -154,6 +166,11 @@ def add_ClusterServicer_to_server(servicer, server):
                     servicer.AnnounceGateway,
                     request_deserializer=h9s_dot_v1_dot_cluster__pb2.AnnounceGatewayRequest.FromString,
                     response_serializer=h9s_dot_v1_dot_cluster__pb2.AnnounceGatewayResponse.SerializeToString,
+            ),
+            'KeepAlive': grpc.unary_unary_rpc_method_handler(
+                    servicer.KeepAlive,
+                    request_deserializer=h9s_dot_v1_dot_cluster__pb2.KeepAliveRequest.FromString,
+                    response_serializer=h9s_dot_v1_dot_cluster__pb2.KeepAliveResponse.SerializeToString,
             ),
             'ReviewSelf': grpc.unary_unary_rpc_method_handler(
                     servicer.ReviewSelf,
@@ -323,6 +340,33 @@ class Cluster(object):
             '/h9s.v1.Cluster/AnnounceGateway',
             h9s_dot_v1_dot_cluster__pb2.AnnounceGatewayRequest.SerializeToString,
             h9s_dot_v1_dot_cluster__pb2.AnnounceGatewayResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def KeepAlive(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/h9s.v1.Cluster/KeepAlive',
+            h9s_dot_v1_dot_cluster__pb2.KeepAliveRequest.SerializeToString,
+            h9s_dot_v1_dot_cluster__pb2.KeepAliveResponse.FromString,
             options,
             channel_credentials,
             insecure,

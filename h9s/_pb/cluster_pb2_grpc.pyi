@@ -42,6 +42,8 @@ class ClusterStub:
     """Which authorities this replica trusts, and the certificates that it knows of."""
     AnnounceGateway: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.AnnounceGatewayRequest, _cluster_pb2.AnnounceGatewayResponse]
     """A gateway tells the leader that it serves, every second. Gateways only."""
+    KeepAlive: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.KeepAliveRequest, _cluster_pb2.KeepAliveResponse]
+    """A component tells the leader that it still runs, instead of renewing its identity lease in the log."""
     ReviewSelf: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.ReviewSelfRequest, _cluster_pb2.ReviewSelfResponse]
     """Who the caller is, and what it may do. Any replica answers."""
 
@@ -59,6 +61,8 @@ class ClusterAsyncStub(ClusterStub):
     """Which authorities this replica trusts, and the certificates that it knows of."""
     AnnounceGateway: _aio.UnaryUnaryMultiCallable[_cluster_pb2.AnnounceGatewayRequest, _cluster_pb2.AnnounceGatewayResponse]  # type: ignore[assignment]
     """A gateway tells the leader that it serves, every second. Gateways only."""
+    KeepAlive: _aio.UnaryUnaryMultiCallable[_cluster_pb2.KeepAliveRequest, _cluster_pb2.KeepAliveResponse]  # type: ignore[assignment]
+    """A component tells the leader that it still runs, instead of renewing its identity lease in the log."""
     ReviewSelf: _aio.UnaryUnaryMultiCallable[_cluster_pb2.ReviewSelfRequest, _cluster_pb2.ReviewSelfResponse]  # type: ignore[assignment]
     """Who the caller is, and what it may do. Any replica answers."""
 
@@ -109,6 +113,14 @@ class ClusterServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_cluster_pb2.AnnounceGatewayResponse, _abc.Awaitable[_cluster_pb2.AnnounceGatewayResponse]]:
         """A gateway tells the leader that it serves, every second. Gateways only."""
+
+    @_abc_1.abstractmethod
+    def KeepAlive(
+        self,
+        request: _cluster_pb2.KeepAliveRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_cluster_pb2.KeepAliveResponse, _abc.Awaitable[_cluster_pb2.KeepAliveResponse]]:
+        """A component tells the leader that it still runs, instead of renewing its identity lease in the log."""
 
     @_abc_1.abstractmethod
     def ReviewSelf(

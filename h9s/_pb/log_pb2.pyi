@@ -71,8 +71,11 @@ class Transaction(_message.Message):
     GUARDS_FIELD_NUMBER: _builtins.int
     MUTATIONS_FIELD_NUMBER: _builtins.int
     AUTHOR_FIELD_NUMBER: _builtins.int
+    SHARES_REVISION_FIELD_NUMBER: _builtins.int
     author: _builtins.str
     """Who asked for it, such as "admin/alice", for the history; has no part in what is done."""
+    shares_revision: _builtins.bool
+    """Neighbours in an entry that have this, and change different keys, make one revision. From feature level 14 on."""
     @_builtins.property
     def request_id(self) -> _api_pb2.RequestId: ...
     @_builtins.property
@@ -86,10 +89,11 @@ class Transaction(_message.Message):
         guards: _abc.Iterable[Global___Guard] | None = ...,
         mutations: _abc.Iterable[Global___Mutation] | None = ...,
         author: _builtins.str = ...,
+        shares_revision: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["request_id", b"request_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["author", b"author", "guards", b"guards", "mutations", b"mutations", "request_id", b"request_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["author", b"author", "guards", b"guards", "mutations", b"mutations", "request_id", b"request_id", "shares_revision", b"shares_revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

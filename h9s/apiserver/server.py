@@ -88,6 +88,7 @@ from h9s.apiserver.system_objects.bootstrap import (
 )
 from h9s.apiserver.system_objects.extension_authentication import ExtensionAuthentication
 from h9s.apiserver.system_objects.gateway_monitor import GatewayMonitor
+from h9s.apiserver.system_objects.identity_leases import IdentityLeases
 from h9s.apiserver.system_objects.roles import SystemRoles
 from h9s.apiserver.system_objects.services import SystemServices
 from h9s.apiserver.system_objects.signer import Signer
@@ -228,6 +229,7 @@ class ApiServer:
         #: The progress of howbe-proxies and ingress controllers.
         self.proxies = ProxyMonitor(store, clock=clock)
         self._gateways = GatewayMonitor(store)
+        self._identity_leases = IdentityLeases(store, self._committer, clock=clock)
         #: Whoever has the replica's files runs it.
         self.succession = Succession(store, settings, rng=rng)
         self._health = health or Health(SERVICES)
@@ -277,6 +279,7 @@ class ApiServer:
             tasks.create_task(self._keep_system_objects(), name="system-objects")
             tasks.create_task(AddressRepair(self._store, self._committer).run(), name="addresses")
             tasks.create_task(self._sessions.run(), name="sessions")
+            tasks.create_task(self._identity_leases.run(), name="identity-leases")
 
     def _api_server(self) -> Listeners:
         services = self.services()
@@ -365,6 +368,7 @@ class ApiServer:
             committer=self._committer,
             hub=self._hub,
             gateways=self._gateways,
+            identity_leases=self._identity_leases,
             proxies=self.proxies,
             cluster_id=self._settings.cluster_id,
             identity=self._identity,

@@ -286,6 +286,12 @@ class Client:
         the current one, NotFoundError, InvalidError."""
         return await self._write(obj, ops.update(obj), timeout)
 
+    async def renew(self, lease: M, *, timeout: float | None = None) -> M:
+        """Like `update`, for a Lease. It may wait a moment, to share its revision with other renewals."""
+        operation = ops.update(lease)
+        operation.renewal = True
+        return await self._write(lease, operation, timeout)
+
     async def update_status(self, obj: M, *, timeout: float | None = None) -> M:
         """Replace only the status. Raises as `update` does."""
         return await self._write(obj, ops.update_status(obj), timeout)
@@ -484,6 +490,12 @@ class Client:
             address=address, stopping=stopping, proxied_namespaces=proxied
         )
         await self._calls.call_leader(methods.ANNOUNCE_GATEWAY, request, timeout=timeout)
+
+    async def keep_alive(self, lease: str) -> bool:
+        """Tell the leader that the holder of this identity lease runs. Returns False if the Lease has to be
+        written again. Raises UnsupportedError if a replica is too old for that."""
+        request = cluster_pb2.KeepAliveRequest(lease=lease)
+        return (await self._calls.call_leader(methods.KEEP_ALIVE, request)).held
 
     async def review_self(
         self, accesses: Iterable[cluster_pb2.ResourceAccess] = ()

@@ -30,6 +30,7 @@ from h9s.client.informer import Collection
 from h9s.client.results import EventType
 from h9s.client.retry import DEFAULT_POLICY, Backoff, RetryPolicy, is_retriable, run_group
 from h9s.clock import now_timestamp
+from h9s.concurrency.periods import until_beat
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import (
     AlreadyExistsError,
@@ -246,8 +247,10 @@ class LeaderElection:
 
     async def _keep_renewing(self) -> NoReturn:
         while True:
-            due = self._clock.monotonic() + self._timings.renew_interval
-            await asyncio.sleep(self._timings.renew_interval)
+            # Renewals that reach the leader together cost it and all disks only one write.
+            pause = until_beat(self._timings.renew_interval, wall=self._clock.wall())
+            due = self._clock.monotonic() + pause
+            await asyncio.sleep(pause)
             # Renewals are also late if this process itself is busy.
             self._round_trip = max(self._clock.monotonic() - due, self._round_trip)
             deadline = self._seen_at + self._lead_seconds
@@ -266,8 +269,11 @@ class LeaderElection:
         timings = self._timings.stretched(self._round_trip)
         lease.spec.lease_duration_seconds = math.ceil(timings.duration)
         lease.spec.renew_time.CopyFrom(now_timestamp(self._clock))
-        write = self._client.update if lease.metadata.resource_version else self._client.create
-        self._lease = await write(lease, timeout=timeout)
+        if self.is_leading:
+            self._lease = await self._client.renew(lease, timeout=timeout)
+        else:
+            write = self._client.update if lease.metadata.resource_version else self._client.create
+            self._lease = await write(lease, timeout=timeout)
         self._seen_at, self._lead_seconds = started, timings.renew_deadline
         self._round_trip = max(self._clock.monotonic() - started, self._round_trip * _DECAY)
 

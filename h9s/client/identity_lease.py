@@ -1,14 +1,16 @@
-"""Identity leases: each scheduler and controller manager renews one while it runs, leader or standby.
+"""Identity leases: each scheduler, controller manager and notifier has one while it runs, leader or standby.
 
-Kubernetes' apiservers do the same. Leader election uses another Lease, see `h9s.client.election`.
+A process writes its Lease with a long duration, and then only tells the leader of the apiservers that it is
+alive, which does not enter the log. The leader ends the Lease when that stops. So readers judge these Leases
+like any other, by `renewTime` and duration. Leader election uses another Lease, see `h9s.client.election`.
 """
 
 from __future__ import annotations
 
 import asyncio
+import copy
 import hashlib
 import logging
-from contextlib import suppress
 from typing import NoReturn
 
 from h9s._pb import coordination_pb2, meta_pb2
@@ -17,14 +19,13 @@ from h9s.client.client import Client
 from h9s.client.election import NAMESPACE
 from h9s.clock import now_timestamp
 from h9s.concurrency.time_limit import time_limit
-from h9s.errors import H9sError, NotFoundError
+from h9s.errors import H9sError, NotFoundError, UnsupportedError
 
 logger = logging.getLogger(__name__)
 
-DURATION_SECONDS = 40
-_RENEW_SECONDS = 15.0
-#: Other processes of the component delete a Lease that was not renewed for so long, in seconds.
-_EXPIRE_SECONDS = 3600.0
+#: The duration of a Lease that the leader watches, and the one that is used with older apiservers.
+WATCHED_SECONDS, DURATION_SECONDS = 3600, 40
+KEEP_ALIVE_SECONDS = 15
 _STOP_SECONDS = 1.0
 
 
@@ -35,14 +36,11 @@ class IdentityLease:
         """`identity`: distinguishes the process from others of its component."""
         digest = hashlib.sha256(identity.encode()).hexdigest()[:16]
         self._client = client
-        self._component = component
         self._lease = coordination_pb2.Lease(
             metadata=meta_pb2.ObjectMeta(
                 name=f"{component}-{digest}", namespace=NAMESPACE, labels={COMPONENT_LABEL: component}
             ),
-            spec=coordination_pb2.LeaseSpec(
-                holder_identity=identity, lease_duration_seconds=DURATION_SECONDS
-            ),
+            spec=coordination_pb2.LeaseSpec(holder_identity=identity),
         )
 
     async def run(self) -> NoReturn:
@@ -52,10 +50,9 @@ class IdentityLease:
             while True:
                 try:
                     await self._renew()
-                    await self._delete_expired()
                 except H9sError as error:
                     logger.warning("cannot renew this process's identity lease: %s", error.message)
-                await asyncio.sleep(_RENEW_SECONDS)
+                await asyncio.sleep(KEEP_ALIVE_SECONDS)
         finally:
             try:
                 async with time_limit(_STOP_SECONDS):
@@ -64,18 +61,18 @@ class IdentityLease:
                 logger.info("cannot delete this process's identity lease, it will expire: %s", error)
 
     async def _renew(self) -> None:
-        self._lease.spec.renew_time.CopyFrom(now_timestamp(self._client.clock))
+        client, lease = self._client, copy.deepcopy(self._lease)
         try:
-            await self._client.update(self._lease)
+            is_held = await client.keep_alive(lease.metadata.name)
+            lease.spec.lease_duration_seconds = WATCHED_SECONDS
+        except UnsupportedError:
+            is_held, lease.spec.lease_duration_seconds = False, DURATION_SECONDS
+        # Readers judge by the wall clock, which may have been set since the last write.
+        if is_held and abs(client.clock.wall() - lease.spec.renew_time.seconds) < WATCHED_SECONDS / 2:
+            return
+        lease.spec.renew_time.CopyFrom(now_timestamp(client.clock))
+        try:
+            await client.update(lease)
         except NotFoundError:
-            await self._client.create(self._lease)
-
-    async def _delete_expired(self) -> None:
-        """Delete the Leases of machines that are gone for good; nothing else does."""
-        selector = f"{COMPONENT_LABEL}={self._component}"
-        leases = await self._client.list(coordination_pb2.Lease, NAMESPACE, label_selector=selector)
-        for lease in leases.items:
-            if self._client.clock.wall() - lease.spec.renew_time.ToSeconds() > _EXPIRE_SECONDS:
-                # Other processes of the component do the same.
-                with suppress(NotFoundError):
-                    await self._client.delete(coordination_pb2.Lease, lease.metadata.name, NAMESPACE)
+            await client.create(lease)
+        self._lease = lease

@@ -88,6 +88,7 @@ TRANSFER_LEADERSHIP = _rpc(cluster_pb2.TransferLeadershipRequest, cluster_pb2.Tr
 AUTHORIZE_KILL = _rpc(cluster_pb2.AuthorizeKillRequest, cluster_pb2.AuthorizeKillResponse)
 RENEW_CERTIFICATE = _rpc(cluster_pb2.RenewCertificateRequest, cluster_pb2.RenewCertificateResponse)
 CERTIFICATES = _rpc(cluster_pb2.CertificatesRequest, cluster_pb2.CertificatesResponse)
+KEEP_ALIVE = _rpc(cluster_pb2.KeepAliveRequest, cluster_pb2.KeepAliveResponse)
 ANNOUNCE_GATEWAY = _rpc(cluster_pb2.AnnounceGatewayRequest, cluster_pb2.AnnounceGatewayResponse)
 REVIEW_SELF = _rpc(cluster_pb2.ReviewSelfRequest, cluster_pb2.ReviewSelfResponse)
 BACKUP = _rpc(cluster_pb2.BackupRequest, cluster_pb2.BackupChunk)

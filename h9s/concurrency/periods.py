@@ -9,6 +9,9 @@ from __future__ import annotations
 import asyncio
 import math
 
+#: A timer may fire this much too early. The beat that it was set for then counts as past.
+_EARLY_SECONDS = 0.005
+
 
 async def sleep_until_next(period: float) -> None:
     """Sleep until the event loop's clock shows a multiple of `period`, for half a period at least."""
@@ -18,3 +21,9 @@ async def sleep_until_next(period: float) -> None:
 def until_next(period: float, *, now: float) -> float:
     """The seconds from `now` to the first multiple of `period` that is at least half a period away. Pure."""
     return period * (math.floor(now / period + 0.5) + 1) - now
+
+
+def until_beat(period: float, *, wall: float) -> float:
+    """The seconds until the wall clock shows a multiple of `period`, as it then does on all machines. That
+    is never noticeably more than a period, however the clock is set. Pure."""
+    return period - (wall + _EARLY_SECONDS) % period + _EARLY_SECONDS

@@ -39,6 +39,14 @@ class History:
         self.revision = record.revision
         self.size_bytes += size_of(record)
 
+    def extend_last(self, record: RevisionRecord) -> None:
+        """Add changes and an author to the latest revision, which nobody may have read yet."""
+        last = self._records.pop()
+        self.size_bytes -= size_of(last)
+        self.append(
+            last._replace(changes=last.changes + record.changes, author=f"{last.author}, {record.author}")
+        )
+
     def after(self, revision: int, *, limit: int = 0) -> list[RevisionRecord]:
         """The revisions above `revision`, ascending, at most `limit` (0: all). Errors as of `require`."""
         self.require(revision)

@@ -3,7 +3,7 @@ transaction.
 
 The transactions of an entry are applied one after the other. First all guards of a transaction are checked
 (etcd's compare). Then all its mutations get the same new revision. A transaction that changes nothing makes
-no revision.
+no revision. Renewals of Leases that follow each other in one entry share theirs.
 """
 
 from __future__ import annotations
@@ -24,6 +24,8 @@ from h9s.store.sorted_keys import Groups, SortedKeys
 
 #: The format of LogEntry. A replica must stop at a newer one, because it cannot know what it means.
 FORMAT_VERSION = 1
+#: The feature level from which `Transaction.shares_revision` acts.
+RENEWALS_LEVEL = 14
 
 _HEADER = struct.Struct("<QQ")
 #: Revision, length of the key, length of the value, whether it is a deletion.
@@ -44,6 +46,8 @@ class StateMachine:
         self.feature_level = 1
         #: The hash of all changes so far. Replicas with the same history have the same hash.
         self.history_hash = bytes(16)
+        #: While an entry is applied: the keys of its latest revision, if other transactions may share that.
+        self._shared_keys: set[str] | None = None
 
     @property
     def revision(self) -> int:
@@ -77,7 +81,7 @@ class StateMachine:
         """Apply an entry. Returns one outcome for each transaction, in order."""
         self.feature_level = max(self.feature_level, entry.feature_level)
         self._advance_clocks(entry.time_ms)
-        first_new = self.revision + 1
+        first_new, self._shared_keys = self.revision + 1, None
         editor = KeyspaceEditor(self._groups)
         outcomes = [self._apply_once(transaction, editor) for transaction in entry.transactions]
         if self.revision >= first_new:
@@ -176,7 +180,13 @@ class StateMachine:
         malformed = _malformed(mutations)
         if malformed is not None:
             return Outcome(self.revision, malformed)
-        revision = self.revision + 1
+        keys, joined = None, None
+        if transaction.shares_revision and self.feature_level >= RENEWALS_LEVEL:
+            keys = {mutation.key for mutation in mutations}
+            # A key must not have two values at one revision.
+            if self._shared_keys and keys.isdisjoint(self._shared_keys):
+                joined = self._shared_keys | keys
+        revision = self.revision if joined else self.revision + 1
         changes = []
         for mutation in mutations:
             change = self._mutate(mutation, revision, editor)
@@ -184,7 +194,9 @@ class StateMachine:
                 changes.append(change)
         if not changes:
             return Outcome(self.revision)
-        self.history.append(RevisionRecord(revision, self.time_ms, tuple(changes), transaction.author))
+        self._shared_keys = joined or keys
+        add = self.history.extend_last if joined else self.history.append
+        add(RevisionRecord(revision, self.time_ms, tuple(changes), transaction.author))
         return Outcome(revision)
 
     def _mutate(self, mutation: log_pb2.Mutation, revision: int, editor: KeyspaceEditor) -> Change | None:

@@ -21,6 +21,7 @@ from h9s.errors import (
     InvalidError,
     TimeoutExpiredError,
     UnavailableError,
+    UnsupportedError,
 )
 from h9s.testing.fake_servers import LATENCY, FakeServers
 from h9s.testing.fake_streams import (
@@ -108,6 +109,8 @@ class FakeApi(FakeServers):
             return api_pb2.HeartbeatResponse(grace_period_ms=5000, interval_ms=1000)
         if isinstance(request, cluster_pb2.ClusterStatusRequest):
             return cluster_pb2.ClusterStatusResponse(replica_id=server, leader_id=self.leader)
+        if isinstance(request, cluster_pb2.KeepAliveRequest):
+            raise UnsupportedError("this apiserver does not watch identity leases")
         raise InvalidError(f"{method.name} is not there")
 
     async def _wait_or_bookmark(self) -> None:

@@ -31,6 +31,8 @@ class MemoryStore:
     def __init__(self, *, clock: Clock, replica_id: str = "r1", api_address: str = "") -> None:
         self._clock = clock
         self._machine = StateMachine()
+        #: The feature level that entries record for the state machine.
+        self.logged_level = 1
         #: The revisions that are not in memory any more.
         self.archive: MemoryArchive | None = None
         self._change_waiters: list[asyncio.Future[None]] = []
@@ -143,6 +145,7 @@ class MemoryStore:
             time_ms=wall_ms(self._clock),
             transactions=transactions,
             compact_revision=compact_revision,
+            feature_level=self.logged_level,
         )
         outcomes = self._machine.apply(entry)
         waiters, self._change_waiters = self._change_waiters, []

@@ -111,8 +111,10 @@ class AddressLeases:
     ) -> list[Operation]:
         """Keep the addresses of this machine. Also take free ones, and give others up."""
         former = {self.former_holder(address) for address in take} - {""}
+        own = self._write(self._own, self._machine, wall=wall)
+        own.renewal = not take and not give_up
         return [
-            self._write(self._own, self._machine, wall=wall),
+            own,
             *(self._end(holder_lease(machine), wall=wall) for machine in sorted(former)),
             *(self._write(address_lease(address), self._machine, wall=wall) for address in sorted(take)),
             *(self._write(address_lease(address), "", wall=wall) for address in sorted(give_up)),

@@ -22,6 +22,7 @@ from h9s.client.operations import Operation
 from h9s.client.results import decode_object
 from h9s.client.retry import is_retriable
 from h9s.clock import Clock
+from h9s.concurrency.periods import until_beat
 from h9s.concurrency.time_limit import is_set_within
 from h9s.conventions.virtual_ips import VIRTUAL_IP_LABEL
 from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError
@@ -82,8 +83,8 @@ class VirtualAddresses:
         self._load_balancers = LoadBalancers(client, node_name=node_name, on_change=self._changed.set)
         #: The addresses that this machine holds, and how often it has renewed them.
         self._held: dict[str, int] = {}
-        #: When the last successful renewal began (monotonic).
-        self._renewed_at = 0.0
+        #: When the last successful renewal began, and when the next one is due (monotonic).
+        self._renewed_at = self._renew_at = 0.0
         #: Whether the interface is connected and, on a server, the apiserver works.
         self._is_healthy = True
         self._api_failures = 0
@@ -166,7 +167,7 @@ class VirtualAddresses:
             if operations := self._leases.stop(wall=self._clock.wall()):
                 await self._commit(operations)
             return self._pause(due)
-        if taken or given_up or now >= self._renewed_at + _RENEW_SECONDS:
+        if taken or given_up or now >= self._renew_at:
             await self._commit(self._leases.renew(wall=self._clock.wall(), take=taken, give_up=given_up))
             if taken:
                 await self._add(taken)
@@ -257,13 +258,15 @@ class VirtualAddresses:
     async def _commit(self, operations: Sequence[Operation]) -> None:
         """Write Leases. Raises TimeoutExpiredError when the addresses of this machine expire."""
         started = self._clock.monotonic()
+        # Renewals that reach the leader together cost it and all disks only one write.
+        pause = until_beat(_RENEW_SECONDS, wall=self._clock.wall())
         limit = self._renewed_at + HOLD_SECONDS - started if self._held else HOLD_SECONDS
         response = await self._client.commit(operations, timeout=max(limit, 0.0))
         now = self._clock.monotonic()
         for stored in response.objects:
             if stored.HasField("value"):
                 self._leases.observe(decode_object(coordination_pb2.Lease, stored), now=now)
-        self._renewed_at = started
+        self._renewed_at, self._renew_at = started, started + pause
 
     def _extend(self) -> None:
         """Extend the lifetimes in the kernel, and announce the addresses if that is due."""
@@ -304,7 +307,7 @@ class VirtualAddresses:
         now = self._clock.monotonic()
         times = [at for address, at in due.items() if address not in self._held]
         if self._held:
-            times.append(self._renewed_at + _RENEW_SECONDS)
+            times.append(self._renew_at)
         if not self._is_healthy:
             times.append(now + _RETRY_SECONDS)
         return max(min(times) - now, 0.0) if times else None

@@ -108,6 +108,14 @@ def is_through_gateway(caller: Identity) -> bool:
     return bool(caller.gateway) or caller.request is not None
 
 
+def authorize_keep_alive(caller: Identity) -> None:
+    """KeepAlive: for the administrators and components that could as well renew the Lease."""
+    permissions = permissions_of(caller)
+    may_renew = permissions is None or permissions.may_write(_LEASE_KIND, api_pb2.Operation.UPDATE)
+    if caller.role not in (ROLE_ADMIN, ROLE_COMPONENT) or not may_renew:
+        raise forbidden(caller, "keep identity leases alive")
+
+
 def authorize_announcement(caller: Identity) -> None:
     """AnnounceGateway: the announced address gets requests for the API."""
     if caller.role != ROLE_GATEWAY:

@@ -3,7 +3,7 @@
 `Committer` has its methods in the order in which a commit passes them:
 
 1. `submit` checks the request. A retry joins the first attempt if that is still in progress; other commits
-   are queued by priority.
+   are queued by priority. Renewals of Leases first wait a moment for each other.
 2. `_prepare` builds the transaction from the state that the leader has applied. Its guards hold everything
    that was read. If it needs webhooks or worker processes, `_make_calls` asks them first, outside all queues.
 3. `_propose` hands the transaction to the store, which replicates and applies it.
@@ -40,7 +40,7 @@ from h9s.apiserver.commit.builder import InThread, TransactionBuilder
 from h9s.apiserver.commit.context import Prepared, PreparedTransaction
 from h9s.apiserver.commit.deferred_calls import AnswerPendingError, DeferredCalls
 from h9s.apiserver.commit.extensions import Extensions
-from h9s.apiserver.commit.flow_control import FlowControl, priority_of
+from h9s.apiserver.commit.flow_control import FlowControl, Priority, priority_of
 from h9s.apiserver.commit.key_queues import KeyQueues
 from h9s.apiserver.commit.pending_commits import Committed, OnDone, PendingCommit, PendingCommits
 from h9s.apiserver.commit.retry_results import RetryResults
@@ -57,7 +57,7 @@ from h9s.errors import (
     TooLargeError,
     UnavailableError,
 )
-from h9s.pki import Identity
+from h9s.pki import ROLE_USER, Identity
 from h9s.store.model import FailureKind, Outcome
 from h9s.store.protocol import Leadership, Store
 
@@ -69,6 +69,8 @@ NONCE_BYTES = 16
 MAX_REQUEST_BYTES = MAX_TRANSACTION_BYTES + 64 * 1024
 #: A client whose attempt has timed out is back within this time, for the answers that were slow.
 _RETRY_SECONDS = 1.5
+#: How long the renewal of a Lease waits for others. Holders renew at the same moments by their wall clocks.
+_RENEWAL_SECONDS = 0.04
 #: No key has this revision, so a transaction with this guard does nothing. If its request id has an outcome
 #: already, the store returns that.
 _NEVER = log_pb2.Guard(key="", mod_revision=-1, client=False)
@@ -128,6 +130,7 @@ class Committer:
         self._flow_control = FlowControl(clock=clock)
         self._leadership = store.leadership()
         self._pending = PendingCommits(clock=clock)
+        self._renewals: list[PendingCommit] = []
         #: The event loop has only weak references to tasks.
         self._tasks: set[asyncio.Task[Any]] = set()
         store.on_leadership_change(self._set_leadership)
@@ -178,8 +181,19 @@ class Committer:
             # Nothing goes through the log that would show the state to be old.
             commit.is_confirmed_new = True
             self._continue_after(commit, self.store.read_barrier(timeout=timeout))
+        elif priority is Priority.LEASES and request.operations[0].renewal and caller.role != ROLE_USER:
+            commit.is_renewal = True
+            if not self._renewals:
+                asyncio.get_running_loop().call_later(_RENEWAL_SECONDS, self._queue_renewals)
+            self._renewals.append(commit)
         else:
             self._flow_control.run(priority, len(request.operations), partial(self._prepare, commit))
+
+    def _queue_renewals(self) -> None:
+        """Prepare them together, so that they share a log entry, its sync, and a revision."""
+        renewals, self._renewals = self._renewals, []
+        for commit in renewals:
+            self._flow_control.run(Priority.LEASES, 1, partial(self._prepare, commit))
 
     def _check(self, request: api_pb2.CommitRequest) -> H9sError | None:
         """What is wrong with the request, without looking at its operations."""
@@ -264,6 +278,8 @@ class Committer:
 
     def _propose(self, commit: PendingCommit, transaction: log_pb2.Transaction) -> None:
         transaction.author = commit.author
+        if commit.is_renewal:
+            transaction.shares_revision = True
         if commit.request.HasField("request_id"):
             transaction.request_id.CopyFrom(commit.request.request_id)
         try:

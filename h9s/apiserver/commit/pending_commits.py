@@ -66,6 +66,8 @@ class PendingCommit:
     #: The key whose queue this commit is the first of; "": none.
     queued_key: str = ""
     calls: DeferredCalls | None = None
+    #: Whether it renews a Lease, and may share its revision with other renewals.
+    is_renewal: bool = False
 
     def join(self, retry: api_pb2.CommitRequest, caller: Identity, deadline: float, on_done: OnDone) -> None:
         """Let a request with the same id wait for this commit, or refuse it if it is no retry."""

@@ -23,6 +23,7 @@ from h9s.apiserver.auth.authorization import (
     authorize_announcement,
     authorize_backup,
     authorize_join_tokens,
+    authorize_keep_alive,
     authorize_renewal,
     may_see_certificates,
 )
@@ -35,6 +36,7 @@ from h9s.apiserver.reads.watch_hub import WatchHub
 from h9s.apiserver.rpc.calls import Service, ServicerContext, grpc_method
 from h9s.apiserver.rpc.join import MAX_TTL_SECONDS, is_expired
 from h9s.apiserver.system_objects.gateway_monitor import GatewayMonitor
+from h9s.apiserver.system_objects.identity_leases import IdentityLeases
 from h9s.apiserver.system_objects.services import resolve
 from h9s.client.worker_token import JoinToken
 from h9s.clock import wall_ms
@@ -65,6 +67,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
     hub: WatchHub
     gateways: GatewayMonitor
     proxies: ProxyMonitor
+    identity_leases: IdentityLeases
     cluster_id: str
     identity: ServerIdentity
     #: The newest certificate of each caller, and when it was first used.
@@ -182,6 +185,14 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
         self.gateways.announce(address, int(port), stopping=request.stopping)
         self.proxies.note_other_proxies(request.proxied_namespaces)
         return cluster_pb2.AnnounceGatewayResponse()
+
+    @grpc_method
+    async def KeepAlive(
+        self, request: cluster_pb2.KeepAliveRequest, caller: Identity, _context: ServicerContext
+    ) -> cluster_pb2.KeepAliveResponse:
+        """The holder of an identity lease still runs. Leader only."""
+        authorize_keep_alive(caller)
+        return cluster_pb2.KeepAliveResponse(held=self.identity_leases.keep_alive(request.lease))
 
     @grpc_method
     async def ReviewSelf(

@@ -19,7 +19,8 @@ from h9s.api.kinds import ALL_KINDS_LEVEL
 #: that act, admission webhooks and policies, custom kinds. 6: sessions of the web page. 7: loaded
 #: images, volume snapshots, NFS volumes. 8: the transport and the trusted networks of pods.
 #: 9: replicated volumes. 10: backups to a target. 11: resized pods, certificate requests, OpenID Connect.
-#: 12: priorities of pods. 13: claims for the host folders of stacks. 14: the ClusterSettings.
+#: 12: priorities of pods. 13: claims for the host folders of stacks. 14: the ClusterSettings,
+#: renewals of Leases that share a revision or stay out of the log.
 #: A kind whose description names a higher level raises it.
 FEATURE_LEVEL = max(13, ALL_KINDS_LEVEL)
 #: From this level on, revisions have authors, and old revisions are in archives instead of in memory.

@@ -13,7 +13,7 @@ from h9s.errors import CompactedError, FutureRevisionError
 from h9s.store.model import FailureKind
 from h9s.store.requests import RequestTable
 from h9s.store.sorted_keys import SortedKeys
-from h9s.store.state_machine import StateMachine
+from h9s.store.state_machine import RENEWALS_LEVEL, StateMachine
 
 KEYS = [f"/core/Pod/{namespace}/{name}" for namespace in ("a", "b") for name in ("x", "y", "z")]
 
@@ -259,3 +259,36 @@ def test_the_later_pages_of_a_scan_do_not_sort_the_groups_of_the_earlier_ones(mo
         found += [kv.key for kv in page]
     assert found == sorted(keys)
     assert len(sorted_groups) < 300
+
+
+def sharing(name):
+    """A transaction for the key with this letter. A capital letter: it does not share its revision."""
+    return log_pb2.Transaction(
+        mutations=[put(f"/leases/{name.lower()}")], author=name, shares_revision=name.islower()
+    )
+
+
+@pytest.mark.parametrize(
+    ("level", "entries", "authors"),
+    [
+        (RENEWALS_LEVEL, ["abc"], ["a, b, c"]),
+        (RENEWALS_LEVEL, ["ab", "c"], ["a, b", "c"]),
+        (RENEWALS_LEVEL, ["aBcd"], ["a", "B", "c, d"]),
+        (RENEWALS_LEVEL, ["abab"], ["a, b", "a, b"]),
+        (RENEWALS_LEVEL - 1, ["ab"], ["a", "b"]),
+    ],
+)
+def test_only_neighbours_in_one_entry_with_different_keys_share_a_revision(level, entries, authors):
+    machine = StateMachine()
+    outcomes = [
+        outcome
+        for names in entries
+        for outcome in machine.apply(entry(*map(sharing, names), feature_level=level))
+    ]
+    records = machine.history.after(0)
+    assert [record.author for record in records] == authors
+    revisions = [record.revision for record in records for _ in record.changes]
+    assert [outcome.revision for outcome in outcomes] == revisions
+    assert [change.current.mod_revision for record in records for change in record.changes] == revisions
+    machine.history.release(machine.revision)
+    assert machine.history.size_bytes == 0

@@ -95,6 +95,7 @@ _FOR_FIXED_ROLES: dict[str, tuple[str, _Decision]] = {
         ("Heartbeat", "HeartbeatStream"),
         ("to be the node", partial(authorization.authorize_heartbeat, node_name=NODE)),
     ),
+    "KeepAlive": ("to be a component that may write Leases", authorization.authorize_keep_alive),
     "ReportHeartbeats": ("to be a replica", authorization.authorize_heartbeat_report),
     **dict.fromkeys(
         ("Report", "AwaitWithdrawal"), ("to be a node or a component", authorization.authorize_proxies)

@@ -74,7 +74,8 @@ class Query:
         return (
             (key.group, key.kind) not in self.skipped_kinds
             and self.namespace in ("", key.namespace)
-            and self.author in ("", author)
+            # A revision that renews several Leases names all their holders.
+            and self.author in ("", author, *author.split(", "))
         )
 
 
