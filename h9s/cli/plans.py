@@ -130,7 +130,7 @@ def _losses(plan: PlanResponse, *, any_node: bool) -> list[list[str]]:
 
 
 def _diff(step: Step) -> str:
-    from h9s.cli.commands.diff import unified_diff
+    from h9s.cli.printers.diffs import unified_diff
 
     name = object_name(step.message)
     if step.action is Action.PRUNE:

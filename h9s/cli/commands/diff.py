@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-import difflib
 from collections import Counter
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
 from h9s._pb import api_pb2, history_pb2
-from h9s._pb.extensions_pb2 import CustomObject
-from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.ownership import ApplyOptions
-from h9s.api.manifests import yaml_text
-from h9s.api.manifests.codec import to_dict
 from h9s.cli.errors import format_error
 from h9s.cli.history.changes import (
     changed_fields,
@@ -32,16 +27,14 @@ from h9s.cli.options import (
     pass_session,
     targets_argument,
 )
-from h9s.cli.printers.objects import as_shown, object_name
+from h9s.cli.printers.diffs import unified_diff
 from h9s.cli.resources.apply import apply_manifests
 from h9s.cli.resources.manifests import read_manifests
 from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.session import Session
 from h9s.client.operations import key_of
 from h9s.errors import ForbiddenError, H9sError, UsageError
-from h9s.presentation.field_changes import hide_secrets
 from h9s.presentation.history import FREQUENT_KINDS, NOW, parse_revision_or_time
-from h9s.syntax.names import LAST_APPLIED
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -49,8 +42,6 @@ if TYPE_CHECKING:
 
 #: Exit codes of `diff -f`.
 _DIFFERENT, _FAILED = 1, 2
-#: Metadata that every write changes, or that is random for a new object.
-_HIDDEN_METADATA = ("resourceVersion", "generation", "uid", "creationTimestamp")
 
 
 @command("diff")
@@ -173,34 +164,3 @@ def _summary(first: int, last: int, shown: Sequence[ObjectChange], hidden: int) 
     parts = [f"{count} {verb}" for verb, count in sorted(counts.items())] or ["nothing differs"]
     rest = f"; {hidden} more not shown (Leases and Events)" if hidden else ""
     return f"between revision {first} and {last}: {', '.join(parts)}{rest}"
-
-
-def unified_diff(before: ApiObject | None, after: ApiObject) -> str:
-    """Return the lines that differ, under the name of the object; "" if none do. For a Secret, show only
-    which values differ."""
-    old = {} if before is None else _shown(before)
-    new = _shown(after)
-    hide_secrets(old, new)
-    name = object_name(after)
-    lines = difflib.unified_diff(
-        _lines(old), _lines(new), fromfile=f"live/{name}", tofile=f"applied/{name}", n=3
-    )
-    return "".join(lines)
-
-
-def _shown(message: ApiObject) -> dict[str, Any]:
-    document = to_dict(as_shown(message))
-    if not isinstance(message, CustomObject):  # its manifest may set its status
-        document.pop("status", None)
-    metadata = document.get("metadata", {})
-    for field in _HIDDEN_METADATA:
-        metadata.pop(field, None)
-    annotations = metadata.get("annotations", {})
-    annotations.pop(LAST_APPLIED, None)
-    if not annotations:
-        metadata.pop("annotations", None)
-    return document
-
-
-def _lines(document: dict[str, Any]) -> list[str]:
-    return yaml_text.dump(document).splitlines(keepends=True) if document else []
