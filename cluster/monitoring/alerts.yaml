@@ -77,13 +77,13 @@ groups:
       summary: "{{ $labels.instance }} fails to connect: the {{ $labels.certificate_of }}'s certificate is refused"
 - name: h9s-backups
   rules:
-  # Server machines make two a day, unless `backups.everyHours` says otherwise.
+  # Server machines save two state snapshots a day, unless `stateSnapshots.everyHours` says otherwise.
   - alert: H9sBackupMissing
-    expr: time() - h9s_backup_last_success_timestamp_seconds > 86400
+    expr: time() - (h9s_state_snapshot_last_success_timestamp_seconds or h9s_backup_last_success_timestamp_seconds) > 86400
     for: 1h
     labels: {severity: warning}
     annotations:
-      summary: "{{ $labels.instance }} has made no backup for a day"
+      summary: "{{ $labels.instance }} has saved no state snapshot for a day"
       description: The log of its machine controller says why.
   # These need the states of objects: see --state-metrics of the controller manager.
   - alert: H9sBackupOverdue

@@ -69,6 +69,7 @@ class MachineConfiguration(_message.Message):
     BASE_PORT_FIELD_NUMBER: _builtins.int
     METRICS_HOST_FIELD_NUMBER: _builtins.int
     NETWORK_FIELD_NUMBER: _builtins.int
+    STATE_SNAPSHOTS_FIELD_NUMBER: _builtins.int
     BACKUPS_FIELD_NUMBER: _builtins.int
     LOG_LEVEL_FIELD_NUMBER: _builtins.int
     STATE_METRICS_FIELD_NUMBER: _builtins.int
@@ -178,8 +179,12 @@ class MachineConfiguration(_message.Message):
         """Of a new cluster."""
 
     @_builtins.property
-    def backups(self) -> Global___BackupConfiguration:
-        """The backups that a server makes by itself."""
+    def state_snapshots(self) -> Global___StateSnapshotConfiguration:
+        """The state snapshots that a server saves by itself. They have objects and keys, but no volumes."""
+
+    @_builtins.property
+    def backups(self) -> Global___StateSnapshotConfiguration:
+        """The former name of `stateSnapshots`, and the only one that earlier versions read."""
 
     @_builtins.property
     def devices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -212,7 +217,8 @@ class MachineConfiguration(_message.Message):
         base_port: _builtins.int | None = ...,
         metrics_host: _builtins.str | None = ...,
         network: _network_pb2.ClusterNetworkSpec | None = ...,
-        backups: Global___BackupConfiguration | None = ...,
+        state_snapshots: Global___StateSnapshotConfiguration | None = ...,
+        backups: Global___StateSnapshotConfiguration | None = ...,
         log_level: _builtins.str | None = ...,
         state_metrics: _builtins.str | None = ...,
         log_dir: _builtins.str | None = ...,
@@ -229,9 +235,9 @@ class MachineConfiguration(_message.Message):
         manage_firewall: _builtins.bool | None = ...,
         default_storage: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_default_storage", b"_default_storage", "_enforce_node_allocatable", b"_enforce_node_allocatable", "_eviction_hard", b"_eviction_hard", "_eviction_pressure_transition_period", b"_eviction_pressure_transition_period", "_external_address", b"_external_address", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_manage_firewall", b"_manage_firewall", "_max_header_size", b"_max_header_size", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_system_reserved", b"_system_reserved", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "default_storage", b"default_storage", "enforce_node_allocatable", b"enforce_node_allocatable", "eviction_hard", b"eviction_hard", "eviction_pressure_transition_period", b"eviction_pressure_transition_period", "external_address", b"external_address", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "log_dir", b"log_dir", "log_level", b"log_level", "manage_firewall", b"manage_firewall", "max_header_size", b"max_header_size", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_name", b"node_name", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "system_reserved", b"system_reserved", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_default_storage", b"_default_storage", "_enforce_node_allocatable", b"_enforce_node_allocatable", "_eviction_hard", b"_eviction_hard", "_eviction_pressure_transition_period", b"_eviction_pressure_transition_period", "_external_address", b"_external_address", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_manage_firewall", b"_manage_firewall", "_max_header_size", b"_max_header_size", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_system_reserved", b"_system_reserved", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "default_storage", b"default_storage", "enforce_node_allocatable", b"enforce_node_allocatable", "eviction_hard", b"eviction_hard", "eviction_pressure_transition_period", b"eviction_pressure_transition_period", "external_address", b"external_address", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "interface", b"interface", "log_dir", b"log_dir", "log_level", b"log_level", "manage_firewall", b"manage_firewall", "max_header_size", b"max_header_size", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_name", b"node_name", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "state_snapshots", b"state_snapshots", "system_reserved", b"system_reserved", "token_file", b"token_file", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_default_storage", b"_default_storage", "_enforce_node_allocatable", b"_enforce_node_allocatable", "_eviction_hard", b"_eviction_hard", "_eviction_pressure_transition_period", b"_eviction_pressure_transition_period", "_external_address", b"_external_address", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_manage_firewall", b"_manage_firewall", "_max_header_size", b"_max_header_size", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_system_reserved", b"_system_reserved", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "default_storage", b"default_storage", "devices", b"devices", "enforce_node_allocatable", b"enforce_node_allocatable", "eviction_hard", b"eviction_hard", "eviction_pressure_transition_period", b"eviction_pressure_transition_period", "external_address", b"external_address", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "ingress_classes", b"ingress_classes", "interface", b"interface", "join", b"join", "log_dir", b"log_dir", "log_level", b"log_level", "manage_firewall", b"manage_firewall", "max_header_size", b"max_header_size", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "system_reserved", b"system_reserved", "token_file", b"token_file", "trusted_proxies", b"trusted_proxies", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_access_log", b"_access_log", "_acme_ca_file", b"_acme_ca_file", "_acme_email", b"_acme_email", "_acme_server", b"_acme_server", "_address", b"_address", "_agent_token_file", b"_agent_token_file", "_base_port", b"_base_port", "_default_storage", b"_default_storage", "_enforce_node_allocatable", b"_enforce_node_allocatable", "_eviction_hard", b"_eviction_hard", "_eviction_pressure_transition_period", b"_eviction_pressure_transition_period", "_external_address", b"_external_address", "_gpus", b"_gpus", "_image_gc_high_threshold", b"_image_gc_high_threshold", "_image_gc_low_threshold", b"_image_gc_low_threshold", "_image_gc_scope", b"_image_gc_scope", "_ingress", b"_ingress", "_interface", b"_interface", "_log_dir", b"_log_dir", "_log_level", b"_log_level", "_manage_firewall", b"_manage_firewall", "_max_header_size", b"_max_header_size", "_metrics_host", b"_metrics_host", "_minimum_image_ttl_duration", b"_minimum_image_ttl_duration", "_node_name", b"_node_name", "_pod_network", b"_pod_network", "_runtime", b"_runtime", "_state_metrics", b"_state_metrics", "_system_reserved", b"_system_reserved", "_token_file", b"_token_file", "_vip", b"_vip", "_worker", b"_worker", "access_log", b"access_log", "acme_ca_file", b"acme_ca_file", "acme_email", b"acme_email", "acme_server", b"acme_server", "address", b"address", "agent_token_file", b"agent_token_file", "backups", b"backups", "base_port", b"base_port", "default_storage", b"default_storage", "devices", b"devices", "enforce_node_allocatable", b"enforce_node_allocatable", "eviction_hard", b"eviction_hard", "eviction_pressure_transition_period", b"eviction_pressure_transition_period", "external_address", b"external_address", "gpus", b"gpus", "image_gc_high_threshold", b"image_gc_high_threshold", "image_gc_low_threshold", b"image_gc_low_threshold", "image_gc_scope", b"image_gc_scope", "ingress", b"ingress", "ingress_classes", b"ingress_classes", "interface", b"interface", "join", b"join", "log_dir", b"log_dir", "log_level", b"log_level", "manage_firewall", b"manage_firewall", "max_header_size", b"max_header_size", "metrics_host", b"metrics_host", "minimum_image_ttl_duration", b"minimum_image_ttl_duration", "network", b"network", "node_labels", b"node_labels", "node_name", b"node_name", "node_taints", b"node_taints", "pod_network", b"pod_network", "runtime", b"runtime", "state_metrics", b"state_metrics", "state_snapshots", b"state_snapshots", "system_reserved", b"system_reserved", "token_file", b"token_file", "trusted_proxies", b"trusted_proxies", "vip", b"vip", "worker", b"worker"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__access_log: _TypeAlias = _typing.Literal["access_log"]  # noqa: Y015
     _WhichOneofArgType__access_log: _TypeAlias = _typing.Literal["_access_log", b"_access_log"]  # noqa: Y015
@@ -365,16 +371,16 @@ class MachineConfiguration(_message.Message):
 Global___MachineConfiguration: _TypeAlias = MachineConfiguration  # noqa: Y015
 
 @_typing.final
-class BackupConfiguration(_message.Message):
+class StateSnapshotConfiguration(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     EVERY_HOURS_FIELD_NUMBER: _builtins.int
     KEEP_FIELD_NUMBER: _builtins.int
     DIRECTORY_FIELD_NUMBER: _builtins.int
     every_hours: _builtins.int
-    """Default: 12; 0: no backups."""
+    """Default: 12; 0: no state snapshots."""
     keep: _builtins.int
-    """How many backups stay. Default: 5."""
+    """How many state snapshots stay. Default: 5."""
     directory: _builtins.str
     """Default: /var/lib/h9s/backups."""
     def __init__(
@@ -401,4 +407,4 @@ class BackupConfiguration(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__keep) -> _WhichOneofReturnType__keep | None: ...
 
-Global___BackupConfiguration: _TypeAlias = BackupConfiguration  # noqa: Y015
+Global___StateSnapshotConfiguration: _TypeAlias = StateSnapshotConfiguration  # noqa: Y015

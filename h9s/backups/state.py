@@ -1,7 +1,7 @@
 """The objects and keys of a backup: one snapshot in the repository "cluster", which is written last.
 
     backup.json       the ClusterBackup, which names the snapshots of all parts
-    cluster.tar.gz    cluster.backup as `howbectl cluster backup` writes it, and the files of the keys
+    cluster.tar.gz    cluster.backup, which is a state snapshot, and the files of the keys
 
 Compressed, the archive shares no data with earlier ones, so damage to one backup does not reach the next.
 """
@@ -26,11 +26,11 @@ from h9s.apiserver.secret_encryption import SecretEncryption, load_keys
 from h9s.apiserver.settings import Settings
 from h9s.client.client import Client
 from h9s.errors import DamagedError, RefusedError, UnsupportedError
-from h9s.files.backup_file import MAGIC, BackupReader, encode_frame
 from h9s.files.durable import write_private
+from h9s.files.state_snapshot import MAGIC, StateSnapshotReader, encode_frame
 from h9s.restic.process import in_memory
 from h9s.restic.repository import Repository, Snapshot
-from h9s.store import backup as backup_format
+from h9s.store import state_snapshot
 from h9s.store.keyspace import KeyspaceView
 
 DESCRIPTION, ARCHIVE = "backup.json", "cluster.tar.gz"
@@ -48,8 +48,8 @@ class SavedState:
     def __init__(self, files: Mapping[str, bytes]) -> None:
         """Checks the objects against their checksum. Raises DamagedError, UnsupportedError."""
         self.files = files
-        reader = BackupReader(io.BytesIO(files.get(OBJECTS, b"")), name=OBJECTS)
-        self.snapshot, self.summary = backup_format.decode(reader), reader.summary
+        reader = StateSnapshotReader(io.BytesIO(files.get(OBJECTS, b"")), name=OBJECTS)
+        self.snapshot, self.summary = state_snapshot.decode(reader), reader.summary
         with in_memory(files.get(SECRET_KEYS, b"")) as path:
             self.secret_keys = load_keys(Path(path)) if SECRET_KEYS in files else ()
         self._stored = KeyspaceView(self.snapshot.groups, revision=self.snapshot.revision)

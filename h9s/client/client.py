@@ -510,8 +510,8 @@ class Client:
         return await self._calls.call_leader(methods.CREATE_JOIN_TOKEN, request)
 
     async def backup(self, *, revision: int = 0, stale_ok: bool = False) -> AsyncGenerator[bytes, None]:
-        """The records of a backup (see `h9s.files.backup_file`), from any replica. Ends if the connection
-        breaks."""
+        """A state snapshot's records (see `h9s.files.state_snapshot`), from any replica. Ends if the
+        connection breaks."""
         request = cluster_pb2.BackupRequest(revision=revision, stale_ok=stale_ok)
         stream = self._transport.stream(await self._live_server(), methods.BACKUP, request)
         async with aclosing(stream):

@@ -1,1 +1,1 @@
-"""Files that several programs write: durable replacement, YAML settings, rotated logs, backups."""
+"""Files that several programs write: durable replacement, YAML settings, rotated logs, state snapshots."""

@@ -109,8 +109,8 @@ class Layout:
         return self.server / "notify"
 
     @property
-    def backups(self) -> Path:
-        """The default directory of backups."""
+    def state_snapshots(self) -> Path:
+        """The default directory of state snapshots."""
         return self.state / "backups"
 
     @property

@@ -47,8 +47,8 @@ EVICTION_FIELDS = (
 
 
 @dataclass(frozen=True)
-class BackupSettings:
-    """When backups are made, and how many stay. `every_hours` 0: none."""
+class StateSnapshotSettings:
+    """When state snapshots are made, and how many stay. `every_hours` 0: none."""
 
     every_hours: int = 12
     keep: int = 5
@@ -91,7 +91,7 @@ class MachineSettings:
     state_metrics: str = ""
     log_dir: str = ""
     network: network_pb2.ClusterNetworkSpec = field(default_factory=network_pb2.ClusterNetworkSpec)
-    backups: BackupSettings = BackupSettings()
+    state_snapshots: StateSnapshotSettings = StateSnapshotSettings()
     log_level: str = "info"
 
 
@@ -133,7 +133,6 @@ def load_settings(path: Path, options: machine_pb2.MachineConfiguration | None =
 def _settings(found: machine_pb2.MachineConfiguration, *, folder: Path) -> MachineSettings:
     default = MachineSettings(node_name=found.node_name or socket.gethostname().lower())
     ports = Ports(found.base_port or DEFAULT_BASE_PORT)
-    backups = BackupSettings()
     return MachineSettings(
         node_name=default.node_name,
         address=found.address,
@@ -165,15 +164,17 @@ def _settings(found: machine_pb2.MachineConfiguration, *, folder: Path) -> Machi
         state_metrics=found.state_metrics,
         log_dir=found.log_dir if found.log_dir == "none" else _path(folder, found.log_dir),
         network=found.network,
-        backups=BackupSettings(
-            every_hours=(
-                found.backups.every_hours if found.backups.HasField("every_hours") else backups.every_hours
-            ),
-            keep=found.backups.keep or backups.keep,
-            directory=Path(_path(folder, found.backups.directory)) if found.backups.directory else None,
-        ),
+        state_snapshots=_state_snapshots(found, folder),
         log_level=found.log_level or default.log_level,
     )
+
+
+def _state_snapshots(found: machine_pb2.MachineConfiguration, folder: Path) -> StateSnapshotSettings:
+    fields = (*found.backups.ListFields(), *found.state_snapshots.ListFields())
+    given = {each.name: value for each, value in fields}
+    if "directory" in given:
+        given["directory"] = Path(_path(folder, given["directory"]))
+    return StateSnapshotSettings(**given)
 
 
 def _requests(found: machine_pb2.MachineConfiguration) -> IngressSettings:
@@ -206,7 +207,7 @@ def _refuse(problems: list[str], prefix: str) -> None:
 
 
 def _problems(found: machine_pb2.MachineConfiguration) -> Iterator[str]:
-    for descriptor, value in [*found.ListFields(), *found.backups.ListFields()]:
+    for descriptor, value in found.ListFields():
         if value == "":
             yield f"{descriptor.json_name}: is empty"
     for name, choices in (
@@ -239,10 +240,24 @@ def _problems(found: machine_pb2.MachineConfiguration) -> Iterator[str]:
         yield error.message
     if found.HasField("base_port") and not 1024 <= found.base_port <= 65_000:
         yield f"basePort: expected a port from 1024 to 65000, found {found.base_port}"
-    if found.backups.every_hours < 0:
-        yield f"backups.everyHours: expected 0 or more, found {found.backups.every_hours}"
-    if found.backups.HasField("keep") and found.backups.keep < 1:
-        yield f"backups.keep: expected a positive number, found {found.backups.keep}"
+    yield from _state_snapshot_problems(found)
+
+
+def _state_snapshot_problems(found: machine_pb2.MachineConfiguration) -> Iterator[str]:
+    for name, given in (("stateSnapshots", found.state_snapshots), ("backups", found.backups)):
+        if given.every_hours < 0:
+            yield f"{name}.everyHours: expected 0 or more, found {given.every_hours}"
+        if given.HasField("keep") and given.keep < 1:
+            yield f"{name}.keep: expected a positive number, found {given.keep}"
+        if given.HasField("directory") and not given.directory:
+            yield f"{name}.directory: is empty"
+    former = dict(found.backups.ListFields())
+    for each, value in found.state_snapshots.ListFields():
+        if former.get(each, value) != value:
+            yield (
+                f"stateSnapshots.{each.json_name} is {value}, but backups.{each.json_name} is {former[each]}:"
+                " these are two names of one setting, so remove one of them"
+            )
 
 
 def _json(name: str) -> str:

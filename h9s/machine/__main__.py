@@ -23,12 +23,13 @@ _COMMANDS: dict[str, str] = {
     "component": "Kill, freeze or start single processes of the local cluster.",
     "status": "Describe this machine: what runs, and what the cluster says of it.",
     "doctor": "Find out what is wrong with this machine, and what to do.",
-    "backup": "Back up the cluster and its keys, or list this server's backups.",
+    "state-snapshot": "Save the cluster's objects and keys, without volumes.",
     "run-backups": "Run a further coordinator of backups; `h9s up` already has one.",
     "image": "Make a container image of the installed version.",
 }
 #: Only programs call these.
 _HIDDEN_COMMANDS = ("stop-pods", "check-files", "follow-upgrade-order", "restart-replica")
+_FORMER_NAMES = {"backup": "state-snapshot"}
 
 
 class _Commands(click.Group):
@@ -40,6 +41,7 @@ class _Commands(click.Group):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         del ctx
+        cmd_name = _FORMER_NAMES.get(cmd_name, cmd_name)
         if cmd_name not in (*_COMMANDS, *_HIDDEN_COMMANDS):
             return None
         module = importlib.import_module(f"h9s.machine.commands.{cmd_name.replace('-', '_')}")

@@ -99,7 +99,7 @@ class Store(Protocol):
         ...
 
     def capture(self) -> StateSnapshot:
-        """The whole state, for a backup."""
+        """The whole state, for a state snapshot."""
         ...
 
     def require_current(self) -> None:

@@ -122,7 +122,7 @@ OWN_FILE_HANDLING = {
     "raft/log/storage.py": "the journal, which is appended to",
     "kubelet/process/shim.py": "runs alone in a bare interpreter",
     "kubelet/images/store.py": "an archive's name is known only when it is whole",
-    "machine/backups/create.py": "others look for the unfinished file by its name",
+    "machine/state_snapshots/create.py": "others look for the unfinished file by its name",
     "cli/commands/user/files.py": "two files or none",
     "kubelet/replication/files.py": "preallocates, and writes in place so that a full disk stops nothing",
     "machine/checks/disks.py": "measures a sync",

@@ -44,6 +44,7 @@ workload's templates |
 | snapshot | the store's state at one log entry. A *volume snapshot* is the content of a claim at one \
 moment |
 | stack | the objects that one Compose project becomes |
+| state snapshot | a file with all objects of a cluster. Unlike a *backup*, it has no volumes |
 | target | a place outside the cluster that keeps backups. A backup's volumes and image archives are its \
 *parts* |
 | timeout | how long something is waited for |

@@ -106,10 +106,10 @@ _SNAPSHOTS = """\
   Sockets and SELinux labels are not.
 - If a node is lost while a restore swaps the contents, the volume has all of the old or all of the new one.
 - `howbectl undo` does not bring back a deleted snapshot.
-- When you restore a backup of the objects alone, snapshots that it does not know move to
-  `.snapshots/unknown`; `tar --test-label -f FILE` names one. A claim that was moved after the backup has its
+- When you restore a state snapshot, volume snapshots that it does not know move to
+  `.snapshots/unknown`; `tar --test-label -f FILE` names one. A claim that was moved in the meantime has its
   old volume again, now empty, and its data stays in `local-path` on the other node. Before you restore the
-  same backup a second time, copy `.snapshots` aside: a node that is away meanwhile can delete the snapshots
+  same file a second time, copy `.snapshots` aside: a node that is away meanwhile can delete the snapshots
   that were taken in between.
 """
 _FIREWALLS = """\

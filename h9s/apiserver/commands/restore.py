@@ -1,4 +1,4 @@
-"""`howbe-apiserver restore`: makes a new cluster's data of a backup."""
+"""`howbe-apiserver restore`: makes a new cluster's data of a state snapshot."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from h9s.apiserver.data import data_dir
 from h9s.apiserver.data.data_dir import DataIdentity
 from h9s.apiserver.settings import Settings
 from h9s.errors import usage_error_from_os
-from h9s.files.backup_file import BackupReader, BackupSummary
+from h9s.files.state_snapshot import StateSnapshotReader, StateSnapshotSummary
 from h9s.raft.snapshots.new_log import create_log
-from h9s.store.backup import decode
 from h9s.store.snapshot import StateSnapshot
+from h9s.store.state_snapshot import decode
 
 
 @click.command("restore")
@@ -23,14 +23,14 @@ from h9s.store.snapshot import StateSnapshot
 @CONFIG
 @report_errors
 def restore(file: Path, config_path: Path) -> None:
-    """Create the data directory of a new cluster's replica from the backup FILE.
+    """Create the data directory of a new cluster's replica from the state snapshot FILE.
 
     Run this instead of `init` for every replica of the new cluster, with the same FILE. The new cluster
     may have other addresses, and should have another cluster id.
     """
     settings = Settings.load(config_path)
     data_dir.require_empty(settings.data_dir)
-    snapshot, summary = read_backup(file)
+    snapshot, summary = read_state_snapshot(file)
     create_data(settings.data_dir, snapshot, cluster_id=settings.cluster_id, replica_id=settings.replica_id)
     click.echo(f"restored {described(summary)}")
     click.echo(
@@ -38,20 +38,22 @@ def restore(file: Path, config_path: Path) -> None:
         f"from revision {snapshot.revision} on"
     )
     if summary.has_keys:
-        click.echo("the keys in the backup were not restored: the replica uses those of its configuration")
+        click.echo(
+            "the keys in the state snapshot were not restored: the replica uses those of its configuration"
+        )
     if summary.header.cluster_id == settings.cluster_id:
         click.echo(
-            "warning: the cluster in the backup has the same id. If one of its replicas ever runs again, it "
-            "can join this cluster and mix the data of both. To prevent that, "
+            "warning: the cluster in the state snapshot has the same id. If one of its replicas ever runs "
+            "again, it can join this cluster and mix the data of both. To prevent that, "
             f"remove {settings.data_dir}, choose another clusterId, and restore again",
             err=True,
         )
 
 
-def read_backup(file: Path) -> tuple[StateSnapshot, BackupSummary]:
+def read_state_snapshot(file: Path) -> tuple[StateSnapshot, StateSnapshotSummary]:
     """The state with which the new cluster begins. Raises UsageError, DamagedError, UnsupportedError."""
     with usage_error_from_os(f"cannot read {file}"), file.open("rb") as opened:
-        reader = BackupReader(opened, name=str(file))
+        reader = StateSnapshotReader(opened, name=str(file))
         return decode(reader), reader.summary
 
 

@@ -1,4 +1,4 @@
-"""`howbe-apiserver verify`: reads all of a replica's data, or a backup, and says whether it is whole."""
+"""`howbe-apiserver verify`: checks a replica's data, or a state snapshot, for damage."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from h9s.apiserver.commands.options import report_errors
 from h9s.apiserver.data import data_dir
 from h9s.apiserver.settings import Settings
 from h9s.errors import DamagedError, UsageError, usage_error_from_os
-from h9s.files.backup_file import BackupReader, BackupSummary
+from h9s.files.state_snapshot import StateSnapshotReader, StateSnapshotSummary
 from h9s.raft.snapshots.inspection import DataReport, inspect
 
 
@@ -25,26 +25,28 @@ from h9s.raft.snapshots.inspection import DataReport, inspect
 @click.argument("file", required=False, type=click.Path(path_type=Path, dir_okay=False))
 @report_errors
 def verify(config_path: Path | None, file: Path | None) -> None:
-    """Check a replica's data (--config) or the backup FILE for damage. Changes nothing."""
+    """Check a replica's data (--config) or the state snapshot FILE for damage. Changes nothing."""
     if (config_path is None) == (file is None):
-        raise UsageError("say what to verify: --config FILE for a replica's data, or FILE for a backup")
+        raise UsageError(
+            "say what to verify: --config FILE for a replica's data, or FILE for a state snapshot"
+        )
     if config_path is not None:
         _verify_data(Settings.load(config_path), config_path)
     if file is not None:
         click.echo(f"{file} is whole: {described(read_summary(file))}")
 
 
-def read_summary(file: Path) -> BackupSummary:
-    """Read all of a backup. Raises UsageError, DamagedError, UnsupportedError."""
+def read_summary(file: Path) -> StateSnapshotSummary:
+    """Read all of a state snapshot. Raises UsageError, DamagedError, UnsupportedError."""
     with usage_error_from_os(f"cannot read {file}"), file.open("rb") as opened:
-        reader = BackupReader(opened, name=str(file))
+        reader = StateSnapshotReader(opened, name=str(file))
         for _ in reader:
             pass
         return reader.summary
 
 
-def described(summary: BackupSummary) -> str:
-    """What a backup holds, in half a sentence."""
+def described(summary: StateSnapshotSummary) -> str:
+    """What a state snapshot holds, in half a sentence."""
     header = summary.header
     made = datetime.datetime.fromtimestamp(header.made_at_ms / 1000, tz=datetime.UTC)
     keys = "and the cluster's keys, " if summary.has_keys else ""

@@ -1,4 +1,4 @@
-"""The Cluster service: status, backups, join tokens, certificates, gateways and access reviews."""
+"""The Cluster service: status, state snapshots, join tokens, certificates, gateways and access reviews."""
 
 from __future__ import annotations
 
@@ -43,11 +43,11 @@ from h9s.clock import wall_ms
 from h9s.config import is_address
 from h9s.conventions import generations
 from h9s.errors import InvalidError, NotFoundError, UnsupportedError
-from h9s.files.backup_file import FORMAT_VERSION
+from h9s.files.state_snapshot import FORMAT_VERSION
 from h9s.monitoring.certificates import CertificateInfo
 from h9s.pki import ROLE_NODE, ROLE_USER, Identity, renew_csr
-from h9s.store.backup import encode, state_at_revision, values_to_restore
 from h9s.store.protocol import Store
+from h9s.store.state_snapshot import encode, state_at_revision, values_to_restore
 
 logger = logging.getLogger(__name__)
 
@@ -106,7 +106,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
             made_at_ms=wall_ms(self.clock),
         )
         self.audit.record(caller, METHODS["Backup"].permission)
-        async for record in _backup_records(self.store, header, revision=request.revision):
+        async for record in _snapshot_records(self.store, header, revision=request.revision):
             await context.write(cluster_pb2.BackupChunk(record=record))
 
     @grpc_method
@@ -259,10 +259,10 @@ def _delete(name: str) -> api_pb2.Operation:
     return api_pb2.Operation(verb=api_pb2.Operation.DELETE, key=key)
 
 
-async def _backup_records(
+async def _snapshot_records(
     store: Store, header: backup_pb2.BackupHeader, *, revision: int
 ) -> AsyncIterator[bytes]:
-    """The records of a backup of the store at `revision` (0: the latest); the header gets what is missing.
+    """The records of a state snapshot at `revision` (0: the latest); the header gets what is missing.
 
     Raises CompactedError, HistoryNotHeldError, FutureRevisionError.
     """

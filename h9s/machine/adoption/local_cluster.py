@@ -38,9 +38,9 @@ from h9s.pki import Credential, read_pem
 from h9s.programs.processes import run_to_end
 from h9s.raft.snapshots.inspection import inspect
 from h9s.raft.snapshots.log_comparison import LogComparison, ReplicaLog
-from h9s.store.backup import with_revision_gap
 from h9s.store.clocks import Clocks
 from h9s.store.snapshot import StateSnapshot
+from h9s.store.state_snapshot import with_revision_gap
 
 _MIB = 1 << 20
 

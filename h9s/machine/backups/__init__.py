@@ -1,1 +1,1 @@
-"""Backups of a server machine: made on a schedule, with the cluster's keys, and restored as a new cluster."""
+"""Restores a whole cluster on this machine, from a backup or from a state snapshot."""

@@ -1,4 +1,4 @@
-"""Founds a new cluster on this machine from a backup, with the old state, keys and join tokens.
+"""Founds a new cluster on this machine from a state snapshot, with the old objects, keys and join tokens.
 
 The other machines then join it, as they joined the old one. It has an id of its own, so that replicas of the
 old cluster cannot take part.
@@ -11,7 +11,7 @@ import random
 from pathlib import Path
 
 from h9s._pb import backup_pb2
-from h9s.apiserver.commands.restore import read_backup
+from h9s.apiserver.commands.restore import read_state_snapshot
 from h9s.apiserver.commands.verify import described
 from h9s.apiserver.rpc.join_token_file import format_tokens
 from h9s.apiserver.secret_encryption import format_keys, load_keys
@@ -19,14 +19,14 @@ from h9s.client.join_tokens import JoinTokens, require_valid_pair
 from h9s.clock import Clock, wall_ms
 from h9s.conventions.generations import restored_id
 from h9s.errors import DamagedError, RefusedError, UsageError, usage_error_from_os
-from h9s.files.backup_file import read_keys
+from h9s.files.state_snapshot import read_keys
 from h9s.host.layout import Layout
 from h9s.host.settings import MachineSettings
-from h9s.machine.backups.keys import decrypt_keys
 from h9s.machine.identity import MachineIdentity
 from h9s.machine.joining.addresses import find_address
 from h9s.machine.joining.server_files import Cluster, ServerFiles, new_cluster_id, save_identity
 from h9s.machine.joining.tokens import with_random_ones
+from h9s.machine.state_snapshots.keys import decrypt_keys
 from h9s.pki import Credential, read_pem
 
 logger = logging.getLogger(__name__)
@@ -41,12 +41,12 @@ def restore(
     clock: Clock,
     rng: random.Random,
 ) -> MachineIdentity:
-    """Found a cluster from the backup `file`. Blocks: where an event loop runs, call it in a thread.
+    """Found a cluster from the state snapshot `file`. Blocks: in an event loop, call it in a thread.
 
-    `tokens.server`: the token that the old cluster had when the backup was made. The new one has it too.
+    `tokens.server`: the token that the old cluster had when the file was made. The new one has it too.
 
-    A backup of `howbectl cluster backup` has no keys: ca.crt, ca.key and secret-keys.yaml have to lie beside
-    it, and the new cluster gets `tokens`, and random ones for those that are empty.
+    A file of `howbectl cluster state-snapshot` has no keys: ca.crt, ca.key and secret-keys.yaml have to lie
+    beside it, and the new cluster gets `tokens`, and random ones for those that are empty.
 
     Raises RefusedError if this machine belongs to a cluster already, UnauthenticatedError for another token,
     UsageError, DamagedError, UnsupportedError. Nothing was changed then.
@@ -63,7 +63,7 @@ def restore(
             raise UsageError(f"the keys in {file} are encrypted: give the cluster's join token for servers")
         keys = decrypt_keys(encrypted, tokens.server, name=str(file))
         tokens = JoinTokens(server=tokens.server, worker=keys.worker_token)
-    state, summary = read_backup(file)
+    state, summary = read_state_snapshot(file)
     if encrypted is not None and keys.state_sha256 != summary.sha256:
         raise DamagedError(f"{file}: the keys belong to another state: the file was changed")
     cluster = Cluster(
@@ -83,8 +83,8 @@ def require_new(layout: Layout) -> None:
     identity = MachineIdentity.load(layout.identity)
     if identity is not None:
         raise RefusedError(
-            f"this machine is a {identity.role} already. Restore on another one, or copy the backup out of "
-            f"{layout.state}, run `h9s uninstall`, and restore here"
+            f"this machine is a {identity.role} already. Restore on another one, or copy the state snapshot "
+            f"out of {layout.state}, run `h9s uninstall`, and restore here"
         )
     if layout.server.exists():
         raise RefusedError(

@@ -60,8 +60,8 @@ from h9s.restic.process import require_program
 @click.option(
     "--restore",
     metavar="URL|FILE",
-    help="Found a new cluster from a backup target, with all volumes. Or from a FILE of `h9s backup`, which "
-    "needs the old cluster's token for servers.",
+    help="Found a new cluster from a backup target, with all volumes. Or from the FILE of a state "
+    "snapshot, which needs the old cluster's token for servers.",
 )
 @click.option("--backup", metavar="NAME", help="Which of the target's backups.  [default: the newest]")
 @click.option(

@@ -30,12 +30,15 @@ from h9s.programs.progress import Progress
     help="Leave the copies of replicated volumes, to join a restored cluster with them.",
 )
 def command(yes: bool, force: bool, allow_last_copy: bool, keep_copies: bool) -> None:
-    """Remove h9s from this machine, with its pods, volumes and backups, and a server from its cluster."""
+    """Remove h9s from this machine, with its pods, volumes and state snapshots.
+
+    A server also leaves its cluster.
+    """
     layout = Layout()
     identity = MachineIdentity.load(layout.identity)
     if not yes:
         volumes = "local volumes" if keep_copies else "volumes"
-        click.confirm(f"Remove h9s, and all pods, {volumes} and backups on this machine?", abort=True)
+        click.confirm(f"Remove h9s, and all pods, {volumes} and state snapshots on this machine?", abort=True)
     environment.load(layout.environment)
     installation = Installation()
     kept = adopted_paths(layout)

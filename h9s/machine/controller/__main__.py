@@ -17,7 +17,6 @@ from h9s.errors import H9sError
 from h9s.host.layout import HOWBELET, MACHINE_CONTROLLER, Layout
 from h9s.host.settings import MachineSettings, load_settings
 from h9s.ingress.acme.permission import allow_acme
-from h9s.machine.backups.schedule import ScheduledBackups
 from h9s.machine.controller.admin_config import AdminConfigUpdater
 from h9s.machine.controller.firewall_updater import FirewallUpdater
 from h9s.machine.controller.gateway_updater import GatewayUpdater
@@ -26,6 +25,7 @@ from h9s.machine.firewall.commands import installed_firewalls, this_machine
 from h9s.machine.gateway_files import GatewayFiles
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.joining.addresses import gateways_from_here
+from h9s.machine.state_snapshots.schedule import ScheduledStateSnapshots
 from h9s.machine.upgrade.order_watch import OrderWatch
 from h9s.monitoring.metrics import serve_metrics
 from h9s.programs.daemon import raise_file_limit, run_daemon
@@ -99,8 +99,10 @@ async def _serve(
             group.create_task(admin_config.run(), name="admin-config")
             updater = GatewayUpdater(client, GatewayFiles(settings, layout), address=address)
             group.create_task(updater.run(), name="gateway-files")
-            backups = ScheduledBackups(client, settings=settings.backups, layout=layout, clock=clock, rng=rng)
-            group.create_task(backups.run(), name="backups")
+            snapshots = ScheduledStateSnapshots(
+                client, settings=settings.state_snapshots, layout=layout, clock=clock, rng=rng
+            )
+            group.create_task(snapshots.run(), name="state snapshots")
             group.create_task(apply_once(client, settings.default_storage, layout), name="default-storage")
             if settings.acme.email:
                 group.create_task(allow_acme(client), name="acme")

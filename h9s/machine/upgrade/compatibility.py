@@ -78,6 +78,8 @@ def ask(program: Path, *, feature_level: int, claims: Sequence[str] = ()) -> Non
                 "convert each with `howbectl volume move CLAIM --class local-path`, or delete it. "
                 "`h9s doctor` lists copies without a claim"
             )
+        elif "stateSnapshots: unknown" in reason:
+            reason += ". Rename `stateSnapshots` to `backups`, which both versions read"
         raise RefusedError(f"that version cannot take over this machine; nothing was changed: {reason}")
 
 

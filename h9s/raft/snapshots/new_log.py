@@ -22,9 +22,9 @@ from h9s.raft.members.configuration import Configuration, Member, MemberIncarnat
 from h9s.raft.members.feature_levels import FEATURE_LEVEL
 from h9s.raft.snapshots.files import SnapshotFiles, SnapshotInfo
 from h9s.raft.snapshots.inspection import JOURNAL, SNAPSHOTS, DataReport
-from h9s.store.backup import with_revision_gap
 from h9s.store.keyspace import KeyspaceEditor, KeyspaceView
 from h9s.store.snapshot import StateSnapshot, encode
+from h9s.store.state_snapshot import with_revision_gap
 
 #: The first entry of a new cluster's log. An empty replica counts entry 1 as applied, so this has to be
 #: later: a replica that joins must see that it lacks the snapshot.
@@ -72,8 +72,8 @@ def create_recovered_log(
     """Fill the empty `folder` with the data of a cluster that has only `member`; returns its first revision.
 
     It begins with the state after the whole log in `report`. The revision jumps ahead as in a restored
-    cluster (see `h9s.store.backup`), because the lost replicas may have shown revisions that this one never
-    had. `former`: the members until now. Raises UsageError.
+    cluster (see `h9s.store.state_snapshot`), because the lost replicas may have shown revisions that this
+    one never had. `former`: the members until now. Raises UsageError.
     """
     term, index = report.last
     if not index:

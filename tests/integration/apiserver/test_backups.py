@@ -95,10 +95,12 @@ async def test_a_past_revision_can_be_backed_up_and_every_file_be_verified(clust
         revision = int((await client.create(lease("b"))).metadata.resource_version)
         await client.create(lease("c"))
         await client.delete(Lease, "a", "default")
-        code, output = await replicas.howbectl("cluster", "backup", file, "--revision", revision)
+        code, output = await replicas.howbectl("cluster", "state-snapshot", file, "--revision", revision)
         assert code == 0, output
         assert f"revision {revision}" in output
-        code, output = await replicas.howbectl("cluster", "backup", file, "--revision", revision + 1000)
+        code, output = await replicas.howbectl(
+            "cluster", "state-snapshot", file, "--revision", revision + 1000
+        )
         assert code == 1, output
         assert "revision" in output
     code, output = await run_command(howbe_apiserver, "verify", file)

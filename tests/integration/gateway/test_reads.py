@@ -15,7 +15,7 @@ from h9s.gateway.encoding import protobuf
 from h9s.gateway.negotiation import PROTOBUF
 from h9s.gateway.objects import cache, reads, watches
 from h9s.gateway.resources import RESOURCES
-from h9s.store.backup import with_revision_gap
+from h9s.store.state_snapshot import with_revision_gap
 from tests.integration.apiserver.serving import serving
 from tests.integration.gateway.objects import (
     MAPS,

@@ -17,13 +17,13 @@ from h9s.config import ClientConfig
 from h9s.errors import ForbiddenError, H9sError, RefusedError
 from h9s.host.layout import APISERVER, HOWBELET, MACHINE_CONTROLLER, SCHEDULER
 from h9s.kubelet.peers import peer_channel
-from h9s.machine.backups.create import create_backup
 from h9s.machine.backups.restore import restore
 from h9s.machine.checks.servers import client_configs
 from h9s.machine.commands.status import ask_cluster
 from h9s.machine.identity import MachineIdentity
 from h9s.machine.joining.worker import join_as_worker
 from h9s.machine.readiness import await_ready
+from h9s.machine.state_snapshots.create import create_state_snapshot
 from tests.integration.machine.machines import OUTSIDE, TOKENS, client_of, incarnations, set_up
 from tests.waiting import TIMEOUT_SECONDS, until
 
@@ -51,7 +51,7 @@ async def start(machines, *servers):
 
 async def back_up(server, file):
     async with client_of(server[1].admin_config) as client:
-        await create_backup(client.backup(), file, layout=server[1], rng=OUTSIDE["rng"])
+        await create_state_snapshot(client.backup(), file, layout=server[1], rng=OUTSIDE["rng"])
     return file
 
 

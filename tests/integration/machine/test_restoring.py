@@ -3,9 +3,9 @@
 import asyncio
 
 from h9s._pb import config_pb2
-from h9s.machine.backups.create import create_backup
 from h9s.machine.backups.restore import restore
 from h9s.machine.joining.tokens import JoinTokens
+from h9s.machine.state_snapshots.create import create_state_snapshot
 from tests.integration.machine.machines import OUTSIDE, TOKENS, client_of, incarnations, set_up
 
 
@@ -19,7 +19,7 @@ async def test_secrets_can_be_read_and_servers_join_as_before(machines, tmp_path
     file = tmp_path / "cluster.backup"
     async with client_of(layout.admin_config) as client:
         await client.create(secret)
-        await create_backup(client.backup(), file, layout=layout, rng=OUTSIDE["rng"])
+        await create_state_snapshot(client.backup(), file, layout=layout, rng=OUTSIDE["rng"])
     await machines.stop(layout)
 
     # Another machine, which has the first one's name and address.

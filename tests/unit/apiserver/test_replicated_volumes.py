@@ -26,7 +26,7 @@ from h9s.errors import ConflictError, ForbiddenError, RefusedError
 from h9s.pki import ROLE_NODE, Identity
 from h9s.raft.snapshots.inspection import inspect
 from h9s.raft.snapshots.new_log import create_log
-from h9s.store.backup import with_revision_gap
+from h9s.store.state_snapshot import with_revision_gap
 from tests.unit.apiserver.support import SEED, World, meta, node
 
 NOW = Timestamp(seconds=1)

@@ -47,7 +47,14 @@ async def upload(machine, folder, *, pod=None, meanwhile=lambda: None):
 
 
 async def test_no_folder_above_or_among_the_keys_is_taken(machine, tmp_path):
-    for folder in (tmp_path, machine.state, machine.pki, machine.backups, "/etc", "/etc/h9s/kubeconfig"):
+    for folder in (
+        tmp_path,
+        machine.state,
+        machine.pki,
+        machine.state_snapshots,
+        "/etc",
+        "/etc/h9s/kubeconfig",
+    ):
         with pytest.raises(RefusedError, match="has keys of the cluster"):
             await upload(machine, folder)
     for folder in (tmp_path / "photos", machine.data(HOWBELET) / "local-path/pvc-1"):

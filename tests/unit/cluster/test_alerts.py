@@ -23,7 +23,7 @@ def exposed():
     """Name -> labels of every series that some daemon has."""
     for daemon in DAEMONS:
         importlib.import_module(f"h9s.{daemon}.__main__")
-    importlib.import_module("h9s.machine.backups.schedule")
+    importlib.import_module("h9s.machine.state_snapshots.schedule")
     add_replicated_volume(states := Exposition(), ReplicatedVolume())
     target = BackupTarget()
     target.status.complete_due_time.seconds = target.status.proven_due_time.seconds = 1

@@ -1,6 +1,6 @@
 import pytest
 
-from h9s._pb.machine_pb2 import BackupConfiguration, MachineConfiguration
+from h9s._pb.machine_pb2 import MachineConfiguration, StateSnapshotConfiguration
 from h9s.errors import UsageError
 from h9s.host.settings import load_settings
 from h9s.machine.configuration_file import save_options, with_options
@@ -42,7 +42,7 @@ def test_a_list_is_replaced_as_a_whole_and_comments_after_it_stay():
 
 
 def test_several_settings_and_the_last_one():
-    after = added(COMMENTED, node_labels={"zone": "b"}, backups=BackupConfiguration(keep=3))
+    after = added(COMMENTED, node_labels={"zone": "b"}, backups=StateSnapshotConfiguration(keep=3))
     assert after.endswith("nodeLabels:\n  zone: b\nbackups:\n  keep: 3\n")
 
 

@@ -3,7 +3,7 @@ import pytest
 from h9s._pb.machine_pb2 import MachineConfiguration
 from h9s.errors import UsageError
 from h9s.host.layout import Ports
-from h9s.host.settings import load_settings
+from h9s.host.settings import StateSnapshotSettings, load_settings
 
 
 def load(tmp_path, text="", **options):
@@ -21,7 +21,7 @@ def test_every_setting_is_optional(tmp_path):
         assert settings.node_name
         assert settings.ports == Ports(7400)
         assert (settings.runtime, settings.pod_network, settings.worker) == ("docker", "cluster", True)
-        assert (settings.backups.every_hours, settings.backups.keep) == (12, 5)
+        assert (settings.state_snapshots.every_hours, settings.state_snapshots.keep) == (12, 5)
 
 
 def test_options_come_before_the_file(tmp_path):
@@ -29,7 +29,19 @@ def test_options_come_before_the_file(tmp_path):
     settings = load(tmp_path, text, join=["h3:9403"], base_port=9400)
     assert settings.join == ("h3:9403",)
     assert settings.vip == "10.0.0.1"
-    assert settings.backups.every_hours == 0
+    assert settings.state_snapshots.every_hours == 0
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "stateSnapshots: {keep: 3, directory: saved}",
+        "backups: {keep: 3, directory: saved}",
+        "stateSnapshots: {keep: 3}\nbackups: {keep: 3, directory: saved}",
+    ],
+)
+def test_state_snapshots_are_set_under_either_name(tmp_path, text):
+    assert load(tmp_path, text).state_snapshots == StateSnapshotSettings(12, 3, tmp_path / "saved")
 
 
 def test_paths_are_relative_to_the_file(tmp_path):
@@ -50,6 +62,9 @@ def test_paths_are_relative_to_the_file(tmp_path):
         ("network: {podCIDR: 10.244.0.0/33}", "network.podCIDR: '10.244.0.0/33' is not a range"),
         ("devices: [/dev/ttyUSB0]", "device '/dev/ttyUSB0': write NAME=PATH"),
         ("basePort: 80", "basePort: expected a port from 1024 to 65000, found 80"),
+        ("stateSnapshots: {everyHours: -1}", "stateSnapshots.everyHours: expected 0 or more, found -1"),
+        ("stateSnapshots: {directory: ''}", "stateSnapshots.directory: is empty"),
+        ("stateSnapshots: {everyHours: 6}\nbackups: {everyHours: 0}", "is 6, but backups.everyHours is 0"),
         ("backups: {keep: 0}", "backups.keep: expected a positive number, found 0"),
         ("nodeName: ''", "nodeName: is empty"),
         ("nodename: m1", "nodename: "),

@@ -76,8 +76,8 @@ Roles name these resources, which only h9s has, in the API group `h9s.io`.
 reads reach back 10 minutes at most |
 | `secrethistory` | `get` | past values of Secrets |
 | `clusterstatus` | `get` | `cluster status`; every user has it |
-| `backups`, `jointokens`, `upgrades` | `create` | making a backup, which has all objects; adding workers; \
-upgrading machines |
+| `backups`, `jointokens`, `upgrades` | `create` | saving a state snapshot, which has all objects; \
+adding workers; upgrading machines |
 | `backuptargets`, `clusterbackups`, `backuprestores` | all | `howbectl backup`. Who writes targets or \
 restores can get all data of the cluster |
 | `identityproviders` | `update` | `howbectl oidc`, beside the right to write its Secret. Whoever has it can \

@@ -1,4 +1,4 @@
-"""`howbectl cluster`: status, backup and certificate; `members.py` has the changes of members."""
+"""`howbectl cluster`: status, state-snapshot and certificate; `members.py` has the changes of members."""
 
 from __future__ import annotations
 
@@ -26,19 +26,18 @@ from h9s.cli.cluster_status import (
 )
 from h9s.cli.commands.cluster import members
 from h9s.cli.errors import CommandError
-from h9s.cli.options import group, output_option, pass_session
+from h9s.cli.options import command, group, output_option, pass_session
 from h9s.cli.printers.tables import align, printable
 from h9s.cli.session import Session
 from h9s.concurrency.time_limit import time_limit
 from h9s.conventions.gateways import API_NAMESPACE, API_SERVICE, gateways_in
 from h9s.errors import ForbiddenError, H9sError
-from h9s.files.backup_file import MAGIC, BackupCheck, BackupSummary, encode_frame
 from h9s.files.durable import replacing
+from h9s.files.state_snapshot import MAGIC, StateSnapshotCheck, StateSnapshotSummary, encode_frame
 from h9s.presentation import backup_status
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
-    from h9s.files.backup_file import BackupSummary
 
 
 #: How long one replica may take to answer, in seconds.
@@ -49,7 +48,7 @@ _COMPONENTS_TIMEOUT = 3.0
 
 @group("cluster")
 def cluster_command() -> None:
-    """Show and change the control plane's replicas, and back up what they hold."""
+    """Show and change the control plane's replicas, and save what they hold."""
 
 
 cluster_command.add(members.add_command)
@@ -134,28 +133,33 @@ def _renew_certificate(session: Session) -> None:
     click.echo(f"{path}: {renewed.holder} has a new certificate, which ends {renewed.expiry(session.now)}")
 
 
-@cluster_command.command("backup")
+@command("state-snapshot")
 @click.argument("file", type=click.Path(path_type=Path, dir_okay=False))
-@click.option("--revision", type=click.IntRange(min=1), help="Back up a past revision instead of the latest.")
+@click.option("--revision", type=click.IntRange(min=1), help="Save a past revision instead of the latest.")
 @click.option(
-    "--stale-ok", is_flag=True, help="Back up the data of one replica, even if no majority can confirm it."
+    "--stale-ok", is_flag=True, help="Save the data of one replica, even if no majority can confirm it."
 )
 @pass_session
-def _backup(session: Session, file: Path, revision: int | None, stale_ok: bool) -> None:
-    """Write the whole state of the cluster to FILE. The cluster keeps working.
+def _state_snapshot(session: Session, file: Path, revision: int | None, stale_ok: bool) -> None:
+    """Save a state snapshot to FILE: all objects, but no volumes or keys.
+
+    The cluster keeps working. To save volumes too, use `howbectl backup`.
 
     The file contains secrets. `howbe-apiserver restore` makes a new cluster from it.
     """
 
-    async def work(client: Client) -> BackupSummary:
+    async def work(client: Client) -> StateSnapshotSummary:
         async with aclosing(client.backup(revision=revision or 0, stale_ok=stale_ok)) as records:
-            return await write_backup(records, file)
+            return await write_state_snapshot(records, file)
 
     summary = session.run(work)
     click.echo(
         f"{file}: revision {summary.header.revision} of cluster {summary.header.cluster_id}, "
         f"{summary.objects} objects, {format_size(summary.size_bytes)}"
     )
+
+
+cluster_command.add(_state_snapshot, "backup")
 
 
 async def read_cluster_view(client: Client, servers: Sequence[str]) -> ClusterView:
@@ -215,13 +219,13 @@ async def _read_statuses(
     return dict(zip(servers, await asyncio.gather(*map(ask, servers)), strict=True))
 
 
-async def write_backup(records: AsyncIterator[bytes], path: Path) -> BackupSummary:
+async def write_state_snapshot(records: AsyncIterator[bytes], path: Path) -> StateSnapshotSummary:
     """Write the records to the file `path`, or replace it, safely even if the power fails.
 
     Raises what the records raise, DamagedError, and CommandError if the file cannot be written; `path` is
     then unchanged.
     """
-    check = BackupCheck("what the replica sent")
+    check = StateSnapshotCheck("what the replica sent")
     try:
         with replacing(path, sync="all", is_shared=True) as file:
             file.write(MAGIC)

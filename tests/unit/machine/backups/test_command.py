@@ -1,4 +1,4 @@
-"""`h9s backup` on machines that are servers, and on others."""
+"""`h9s state-snapshot` on machines that are servers, and on others."""
 
 from __future__ import annotations
 
@@ -7,38 +7,40 @@ from click.testing import CliRunner
 
 from h9s.errors import UsageError
 from h9s.host.layout import Layout
-from h9s.machine.backups.files import new_path
-from h9s.machine.commands import backup
+from h9s.machine.__main__ import cli
+from h9s.machine.commands import state_snapshot
 from h9s.machine.identity import MachineIdentity
+from h9s.machine.state_snapshots.files import new_path
 
 
 @pytest.fixture
 def layout(tmp_path, monkeypatch):
     layout = Layout(etc=tmp_path / "etc", state=tmp_path / "state", run=tmp_path / "run")
-    monkeypatch.setattr(backup, "Layout", lambda: layout)
+    monkeypatch.setattr(state_snapshot, "Layout", lambda: layout)
     return layout
 
 
-def run(*arguments):
-    result = CliRunner().invoke(backup.command, arguments)
+def run(*arguments, name="state-snapshot"):
+    result = CliRunner().invoke(cli, [name, *arguments])
     if isinstance(result.exception, UsageError):
         raise result.exception
     assert result.exit_code == 0, result.output
     return result.output
 
 
-def test_the_regular_backups_are_listed(layout):
+@pytest.mark.parametrize("name", ["state-snapshot", "backup"])
+def test_the_regular_snapshots_are_listed(layout, name):
     MachineIdentity(role="server", node_name="m1", cluster_id="c1").save(layout.identity)
-    assert "has no backups yet" in run("--list")
+    assert "has no state snapshots yet" in run("--list", name=name)
     for now in (0, 3600):
-        new_path(layout.backups, now=now).write_bytes(b"b" * 2048)
-    assert [line.split()[:3] for line in run("--list").splitlines()[1:]] == [
+        new_path(layout.state_snapshots, now=now).write_bytes(b"b" * 2048)
+    assert [line.split()[:3] for line in run("--list", name=name).splitlines()[1:]] == [
         ["1970-01-01", "01:00:00", "2KiB"],
         ["1970-01-01", "00:00:00", "2KiB"],
     ]
 
 
-def test_only_servers_have_backups(layout):
+def test_only_servers_have_state_snapshots(layout):
     with pytest.raises(UsageError, match="run this command on a server"):
         run()
     MachineIdentity(role="worker", node_name="m1", cluster_id="c1").save(layout.identity)

@@ -16,7 +16,7 @@ from h9s.apiserver.rpc.join_token_file import load_tokens
 from h9s.apiserver.secret_encryption import SecretEncryption, load_keys
 from h9s.clock import SystemClock
 from h9s.errors import DamagedError, RefusedError, UnauthenticatedError, UsageError
-from h9s.files.backup_file import MAGIC, encode_frame
+from h9s.files.state_snapshot import MAGIC, encode_frame
 from h9s.host.layout import Layout
 from h9s.host.settings import MachineSettings
 from h9s.machine.backups.restore import restore
@@ -115,6 +115,6 @@ def test_the_command_refuses_a_machine_of_a_cluster_at_once(tmp_path):
     request = StartRequest(SERVER, MachineConfiguration(), settings, layout, backup=FORMAT_1)
     assert request.load_identity() is None
     MachineIdentity(role=SERVER, node_name="m7", cluster_id="c1").save(layout.identity)
-    with pytest.raises(RefusedError, match="copy the backup out of"):
+    with pytest.raises(RefusedError, match="copy the state snapshot out of"):
         request.load_identity()
     assert StartRequest(SERVER, MachineConfiguration(), settings, layout).load_identity() is not None

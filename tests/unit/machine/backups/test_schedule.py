@@ -12,9 +12,10 @@ from typing import Any
 from h9s.clock import LoopClock
 from h9s.errors import UnavailableError
 from h9s.host.layout import Layout
-from h9s.host.settings import BackupSettings
-from h9s.machine.backups.files import list_backups, new_path, remove_abandoned, unfinished
-from h9s.machine.backups.schedule import ScheduledBackups
+from h9s.host.settings import StateSnapshotSettings
+from h9s.machine.state_snapshots.files import list_state_snapshots, new_path, remove_abandoned, unfinished
+from h9s.machine.state_snapshots.schedule import ScheduledStateSnapshots
+from h9s.monitoring.metrics import REGISTRY
 from h9s.testing.virtual_loop import run_virtual
 
 HOUR = 3600
@@ -35,9 +36,9 @@ def run_for(folder, hours, *, start=0.0, seed=1, failures=0, **settings):
                 raise UnavailableError("no leader")
             path.touch()
 
-        backups = ScheduledBackups(
+        backups = ScheduledStateSnapshots(
             NO_CLIENT,
-            settings=BackupSettings(directory=folder, **settings),
+            settings=StateSnapshotSettings(directory=folder, **settings),
             layout=Layout(),
             clock=clock,
             rng=random.Random(seed),
@@ -58,7 +59,9 @@ def test_two_a_day_and_the_last_five_stay(tmp_path):
     assert len(made) == 8
     assert made[0] < 600
     assert all(abs(later - earlier - 12 * HOUR) < 2 for earlier, later in pairwise(made))
-    assert [backup.made_at - EPOCH for backup in list_backups(tmp_path)] == [int(at) for at in made[-5:]]
+    assert [backup.made_at - EPOCH for backup in list_state_snapshots(tmp_path)] == [
+        int(at) for at in made[-5:]
+    ]
 
 
 def test_machines_that_start_together_do_not_back_up_together(tmp_path):
@@ -76,10 +79,10 @@ def test_a_restart_neither_skips_nor_repeats_a_backup(tmp_path):
 def test_a_failed_backup_is_tried_again_and_removes_nothing(tmp_path):
     for hours in range(5):
         new_path(tmp_path, now=EPOCH - (20 + hours) * HOUR).touch()
-    before = list_backups(tmp_path)
+    before = list_state_snapshots(tmp_path)
     made = run_for(tmp_path, 0.4, failures=9)
     assert len(made) > 1
-    assert list_backups(tmp_path) == before
+    assert list_state_snapshots(tmp_path) == before
 
 
 def test_backups_of_a_clock_that_was_ahead_neither_delay_nor_replace_new_ones(tmp_path):
@@ -87,7 +90,7 @@ def test_backups_of_a_clock_that_was_ahead_neither_delay_nor_replace_new_ones(tm
         new_path(tmp_path, now=EPOCH + year * 365 * 24 * HOUR).touch()
     made = run_for(tmp_path, 60)
     assert len(made) == 5
-    assert [backup.made_at - EPOCH for backup in list_backups(tmp_path)] == [int(at) for at in made]
+    assert [backup.made_at - EPOCH for backup in list_state_snapshots(tmp_path)] == [int(at) for at in made]
 
 
 def test_no_backups_if_none_are_wanted(tmp_path):
@@ -104,3 +107,10 @@ def test_other_files_stay_and_abandoned_ones_go(tmp_path):
     assert {path.name for path in tmp_path.iterdir()} == {"mine.backup", new.name}
     run_for(tmp_path, 100, keep=1)
     assert (tmp_path / "mine.backup").exists()
+
+
+def test_the_metric_also_has_its_former_name(tmp_path):
+    (made,) = run_for(tmp_path, 1)
+    for name in ("state_snapshot", "backup"):
+        metric = f"h9s_{name}_last_success_timestamp_seconds"
+        assert REGISTRY.get_sample_value(metric, {"directory": str(tmp_path)}) == EPOCH + int(made)

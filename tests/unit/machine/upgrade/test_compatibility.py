@@ -67,6 +67,7 @@ async def test_unknown_settings_are_refused(layout):
         ("exit 0", ""),
         ("echo 'error: too old' >&2; exit 1", "nothing was changed: too old"),
         ("exec /nowhere", "nothing was changed"),
+        ("echo 'stateSnapshots: unknown field' >&2; exit 1", "Rename `stateSnapshots` to `backups`"),
     ],
 )
 def test_the_other_version_is_asked(tmp_path, script, reason):

@@ -1,12 +1,12 @@
-"""A backup as a file: written by howbectl and `h9s`, read by `howbe-apiserver restore` and `verify`. No I/O
-but on files that are handed in.
+"""A state snapshot as a file: written by howbectl and `h9s`, read by `howbe-apiserver restore` and `verify`.
+No I/O but on files that are handed in.
 
 `H9SBACKUP1`, a newline, then records: length and CRC-32 (little-endian, 32 bits each), and a serialized
 BackupRecord. The first is the header; the last is the trailer, which counts and hashes what is before it,
 so that a file which was cut off, or put together from two, is noticed.
 
-A backup of a server machine has the cluster's keys before that: `H9SSERVER1`, a newline, and one record, a
-serialized EncryptedKeys (see `h9s.machine.backups.keys`).
+A snapshot of a server machine has the cluster's keys before that: `H9SSERVER1`, a newline, and one record, a
+serialized EncryptedKeys (see `h9s.machine.state_snapshots.keys`).
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ _FRAME = struct.Struct("<II")
 _MAX_RECORD_BYTES = 64 << 20
 
 
-class BackupSummary(NamedTuple):
-    """What a whole backup holds."""
+class StateSnapshotSummary(NamedTuple):
+    """What a whole snapshot holds."""
 
     header: backup_pb2.BackupHeader
     objects: int
@@ -45,8 +45,8 @@ class BackupSummary(NamedTuple):
     has_keys: bool = False
 
 
-class BackupCheck:
-    """Follows a backup record by record. Every method raises DamagedError where it is not whole,
+class StateSnapshotCheck:
+    """Follows a snapshot record by record. Every method raises DamagedError where it is not whole,
     UnsupportedError for a format of the future; `name` is what those call it."""
 
     def __init__(self, name: str) -> None:
@@ -77,11 +77,13 @@ class BackupCheck:
         self.size_bytes += _FRAME.size + len(data)
         return record
 
-    def finish(self) -> BackupSummary:
+    def finish(self) -> StateSnapshotSummary:
         """After the last record."""
         if self._header is None or not self._sha256:
             raise self._problem("it ends too early")
-        return BackupSummary(self._header, self._objects, self._requests, self.size_bytes, self._sha256)
+        return StateSnapshotSummary(
+            self._header, self._objects, self._requests, self.size_bytes, self._sha256
+        )
 
     def _take_header(self, header: backup_pb2.BackupHeader) -> None:
         if header.format_version != FORMAT_VERSION:
@@ -97,7 +99,7 @@ class BackupCheck:
         self._sha256 = trailer.sha256
 
     def _problem(self, what: str) -> DamagedError:
-        return DamagedError(f"{self._name} is not a whole backup: offset {self.size_bytes}: {what}")
+        return DamagedError(f"{self._name} is not a whole state snapshot: offset {self.size_bytes}: {what}")
 
 
 def encode_frame(record: bytes) -> bytes:
@@ -106,12 +108,12 @@ def encode_frame(record: bytes) -> bytes:
 
 
 def encode_keys(keys: backup_pb2.EncryptedKeys) -> bytes:
-    """What a backup with keys begins with; `MAGIC` and the records follow."""
+    """What a snapshot with keys begins with; `MAGIC` and the records follow."""
     return MAGIC_WITH_KEYS + encode_frame(keys.SerializeToString())
 
 
 def read_keys(file: IO[bytes], *, name: str) -> backup_pb2.EncryptedKeys | None:
-    """Read from the beginning of a backup up to its first record. Returns the keys, None if it has none.
+    """Read from the beginning of a snapshot up to its first record. Returns the keys, None if it has none.
 
     Raises DamagedError, UnsupportedError, OSError.
     """
@@ -119,7 +121,7 @@ def read_keys(file: IO[bytes], *, name: str) -> backup_pb2.EncryptedKeys | None:
     if magic == MAGIC:
         return None
     if magic != MAGIC_WITH_KEYS:
-        raise DamagedError(f"{name} is no backup of h9s")
+        raise DamagedError(f"{name} is no state snapshot of h9s")
     data = _read_frame(file, name=name, offset=len(magic))
     if data is None:
         raise DamagedError(f"{name} ends before the keys")
@@ -136,13 +138,13 @@ def read_keys(file: IO[bytes], *, name: str) -> backup_pb2.EncryptedKeys | None:
     return keys
 
 
-class BackupReader:
+class StateSnapshotReader:
     """A file's records, verified. Iterating raises DamagedError, UnsupportedError, OSError."""
 
     def __init__(self, file: IO[bytes], *, name: str) -> None:
         self._file = file
         self._name = name
-        self._check = BackupCheck(name)
+        self._check = StateSnapshotCheck(name)
         self._has_keys = False
 
     def __iter__(self) -> Iterator[backup_pb2.BackupRecord]:
@@ -156,7 +158,7 @@ class BackupReader:
         check.finish()
 
     @property
-    def summary(self) -> BackupSummary:
+    def summary(self) -> StateSnapshotSummary:
         """What was in it, once all was read."""
         return self._check.finish()._replace(has_keys=self._has_keys)
 

@@ -9,10 +9,10 @@ from hypothesis import strategies as st
 from h9s._pb import backup_pb2
 from h9s.api.revisions import REVISION_GAP
 from h9s.errors import CompactedError, DamagedError
-from h9s.store.backup import decode, encode, state_at_revision, values_to_restore
 from h9s.store.history_view import HistoryView
 from h9s.store.keyspace import KeyspaceView
 from h9s.store.state_machine import StateMachine
+from h9s.store.state_snapshot import decode, encode, state_at_revision, values_to_restore
 from tests.unit.store.histories import AppliedScript, histories
 from tests.unit.store.test_state_machine import KEYS, apply, put
 

@@ -1,4 +1,4 @@
-"""`h9s backup`: backs up the cluster with its keys, or lists this machine's backups."""
+"""`h9s state-snapshot`: saves the cluster's objects and keys, or lists this server's state snapshots."""
 
 from __future__ import annotations
 
@@ -15,19 +15,21 @@ from h9s.client.configuration import with_generation
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
-from h9s.files.backup_file import BackupSummary
+from h9s.files.state_snapshot import StateSnapshotSummary
 from h9s.host.layout import Layout
 from h9s.host.settings import load_settings
-from h9s.machine.backups.create import create_backup
-from h9s.machine.backups.files import list_backups, new_path
 from h9s.machine.identity import SERVER, MachineIdentity
+from h9s.machine.state_snapshots.create import create_state_snapshot
+from h9s.machine.state_snapshots.files import list_state_snapshots, new_path
 
 
-@click.command("backup")
+@click.command("state-snapshot")
 @click.argument("file", required=False, type=click.Path(path_type=Path, dir_okay=False))
-@click.option("--list", "lists", is_flag=True, help="List the backups on this machine instead.")
+@click.option("--list", "lists", is_flag=True, help="List the state snapshots on this machine instead.")
 def command(file: Path | None, lists: bool) -> None:
-    """Back up the cluster with its keys, to FILE or among this server's regular backups.
+    """Save the cluster's objects and keys, to FILE or among this server's regular state snapshots.
+
+    A state snapshot has no volumes; use `howbectl backup` for those. The former name `h9s backup` works too.
 
     `h9s server --restore FILE` makes a new cluster of it. That takes the cluster's join token for servers.
     """
@@ -37,16 +39,18 @@ def command(file: Path | None, lists: bool) -> None:
     except PermissionError as error:
         raise UsageError(f"only root may read {layout.state}: run this command as root") from error
     if identity is None or identity.role != SERVER:
-        raise UsageError("only servers have backups, and this machine is none: run this command on a server")
-    settings = load_settings(layout.configuration).backups
-    directory = settings.directory or layout.backups
+        raise UsageError(
+            "only servers have state snapshots, and this machine is none: run this command on a server"
+        )
+    settings = load_settings(layout.configuration).state_snapshots
+    directory = settings.directory or layout.state_snapshots
     if lists:
         if file is not None:
-            raise UsageError("--list takes no FILE: it lists the regular backups")
+            raise UsageError("--list takes no FILE: it lists the regular state snapshots")
         click.echo(_table(directory), nl=False)
         return
     path = file or new_path(directory, now=SystemClock().wall())
-    summary = asyncio.run(_back_up(path, layout))
+    summary = asyncio.run(_save(path, layout))
     click.echo(
         f"{path}: revision {summary.header.revision} of cluster {summary.header.cluster_id}, "
         f"{summary.objects} objects, {format_size(path.stat().st_size)}"
@@ -56,20 +60,24 @@ def command(file: Path | None, lists: bool) -> None:
     )
 
 
-async def _back_up(path: Path, layout: Layout) -> BackupSummary:
+async def _save(path: Path, layout: Layout) -> StateSnapshotSummary:
     rng = system_random()
     config = ClientConfig.load(layout.admin_config)
-    async with Client(with_generation(config), clock=SystemClock(), rng=rng, name="backup") as client:
-        return await create_backup(client.backup(), path, layout=layout, rng=rng)
+    async with Client(with_generation(config), clock=SystemClock(), rng=rng, name="state-snapshot") as client:
+        return await create_state_snapshot(client.backup(), path, layout=layout, rng=rng)
 
 
 def _table(directory: Path) -> str:
     rows = [
         (
-            datetime.fromtimestamp(backup.made_at, UTC).isoformat(" ").removesuffix("+00:00"),
-            format_size(backup.path.stat().st_size),
-            str(backup.path),
+            datetime.fromtimestamp(snapshot.made_at, UTC).isoformat(" ").removesuffix("+00:00"),
+            format_size(snapshot.path.stat().st_size),
+            str(snapshot.path),
         )
-        for backup in reversed(list_backups(directory))
+        for snapshot in reversed(list_state_snapshots(directory))
     ]
-    return align([("MADE (UTC)", "SIZE", "FILE"), *rows]) if rows else f"{directory} has no backups yet\n"
+    return (
+        align([("MADE (UTC)", "SIZE", "FILE"), *rows])
+        if rows
+        else f"{directory} has no state snapshots yet\n"
+    )

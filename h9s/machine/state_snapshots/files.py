@@ -1,4 +1,4 @@
-"""The files in the directory of backups: names that sort by time, and which of them stay."""
+"""The files in the directory of state snapshots: names that sort by time, and which of them stay."""
 
 from __future__ import annotations
 
@@ -9,43 +9,48 @@ from typing import NamedTuple
 
 from h9s.errors import usage_error_from_os
 
+#: The suffix stays, since users' scripts and earlier versions of h9s look for it.
 _NAME = "h9s-%Y-%m-%dT%H-%M-%SZ.backup"
-#: An unfinished backup that nobody has written to for so many seconds was left by a process that was killed.
+#: An unfinished file that nobody has written to for so many seconds was left by a process that was killed.
 _ABANDONED_SECONDS = 3600
 
 
-class BackupFile(NamedTuple):
-    """A backup in the directory. `made_at`: seconds since 1970, as its name says."""
+class StateSnapshotFile(NamedTuple):
+    """A snapshot in the directory. `made_at`: seconds since 1970, as its name says."""
 
     made_at: float
     path: Path
 
 
 def new_path(directory: Path, *, now: float) -> Path:
-    """The path of a backup that is made now. Creates the directory; raises UsageError."""
+    """The path of a snapshot that is made now. Creates the directory; raises UsageError."""
     with usage_error_from_os(f"cannot create {directory}"):
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
     return directory / datetime.fromtimestamp(now, UTC).strftime(_NAME)
 
 
 def unfinished(path: Path) -> Path:
-    """Where the backup `path` is written until it is whole."""
+    """Where the snapshot `path` is written until it is whole."""
     return path.with_name(f".{path.name}.unfinished")
 
 
-def list_backups(directory: Path) -> list[BackupFile]:
-    """The backups that have such a name, the oldest first. Raises UsageError."""
+def list_state_snapshots(directory: Path) -> list[StateSnapshotFile]:
+    """The snapshots that have such a name, the oldest first. Raises UsageError."""
     with usage_error_from_os(f"cannot read {directory}"):
         paths = list(directory.iterdir()) if directory.exists() else []
-    return sorted(BackupFile(made_at, path) for path in paths if (made_at := _made_at(path.name)) is not None)
+    return sorted(
+        StateSnapshotFile(made_at, path) for path in paths if (made_at := _made_at(path.name)) is not None
+    )
 
 
 def remove_old(directory: Path, *, keep: int, now: float) -> None:
-    """Remove all but the newest `keep` backups. Raises UsageError."""
+    """Remove all but the newest `keep` snapshots. Raises UsageError."""
     # Names later than now come from a clock that was wrong. Those go first: otherwise they would stay, and
-    # each new backup would go.
-    backups = sorted(list_backups(directory), key=lambda backup: (backup.made_at <= now, backup))
-    _remove([backup.path for backup in backups[:-keep]])
+    # each new snapshot would go.
+    snapshots = sorted(
+        list_state_snapshots(directory), key=lambda snapshot: (snapshot.made_at <= now, snapshot)
+    )
+    _remove([snapshot.path for snapshot in snapshots[:-keep]])
 
 
 def remove_abandoned(directory: Path, *, now: float) -> None:
@@ -58,13 +63,13 @@ def _is_abandoned(path: Path, now: float) -> bool:
     try:
         return now - path.stat().st_mtime > _ABANDONED_SECONDS
     except FileNotFoundError:
-        # `h9s backup` has just finished it.
+        # `h9s state-snapshot` has just finished it.
         return False
 
 
 def _remove(paths: Iterable[Path]) -> None:
     for path in paths:
-        with usage_error_from_os(f"cannot remove the old backup {path}"):
+        with usage_error_from_os(f"cannot remove the old state snapshot {path}"):
             path.unlink(missing_ok=True)
 
 

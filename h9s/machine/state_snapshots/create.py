@@ -1,4 +1,4 @@
-"""Writes a backup of the cluster with its keys to a file.
+"""Writes a state snapshot of the cluster with its keys to a file.
 
 The file gets its name when it is whole and on disk. The state passes through record by record, so its size
 does not matter. Whatever waits for the disk or computes for long runs in a thread: the caller's event loop
@@ -19,25 +19,31 @@ from h9s.apiserver.rpc.join_token_file import load_tokens
 from h9s.apiserver.secret_encryption import format_keys, load_keys
 from h9s.apiserver.settings import Settings
 from h9s.errors import DiskFullError, UsageError, usage_error_from_os
-from h9s.files.backup_file import MAGIC, BackupCheck, BackupSummary, encode_frame, encode_keys
 from h9s.files.durable import sync_paths
+from h9s.files.state_snapshot import (
+    MAGIC,
+    StateSnapshotCheck,
+    StateSnapshotSummary,
+    encode_frame,
+    encode_keys,
+)
 from h9s.host.layout import Layout
-from h9s.machine.backups.files import unfinished
-from h9s.machine.backups.keys import KeyEncryption
+from h9s.machine.state_snapshots.files import unfinished
+from h9s.machine.state_snapshots.keys import KeyEncryption
 from h9s.pki import read_pem
 from h9s.raft.log.disk_space import free_bytes_of
 
 _MIB = 1 << 20
 
 
-async def create_backup(
+async def create_state_snapshot(
     records: AsyncGenerator[bytes, None],
     path: Path,
     *,
     layout: Layout,
     rng: random.Random,
     free_bytes: Callable[[Path], int] = free_bytes_of,
-) -> BackupSummary:
+) -> StateSnapshotSummary:
     """Write this machine's keys and the records of `Client.backup` to `path`, or replace it.
 
     `rng`: the system's. Raises what the records raise, DamagedError, DiskFullError, and UsageError if a file
@@ -54,7 +60,7 @@ async def create_backup(
 
 
 class _Writer:
-    """Writes an unfinished backup. All methods block; OSErrors become UsageErrors."""
+    """Writes an unfinished snapshot. All methods block; OSErrors become UsageErrors."""
 
     def __init__(
         self, path: Path, *, layout: Layout, rng: random.Random, free_bytes: Callable[[Path], int]
@@ -73,7 +79,7 @@ class _Writer:
         self._free_bytes = free_bytes
         # With less than the reserve, the apiserver refuses writes. The cluster's own data grows meanwhile.
         self._reserve_bytes = 2 * settings.disk_reserve_bytes
-        self._check = BackupCheck("what the replica sent")
+        self._check = StateSnapshotCheck("what the replica sent")
         with self._explained():
             self._unfinished.unlink(missing_ok=True)
             self._unfinished.touch(mode=0o600, exist_ok=False)
@@ -94,7 +100,7 @@ class _Writer:
                 )
             self._file.write(encode_frame(record))
 
-    def finish(self) -> BackupSummary:
+    def finish(self) -> StateSnapshotSummary:
         """Give the whole file its name."""
         summary = self._check.finish()
         with self._explained():

@@ -1,8 +1,8 @@
-"""A backup of the state, and back. It has the keys and the remembered requests, but no history.
+"""Encodes and decodes a state snapshot. It has the keys and the remembered requests, but no history.
 
 A restored store continues at a revision that the old cluster cannot have reached (`REVISION_GAP` above the
-backup's), with all earlier history compacted. So a watcher of the old cluster is told to list again, instead
-of waiting for revisions that mean something else now.
+snapshot's), with all earlier history compacted. So a watcher of the old cluster is told to list again,
+instead of waiting for revisions that mean something else now.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def state_at_revision(
 
 
 def encode(snapshot: StateSnapshot, header: backup_pb2.BackupHeader) -> Iterator[bytes]:
-    """The records of a backup. Each is made without a noticeable pause."""
+    """The records of a snapshot. Each is made without a noticeable pause."""
     digest = hashlib.sha256()
     requests = len(snapshot.requests)
     trailer = backup_pb2.BackupTrailer(items=snapshot.objects, requests=requests)
@@ -81,7 +81,7 @@ def _records(snapshot: StateSnapshot, header: backup_pb2.BackupHeader) -> Iterat
 def decode(records: Iterable[backup_pb2.BackupRecord]) -> StateSnapshot:
     """The state with which a new cluster begins. The same records give the same state.
 
-    Raises DamagedError, InvalidError if the records are not a complete backup.
+    Raises DamagedError, InvalidError if the records are not a complete snapshot.
     """
     trailer = backup_pb2.BackupTrailer()
 
@@ -94,7 +94,7 @@ def decode(records: Iterable[backup_pb2.BackupRecord]) -> StateSnapshot:
 
     snapshot = decode_snapshot(parts())
     if not trailer.sha256:
-        raise DamagedError("the backup has no end")
+        raise DamagedError("the state snapshot has no end")
     begun = with_revision_gap(snapshot, seed=trailer.sha256)
     return begun._replace(feature_level=1, clocks=Clocks(snapshot.clocks.ids_ms))
 

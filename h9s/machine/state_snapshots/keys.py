@@ -1,10 +1,10 @@
-"""The cluster's keys in a backup: encrypted with a key that is derived from the join token for servers.
+"""The cluster's keys in a state snapshot: encrypted with a key derived from the join token for servers.
 
 Whoever has that token can get the keys by joining as a server too, so there is no further secret to keep.
 Format 1 of EncryptedKeys:
 
 - scrypt with N = 32768, r = 8, p = 3 makes 40 bytes of token and salt: a key, and the token's fingerprint.
-  People may choose the token, so guessing it from a backup has to be expensive.
+  People may choose the token, so guessing it from a snapshot has to be expensive.
 - AES-256-GCM encrypts the serialized ClusterKeys with that key.
 
 The state that follows in the file is not encrypted again. Its Secrets are encrypted already, with a key that
@@ -24,7 +24,7 @@ from google.protobuf.message import DecodeError
 
 from h9s._pb import backup_pb2
 from h9s.errors import DamagedError, UnauthenticatedError
-from h9s.files.backup_file import KEYS_FORMAT_VERSION
+from h9s.files.state_snapshot import KEYS_FORMAT_VERSION
 
 _SALT_BYTES = 16
 _KEY_BYTES = 32
@@ -33,7 +33,7 @@ _NONCE_BYTES = 12
 
 
 class KeyEncryption:
-    """Encrypts the keys of one backup."""
+    """Encrypts the keys of one snapshot."""
 
     def __init__(self, token: str, *, rng: random.Random) -> None:
         """Blocks for some 0.2 s. `rng` must be the system's."""
@@ -54,7 +54,7 @@ class KeyEncryption:
 
 
 def decrypt_keys(encrypted: backup_pb2.EncryptedKeys, token: str, *, name: str) -> backup_pb2.ClusterKeys:
-    """The keys of the backup `name`. Blocks for some 0.2 s.
+    """The keys of the snapshot `name`. Blocks for some 0.2 s.
 
     Raises UnauthenticatedError if they were encrypted with another token, DamagedError.
     """
@@ -62,13 +62,13 @@ def decrypt_keys(encrypted: backup_pb2.EncryptedKeys, token: str, *, name: str) 
     if not hmac.compare_digest(fingerprint, encrypted.token_fingerprint):
         raise UnauthenticatedError(
             f"the keys in {name} are encrypted with another token: give the join token for servers that the "
-            "cluster had when the backup was made, even if it was changed later"
+            "cluster had when the state snapshot was made, even if it was changed later"
         )
     try:
         plain = AESGCM(key).decrypt(encrypted.nonce, encrypted.ciphertext, None)
         return backup_pb2.ClusterKeys.FromString(plain)
     except (InvalidTag, ValueError, DecodeError) as error:
-        raise DamagedError(f"the keys in {name} are damaged: restore another backup") from error
+        raise DamagedError(f"the keys in {name} are damaged: restore another state snapshot") from error
 
 
 def _derive(token: str, salt: bytes) -> tuple[bytes, bytes]:

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from h9s._pb import backup_pb2
 from h9s.errors import DamagedError, UnsupportedError
-from h9s.files.backup_file import MAGIC, BackupReader, encode_frame, encode_keys, read_keys
+from h9s.files.state_snapshot import MAGIC, StateSnapshotReader, encode_frame, encode_keys, read_keys
 
 
 def records(*, items=3, format_version=1):
@@ -34,7 +34,7 @@ KEYS = backup_pb2.EncryptedKeys(format_version=1, salt=b"s" * 16, ciphertext=b"c
 
 
 def read(data):
-    reader = BackupReader(io.BytesIO(data), name="b.h9s")
+    reader = StateSnapshotReader(io.BytesIO(data), name="b.h9s")
     found = list(reader)
     return found, reader.summary
 
