@@ -27,7 +27,7 @@ from h9s._pb import machine_pb2 as h9s_dot_v1_dot_machine__pb2
 from h9s._pb import meta_pb2 as h9s_dot_v1_dot_meta__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dh9s/v1/cluster_settings.proto\x12\x06h9s.v1\x1a\x16h9s/v1/apiserver.proto\x1a\x14h9s/v1/machine.proto\x1a\x11h9s/v1/meta.proto\"\x91\x01\n\x0f\x43lusterSettings\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12)\n\x04spec\x18\x02 \x01(\x0b\x32\x1b.h9s.v1.ClusterSettingsSpec\x12-\n\x06status\x18\x03 \x01(\x0b\x32\x1d.h9s.v1.ClusterSettingsStatus\"H\n\x13\x43lusterSettingsSpec\x12\x31\n\x10machine_defaults\x18\x01 \x01(\x0b\x32\x17.h9s.v1.MachineDefaults\"\xdc\x01\n\x0fMachineDefaults\x12\x0b\n\x03vip\x18\x01 \x01(\t\x12\x0f\n\x07ingress\x18\x02 \x01(\x08\x12\x17\n\x0fingress_classes\x18\x03 \x03(\t\x12\x17\n\x0ftrusted_proxies\x18\x04 \x03(\t\x12\x17\n\x0fmax_header_size\x18\x05 \x01(\t\x12\x17\n\naccess_log\x18\x06 \x01(\x08H\x00\x88\x01\x01\x12\x12\n\nacme_email\x18\x07 \x01(\t\x12\x13\n\x0b\x61\x63me_server\x18\x08 \x01(\t\x12\x0f\n\x07\x61\x63me_ca\x18\t \x01(\tB\r\n\x0b_access_log\"i\n\x15\x43lusterSettingsStatus\x12&\n\x07servers\x18\x01 \x03(\x0b\x32\x15.h9s.v1.MachineReport\x12(\n\x0c\x66ormer_nodes\x18\x02 \x03(\x0b\x32\x12.h9s.v1.FormerNode\"\xbf\x01\n\rMachineReport\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\'\n\x06shared\x18\x02 \x01(\x0b\x32\x17.h9s.v1.MachineDefaults\x12\x0e\n\x06worker\x18\x03 \x01(\x08\x12\x34\n\x0fstate_snapshots\x18\x04 \x01(\x0b\x32\x1b.h9s.v1.BackupConfiguration\x12\x31\n\tapiserver\x18\x05 \x01(\x0b\x32\x1e.h9s.v1.ApiserverConfiguration\"y\n\nFormerNode\x12\x0c\n\x04name\x18\x01 \x01(\t\x12.\n\x06labels\x18\x02 \x03(\x0b\x32\x1e.h9s.v1.FormerNode.LabelsEntry\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dh9s/v1/cluster_settings.proto\x12\x06h9s.v1\x1a\x16h9s/v1/apiserver.proto\x1a\x14h9s/v1/machine.proto\x1a\x11h9s/v1/meta.proto\"\x91\x01\n\x0f\x43lusterSettings\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12)\n\x04spec\x18\x02 \x01(\x0b\x32\x1b.h9s.v1.ClusterSettingsSpec\x12-\n\x06status\x18\x03 \x01(\x0b\x32\x1d.h9s.v1.ClusterSettingsStatus\"H\n\x13\x43lusterSettingsSpec\x12\x31\n\x10machine_defaults\x18\x01 \x01(\x0b\x32\x17.h9s.v1.MachineDefaults\"\xdc\x01\n\x0fMachineDefaults\x12\x0b\n\x03vip\x18\x01 \x01(\t\x12\x0f\n\x07ingress\x18\x02 \x01(\x08\x12\x17\n\x0fingress_classes\x18\x03 \x03(\t\x12\x17\n\x0ftrusted_proxies\x18\x04 \x03(\t\x12\x17\n\x0fmax_header_size\x18\x05 \x01(\t\x12\x17\n\naccess_log\x18\x06 \x01(\x08H\x00\x88\x01\x01\x12\x12\n\nacme_email\x18\x07 \x01(\t\x12\x13\n\x0b\x61\x63me_server\x18\x08 \x01(\t\x12\x0f\n\x07\x61\x63me_ca\x18\t \x01(\tB\r\n\x0b_access_log\"i\n\x15\x43lusterSettingsStatus\x12&\n\x07servers\x18\x01 \x03(\x0b\x32\x15.h9s.v1.MachineReport\x12(\n\x0c\x66ormer_nodes\x18\x02 \x03(\x0b\x32\x12.h9s.v1.FormerNode\"\xc6\x01\n\rMachineReport\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\'\n\x06shared\x18\x02 \x01(\x0b\x32\x17.h9s.v1.MachineDefaults\x12\x0e\n\x06worker\x18\x03 \x01(\x08\x12;\n\x0fstate_snapshots\x18\x04 \x01(\x0b\x32\".h9s.v1.StateSnapshotConfiguration\x12\x31\n\tapiserver\x18\x05 \x01(\x0b\x32\x1e.h9s.v1.ApiserverConfiguration\"y\n\nFormerNode\x12\x0c\n\x04name\x18\x01 \x01(\t\x12.\n\x06labels\x18\x02 \x03(\x0b\x32\x1e.h9s.v1.FormerNode.LabelsEntry\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -45,9 +45,9 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CLUSTERSETTINGSSTATUS']._serialized_start=551
   _globals['_CLUSTERSETTINGSSTATUS']._serialized_end=656
   _globals['_MACHINEREPORT']._serialized_start=659
-  _globals['_MACHINEREPORT']._serialized_end=850
-  _globals['_FORMERNODE']._serialized_start=852
-  _globals['_FORMERNODE']._serialized_end=973
-  _globals['_FORMERNODE_LABELSENTRY']._serialized_start=928
-  _globals['_FORMERNODE_LABELSENTRY']._serialized_end=973
+  _globals['_MACHINEREPORT']._serialized_end=857
+  _globals['_FORMERNODE']._serialized_start=859
+  _globals['_FORMERNODE']._serialized_end=980
+  _globals['_FORMERNODE_LABELSENTRY']._serialized_start=935
+  _globals['_FORMERNODE_LABELSENTRY']._serialized_end=980
 # @@protoc_insertion_point(module_scope)

@@ -180,7 +180,7 @@ class MachineReport(_message.Message):
         """Its values of the settings that the cluster has defaults for, from config.yaml."""
 
     @_builtins.property
-    def state_snapshots(self) -> _machine_pb2.BackupConfiguration:
+    def state_snapshots(self) -> _machine_pb2.StateSnapshotConfiguration:
         """A server's schedule of state snapshots, from config.yaml."""
 
     @_builtins.property
@@ -193,7 +193,7 @@ class MachineReport(_message.Message):
         name: _builtins.str = ...,
         shared: Global___MachineDefaults | None = ...,
         worker: _builtins.bool = ...,
-        state_snapshots: _machine_pb2.BackupConfiguration | None = ...,
+        state_snapshots: _machine_pb2.StateSnapshotConfiguration | None = ...,
         apiserver: _apiserver_pb2.ApiserverConfiguration | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["apiserver", b"apiserver", "shared", b"shared", "state_snapshots", b"state_snapshots"]  # noqa: Y015
