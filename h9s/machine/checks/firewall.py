@@ -27,7 +27,6 @@ async def examine_firewalls(files: MachineFiles) -> list[tuple[str, str, tuple[V
             if not files.settings.manage_firewall:
                 summary = f"is on, and left to you; it has to allow {'; '.join(needs.describe())}"
             else:
-                needs = await firewall.narrow(needs)
                 findings = tuple(firewall_findings(firewall.name, await firewall.compare(needs)))
                 summary += "" if needs.is_complete else ", as far as the servers have answered"
         except H9sError as error:

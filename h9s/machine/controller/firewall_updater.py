@@ -80,7 +80,7 @@ class FirewallUpdater:
             problem = ""
             try:
                 async with exclusive(self._layout):
-                    for change in await firewall.apply(await firewall.narrow(needs)):
+                    for change in (await firewall.apply(needs)).changes:
                         logger.info("%s: %s", firewall.name, change)
             except FirewallError as error:
                 problem = error.message

@@ -95,8 +95,7 @@ async def open_firewalls(identity: MachineIdentity, settings: MachineSettings, l
         if settings.manage_firewall:
             try:
                 async with exclusive(layout):
-                    allowed = await firewall.narrow(needs)
-                    await firewall.apply(allowed)
+                    allowed = (await firewall.apply(needs)).allowed
                 headline = (
                     f"{firewall.name}: h9s has allowed this, and follows the members (`{firewall.listing}`):"
                 )

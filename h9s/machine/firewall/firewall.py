@@ -37,6 +37,14 @@ class Difference:
     overruled: tuple[str, ...] = ()
 
 
+@dataclass(frozen=True)
+class Applied:
+    """What h9s allows, given the administrator's own rules, and what it has changed for that."""
+
+    allowed: Needs
+    changes: tuple[str, ...] = ()
+
+
 class Firewall(Protocol):
     """A firewall that is installed. Its coroutines raise FirewallError."""
 
@@ -47,14 +55,15 @@ class Firewall(Protocol):
     def stamp(self) -> Hashable | None:
         """None while it is off; otherwise a value that changes with its saved rules. Starts no program."""
 
-    async def narrow(self, needs: Needs) -> Needs:
-        """The needs as far as the administrator's rules leave them to h9s: see `Needs.narrowed`."""
-
     async def compare(self, needs: Needs) -> Difference:
-        """Changes nothing."""
+        """Return what `apply` would change."""
 
-    async def apply(self, needs: Needs) -> list[str]:
-        """Make the rules of h9s what is needed, now and after a reboot. Returns what was changed."""
+    async def apply(self, needs: Needs) -> Applied:
+        """Make the rules of h9s what is needed, now and after a reboot.
+
+        One reading of the rules decides both what the administrator has restricted (`Needs.narrowed`) and
+        what is missing. With two, a rule that was deleted in between would come back, and then stay.
+        """
 
     async def withdraw(self) -> bool:
         """Remove all rules of h9s, also while it is off. Returns whether there were any."""

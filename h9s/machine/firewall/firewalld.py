@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Hashable, Iterator
 from pathlib import Path
 from typing import Any
 
-from h9s.machine.firewall.firewall import Difference, Run, change_times
+from h9s.machine.firewall.firewall import Applied, Difference, Run, change_times
 from h9s.machine.firewall.needs import Needs, Opening, PortRange, port_range
 
 _INPUT, _FORWARD = "h9s-input", "h9s-forward"
@@ -100,6 +100,16 @@ def limited_ports(zones: str) -> Iterator[PortRange]:
                 yield found["protocol"] or "tcp", port_range(_WEB_PORTS.get(found["ports"], found["ports"]))
 
 
+def _narrowed(policies: str, zones: str, needs: Needs) -> Needs:
+    """See `Needs.narrowed`. The listings are those of the saved policies and zones."""
+    saved = settings_in(policies).get(_INPUT, [])
+
+    def is_open(opening: Opening) -> bool:
+        return all(f"rich-rule={rule}" in saved for rule in rules_for(Needs((opening,)))[_INPUT])
+
+    return needs.narrowed(list(limited_ports(zones)), is_open=is_open)
+
+
 def _zones_of_devices(zones: str) -> dict[str, str]:
     return {
         each: zone for zone, settings in settings_in(zones).items() for each in settings if each in _DEVICES
@@ -131,8 +141,6 @@ class Firewalld:
         self._zones = etc / "zones"
         self._proc = proc
         self._process: Path | None = None
-        #: What `narrow` has listed, for the `apply` that follows it: each listing takes most of a second.
-        self._listed_zones: dict[tuple[str, ...], str] = {}
 
     def stamp(self) -> Hashable | None:
         """See `Firewall`."""
@@ -143,41 +151,29 @@ class Firewalld:
             return None
         return self._process, change_times([*self._files, *sorted(self._zones.glob("*.xml"))])
 
-    async def narrow(self, needs: Needs) -> Needs:
-        """See `Firewall`."""
-        zones = self._listed_zones[_PERMANENT] = await self._run([*_PERMANENT, "--list-all-zones"])
-        limited = list(limited_ports(zones))
-        if not limited:
-            return needs
-        saved = settings_in(await self._run([*_PERMANENT, "--list-all-policies"])).get(_INPUT, [])
-
-        def is_open(opening: Opening) -> bool:
-            return all(f"rich-rule={rule}" in saved for rule in rules_for(Needs((opening,)))[_INPUT])
-
-        return needs.narrowed(limited, is_open=is_open)
-
     async def compare(self, needs: Needs) -> Difference:
         """See `Firewall`."""
-        changes = list(_rule_changes(await self._run([*_RUNTIME, "--list-all-policies"]), needs))
+        running, saved, zones = await self._read()
+        changes = list(_rule_changes(running, _narrowed(saved, zones, needs)))
         devices = await self._unnamed_devices(_RUNTIME, needs)
         return Difference(
             missing=(*(rule for _, missing, _ in changes for rule in missing), *devices),
             surplus=tuple(rule for _, _, surplus in changes for rule in surplus),
         )
 
-    async def apply(self, needs: Needs) -> list[str]:
+    async def apply(self, needs: Needs) -> Applied:
         """See `Firewall`."""
-        saved, named, running = await _together(
-            self._save_rules(needs), self._name_devices(needs), self._run([*_RUNTIME, "--list-all-policies"])
-        )
-        done = saved + named
+        running, saved, zones = await self._read()
+        needs = _narrowed(saved, zones, needs)
+        done, named = await _together(self._save_rules(saved, needs), self._name_devices(zones, needs))
+        done += named
         if _EGRESS_ZONES.keys() <= settings_in(running).keys():
             done += await self._set_rules(_RUNTIME, running, needs)
         else:
             # Nothing else makes a new policy act.
             await self._reload()
             done.append("reload")
-        return list(dict.fromkeys(done))
+        return Applied(needs, tuple(dict.fromkeys(done)))
 
     async def withdraw(self) -> bool:
         """See `Firewall`."""
@@ -198,27 +194,38 @@ class Firewalld:
             return True
         return bool(saved)
 
-    async def _save_rules(self, needs: Needs) -> list[str]:
+    async def _read(self) -> tuple[str, str, str]:
+        """List the running policies, the saved policies and the saved zones.
+
+        No command lists all three. To restrict a port, an administrator adds a rule to a zone, removes ours
+        from the policy, and reloads. Reading in the opposite order never shows a step without those before.
+        """
+        return (
+            await self._run([*_RUNTIME, "--list-all-policies"]),
+            await self._run([*_PERMANENT, "--list-all-policies"]),
+            await self._run([*_PERMANENT, "--list-all-zones"]),
+        )
+
+    async def _save_rules(self, saved: str, needs: Needs) -> list[str]:
         done = []
-        saved = await self._run([*_PERMANENT, "--list-all-policies"])
         for policy in sorted(_EGRESS_ZONES.keys() - settings_in(saved).keys()):
             await self._create(policy)
             done.append(f"new policy {policy}")
         return done + await self._set_rules(_PERMANENT, saved, needs)
 
-    async def _name_devices(self, needs: Needs) -> list[str]:
+    async def _name_devices(self, saved_zones: str, needs: Needs) -> list[str]:
         done = []
-        for command in (_PERMANENT, _RUNTIME):
-            if devices := await self._unnamed_devices(command, needs):
+        for command, zones in ((_PERMANENT, saved_zones), (_RUNTIME, "")):
+            if devices := await self._unnamed_devices(command, needs, zones):
                 await self._run([*command, *(f"--add-{each}" for each in devices)])
                 done.append(f"add {', '.join(devices)} to the default zone")
         return done
 
-    async def _unnamed_devices(self, command: tuple[str, ...], needs: Needs) -> list[str]:
-        """The administrator may move them to another zone."""
+    async def _unnamed_devices(self, command: tuple[str, ...], needs: Needs, zones: str = "") -> list[str]:
+        """The administrator may move them to another zone. Lists the zones unless they are given."""
         if not needs.forwarded:
             return []
-        zones = self._listed_zones.pop(command, "") or await self._run([*command, "--list-all-zones"])
+        zones = zones or await self._run([*command, "--list-all-zones"])
         named = _zones_of_devices(zones)
         return [each for each in _DEVICES if each not in named]
 

@@ -10,7 +10,7 @@ import re
 from collections.abc import Hashable, Iterator
 from pathlib import Path
 
-from h9s.machine.firewall.firewall import Difference, Run, change_times
+from h9s.machine.firewall.firewall import Applied, Difference, Run, change_times
 from h9s.machine.firewall.needs import Needs, Opening, PortRange, port_range
 
 _COMMENT = "h9s"
@@ -92,23 +92,30 @@ class Ufw:
         rules = (self._etc / "user.rules", self._etc / "user6.rules")
         return change_times(rules) if _ENABLED.search(settings) else None
 
-    async def narrow(self, needs: Needs) -> Needs:
-        """See `Firewall`."""
-        return narrowed(await self._run(["ufw", "show", "added"]), needs)
-
     async def compare(self, needs: Needs) -> Difference:
         """See `Firewall`."""
-        return difference(await self._run(["ufw", "show", "added"]), needs)
+        added = await self._read()
+        return difference(added, narrowed(added, needs))
 
-    async def apply(self, needs: Needs) -> list[str]:
+    async def apply(self, needs: Needs) -> Applied:
         """See `Firewall`."""
-        found = await self.compare(needs)
+        added = await self._read()
+        needs = narrowed(added, needs)
+        found = difference(added, needs)
         deletions = [rule.replace("allow", "delete allow", 1) for rule in found.surplus]
         for command in (*found.missing, *deletions):
             # With the comment, ufw deletes only a rule that still has it.
             await self._run(["ufw", *command.split(), "comment", _COMMENT])
-        return [*found.missing, *deletions]
+        return Applied(needs, (*found.missing, *deletions))
 
     async def withdraw(self) -> bool:
         """See `Firewall`."""
-        return bool(await self.apply(Needs()))
+        return bool((await self.apply(Needs())).changes)
+
+    async def _read(self) -> str:
+        """List the rules, and again if their files changed meanwhile, since ufw overwrites them in place."""
+        while True:
+            before = self.stamp()
+            added = await self._run(["ufw", "show", "added"])
+            if self.stamp() == before:
+                return added

@@ -137,7 +137,7 @@ async def test_nor_one_that_firewalld_does(zone: str, policies: str, is_public: 
         "--permanent --list-all-zones": [f"work\n{zone}"],
         "--permanent --list-all-policies": [policies],
     }
-    needs = await Firewalld(Commands(listings)).narrow(replace(NEEDS, members=("192.0.2.2",)))
+    needs = (await Firewalld(Commands(listings)).apply(replace(NEEDS, members=("192.0.2.2",)))).allowed
     assert needs.openings[0].sources == (None if is_public else ("192.0.2.2",))
 
 
@@ -155,6 +155,18 @@ def test_ufw_is_on_by_its_settings(tmp_path: Path) -> None:
     before = firewall.stamp()
     (tmp_path / "user.rules").touch()
     assert firewall.stamp() not in (None, before)
+
+
+async def test_ufw_is_asked_again_if_its_rules_were_being_written(tmp_path: Path) -> None:
+    (tmp_path / "ufw.conf").write_text("ENABLED=yes\n")
+
+    async def run(words: Sequence[str]) -> str:
+        if (tmp_path / "user.rules").exists():
+            return ADDED
+        (tmp_path / "user.rules").touch()
+        return ""
+
+    assert await ufw.Ufw(run, etc=tmp_path).compare(NEEDS) == ufw.difference(ADDED, NEEDS)
 
 
 def test_doctor_names_missing_rules_and_those_that_overrule() -> None:
@@ -182,14 +194,19 @@ async def test_the_saved_zones_are_listed_once_for_each_update() -> None:
     run = Commands({**policies, "--list-all-zones": [ZONE], "--permanent --list-all-zones": saved})
     firewall = Firewalld(run)
     for is_mended in (False, True):
-        await firewall.apply(await firewall.narrow(NEEDS))
+        await firewall.apply(NEEDS)
         assert ("--permanent --add-interface=h9w-+" in run.changes) == is_mended
 
 
 async def test_the_reload_for_new_policies_keeps_what_was_not_permanent() -> None:
     zones = [*2 * [ZONE.format(services="ssh", ports="2222/tcp")], ZONE.format(services="http ssh", ports="")]
     run = Commands(
-        {"--list-all-policies": [""], "--permanent --list-all-policies": [""], "--list-all-zones": zones}
+        {
+            "--list-all-policies": [""],
+            "--permanent --list-all-policies": [""],
+            "--list-all-zones": zones,
+            "--permanent --list-all-zones": [""],
+        }
     )
     await Firewalld(run).apply(NEEDS)
     assert [each.split()[-1] for each in run.changes[:2]] == ["--name=h9s-forward", "--name=h9s-input"]
