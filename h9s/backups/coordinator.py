@@ -7,7 +7,7 @@ import hashlib
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
 from h9s._pb.core_pb2 import Namespace, Node, Pod
@@ -16,19 +16,20 @@ from h9s.api import backups, pods, storage
 from h9s.api.backups import LEASE
 from h9s.api.revisions import REVISION_GAP
 from h9s.backups import records
-from h9s.backups.keeper import Keeper
-from h9s.backups.restore import Restoration
-from h9s.backups.target import Target
 from h9s.backups.tasks import Tasks
 from h9s.client import operations
 from h9s.client.client import Client
 from h9s.client.election import LeaderElection, LeaseTimings
 from h9s.client.events import EventRecorder
 from h9s.client.informer import Informer, follow_new_kind
+from h9s.concurrency.imports import load_modules
 from h9s.concurrency.time_limit import is_set_within
 from h9s.conventions.heartbeats import give_up_time
 from h9s.conventions.last_copies import ready_names
 from h9s.syntax.durations import DAY
+
+if TYPE_CHECKING:
+    from h9s.backups.keeper import Keeper
 
 #: Longer than the scheduler's: to lose it is to begin a backup again.
 TIMINGS = LeaseTimings(duration=20.0, renew_deadline=16.0, renew_interval=5.0, longest_duration=40.0)
@@ -72,6 +73,7 @@ class Coordinator:
             event.set()
 
     async def _lead(self) -> None:
+        await load_modules("h9s.backups.keeper", "h9s.backups.restore")
         for informer in self._informers:
             await informer.synced.wait()
         owner, self._keepers = await self._owner(), {}
@@ -87,6 +89,10 @@ class Coordinator:
 
     def _work(self, owner: str) -> dict[str, Callable[[], Awaitable[object]]]:
         """What has to run now, by the uid of its object."""
+        from h9s.backups.keeper import Keeper
+        from h9s.backups.restore import Restoration
+        from h9s.backups.target import Target
+
         self._keepers = {
             each.metadata.uid: self._keepers.get(each.metadata.uid)
             or Keeper(

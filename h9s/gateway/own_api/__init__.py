@@ -13,9 +13,10 @@ from aiohttp import web
 
 from h9s.client import Client
 from h9s.clock import Clock
+from h9s.concurrency.imports import load_modules
 from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.objects.cache import SerializationCache
-from h9s.gateway.own_api import changes, diagnoses, plans, submissions, usage
+from h9s.gateway.own_api import changes, diagnoses, plans, usage
 from h9s.gateway.own_api.changes.verdicts import Shared
 from h9s.gateway.own_api.history.reads import serve_diffs, serve_history, serve_revisions
 from h9s.gateway.own_api.history.undo import serve_undo
@@ -49,6 +50,13 @@ def handlers(
         "Diff": serve_diffs,
         "HistoryPoint": serve_history,
         "Revision": serve_revisions,
-        "Submission": partial(submissions.serve, definitions=definitions, clock=clock),
+        "Submission": partial(_submit, definitions=definitions, clock=clock),
         "Undo": serve_undo,
     }
+
+
+async def _submit(request: ApiRequest, *, definitions: Definitions, clock: Clock) -> web.StreamResponse:
+    await load_modules("h9s.gateway.own_api.submissions")
+    from h9s.gateway.own_api import submissions
+
+    return await submissions.serve(request, definitions=definitions, clock=clock)

@@ -9,8 +9,10 @@ not asked again for a while.
 from __future__ import annotations
 
 import asyncio
+import base64
 import hashlib
 import json
+import os
 import posixpath
 import re
 from collections.abc import Callable, Mapping, Sequence
@@ -19,9 +21,6 @@ from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from typing import Any
-
-import docker.auth
-import docker.errors
 
 from h9s.clock import Clock
 from h9s.concurrency.tasks import shielded
@@ -295,6 +294,13 @@ def raise_if_failed(line: dict[str, Any]) -> None:
 def credentials(registry: str) -> dict[str, str]:
     """The registry's entry in this user's Docker configuration, as a header for the engine. Raises
     RuntimeFailureError if it cannot be read."""
+    # The library takes 5 MiB, and most machines have none of the files that it would read.
+    files = map(os.path.expanduser, ("~/.docker/config.json", "~/.dockercfg"))
+    if not os.environ.get("DOCKER_CONFIG") and not any(map(os.path.exists, files)):
+        return {}
+    import docker.auth
+    import docker.errors
+
     name = docker.auth.INDEX_NAME if registry == DEFAULT_REGISTRY else registry
     try:
         found = docker.auth.load_config().resolve_authconfig(name)
@@ -304,4 +310,4 @@ def credentials(registry: str) -> dict[str, str]:
 
 
 def _header(settings: Mapping[str, Any]) -> dict[str, str]:
-    return {"X-Registry-Auth": docker.auth.encode_header(settings).decode()}
+    return {"X-Registry-Auth": base64.urlsafe_b64encode(json.dumps(settings).encode()).decode()}
