@@ -17,6 +17,8 @@ def __getattr__(name: str) -> str:
     from importlib.metadata import PackageNotFoundError, version
 
     try:
-        return version("h9s")
+        found = version("h9s")
     except PackageNotFoundError:  # run from a source tree that was not installed
-        return "0+unknown"
+        found = "0+unknown"
+    globals()[name] = found
+    return found

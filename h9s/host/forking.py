@@ -1,4 +1,4 @@
-"""Loads the modules of several components once, then forks one process for each.
+"""Loads the modules of several components once, then forks their processes.
 
 They share the memory of these modules and start within milliseconds. For that, the process that forks them
 uses neither threads nor gRPC.
@@ -10,17 +10,22 @@ import ctypes
 import importlib
 import logging
 import os
+import ssl
 import sys
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
+from typing import Any
 
 import click
 
+from h9s import pki
 from h9s.errors import H9sError
 from h9s.host.layout import MACHINE_CONTROLLER, PROXY
 from h9s.host.plan import PROGRAMS, Component
+from h9s.monitoring.certificates import problem_of
 from h9s.monitoring.metrics import SCOPE, Scope
 from h9s.programs.daemon import Daemon, configure_logging, freeze_startup_objects, run_together
 
@@ -31,9 +36,18 @@ _PR_SET_NAME = 15
 
 
 def preload(components: Iterable[Component]) -> None:
-    """Load the modules of all components, for the processes to share."""
+    """Do once what each process would otherwise repeat. A process copies every page of memory in which it
+    uses an object, so even a short step at its start costs it megabytes."""
     for component in components:
-        importlib.import_module(component.module)
+        # The component's own process tries again, and reports the error.
+        with suppress(click.ClickException):
+            _parse(component.module, component.arguments)
+    for module in ("h9s.client.grpc_transport", "h9s.programs.grpc_threads", "encodings.ascii"):
+        importlib.import_module(module)
+    # OpenSSL builds its tables when it is first used. Python and cryptography each have their own.
+    ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    sample = pki.create_ca("sample")
+    problem_of(sample, sample.certificate, now=0.0)
     # A garbage collection writes to every object that it sees, and would end the sharing of its memory.
     freeze_startup_objects()
 
@@ -85,15 +99,25 @@ def _run(name: str, components: Sequence[Component], prepare: Callable[[], None]
     prepare()
     configure_logging(name)
     if len(components) > 1:
-        run_together([_daemon(each) for each in components], name=name)
+        run_together([_with_own_metrics(each) for each in components], name=name)
     (component,) = components
     SCOPE.set(Scope(hidden=_metrics_of_others(component)))
-    command = importlib.import_module(component.module).main
-    command.main(args=list(component.arguments), prog_name=f"h9s {name}", standalone_mode=False)
+    if (daemon := _parse(component.module, component.arguments)()) is not None:
+        run_together([daemon], name=daemon.name)
 
 
-def _daemon(component: Component) -> Daemon:
-    daemon: Daemon = importlib.import_module(component.module).main.daemon(component.arguments)
+@cache
+def _parse(module: str, arguments: tuple[str, ...]) -> Callable[[], Any]:
+    """Return the function of a program with its options. That of a `DaemonCommand` returns its daemon, and
+    any other runs by itself. Raises ClickException."""
+    command = importlib.import_module(module).main
+    if isinstance(command, click.Group):
+        command, arguments = command.commands[arguments[0]], arguments[1:]
+    return partial(command.callback, **command.make_context(module, list(arguments)).params)
+
+
+def _with_own_metrics(component: Component) -> Daemon:
+    daemon: Daemon = _parse(component.module, component.arguments)()
 
     async def main() -> None:
         SCOPE.set(Scope(component.name, _metrics_of_others(component)))

@@ -14,12 +14,14 @@ from pathlib import Path
 from h9s.host.forking import fork_components, name_process, preload
 from h9s.local.layout import Layout
 from h9s.local.manager import existing_cluster
+from h9s.programs.daemon import configure_logging
 from h9s.programs.processes import open_log, record_of, save_record
 
 
 def main(state_dir: str, names: Sequence[str]) -> None:
     """Start these components, and write their records."""
     cluster = existing_cluster(Layout(Path(state_dir)))
+    configure_logging("h9s")
     preload(cluster.components[name] for name in names)
     for name in names:
         with open_log(cluster.layout.log_file(name)) as log:

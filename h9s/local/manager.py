@@ -23,7 +23,6 @@ from h9s.concurrency.waiting import becomes_true
 from h9s.errors import UsageError
 from h9s.host.kubeconfigs.user_context import UserContext
 from h9s.host.layout import CONTROLLER_MANAGER, INGRESS, PROXY, SCHEDULER
-from h9s.ingress.haproxy import running_haproxies
 from h9s.kubelet.volumes.linux_mounts import unmount_nfs
 from h9s.local.layout import HOST, REPLICA_IDS, Layout, node_names
 from h9s.local.machines import components
@@ -132,7 +131,7 @@ class LocalCluster:
         howbe-ingress takes them over.
         """
         ports = self.components[name].ports
-        if name == INGRESS and running_haproxies(self.layout.data_dir(INGRESS)):
+        if name == INGRESS and self._haproxies():
             ports = {port: ports[port] for port in ports if port not in self.layout.ingress_ports}
         check_ports(name, ports)
 
@@ -175,9 +174,15 @@ class LocalCluster:
         self._stop_haproxy()
         return stopped + self.stop(*REPLICA_IDS)
 
+    def _haproxies(self) -> list[int]:
+        # Not at the top: every server loads this module, also one without an ingress.
+        from h9s.ingress.haproxy import running_haproxies
+
+        return running_haproxies(self.layout.data_dir(INGRESS))
+
     def _stop_haproxy(self) -> None:
         """Stop the HAProxy that a killed howbe-ingress has left."""
-        for pid in running_haproxies(self.layout.data_dir(INGRESS)):
+        for pid in self._haproxies():
             if (record := record_of(pid)) is not None:
                 record.stop(grace=_STOP_GRACE_SECONDS)
 

@@ -71,12 +71,6 @@ class DaemonCommand(click.Command):
         if (daemon := super().invoke(ctx)) is not None:
             run_together([daemon], name=daemon.name)
 
-    def daemon(self, arguments: Sequence[str]) -> Daemon:
-        """Return the daemon for a command line without running it. Raises ClickException."""
-        with self.make_context(self.name, list(arguments)) as ctx:
-            daemon: Daemon = super().invoke(ctx)
-        return daemon
-
 
 class LineFormatter(logging.Formatter):
     """One line per record: time (UTC), level, logger, message; a traceback is folded into the line."""
@@ -101,7 +95,9 @@ def configure_logging(name: str, *, level: str = "") -> None:
     handler = logging.StreamHandler(sys.stderr)
     line = "%(asctime)s %(levelname)s %(writer)s %(name)s: %(message)s"
     handler.setFormatter(LineFormatter(line, defaults={"writer": name}))
-    logging.basicConfig(level=wanted, handlers=[handler], force=True)
+    # Setting a level writes to every logger, which costs a forked process a megabyte of shared memory.
+    is_set = logging.getLevelName(logging.root.level) == wanted
+    logging.basicConfig(level=None if is_set else wanted, handlers=[handler], force=True)
     logging.captureWarnings(True)
 
 
