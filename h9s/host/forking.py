@@ -40,7 +40,7 @@ def preload(components: Iterable[Component]) -> None:
     uses an object, so even a short step at its start costs it megabytes."""
     for component in components:
         # The component's own process tries again, and reports the error.
-        with suppress(click.ClickException):
+        with suppress(click.ClickException, H9sError):
             _parse(component.module, component.arguments)
     for module in ("h9s.client.grpc_transport", "h9s.programs.grpc_threads", "encodings.ascii"):
         importlib.import_module(module)

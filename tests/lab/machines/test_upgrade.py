@@ -99,11 +99,15 @@ async def test_all_machines_are_upgraded_while_the_cluster_serves(
             upgrade = ("h9s", "upgrade", "--all", wheel)
             print(await asyncio.to_thread(lab.run, "h1", *upgrade, timeout=scaled(300)))
             assert running_versions(lab) == [NEW_VERSION] * 4
+            assert "h9s: scheduler controller-manager notifier backups" in lab.run("h1", "ps", "axww")
 
             with pytest.raises(MachineError, match="apiserver ends again and again") as failure:
                 await asyncio.to_thread(lab.run, "h2", "h9s", "upgrade", broken, timeout=TIMEOUT_SECONDS)
             print(failure.value.message)
             assert running_versions(lab) == [NEW_VERSION, BROKEN_VERSION, NEW_VERSION, NEW_VERSION]
+            warnings = lab.run("h2", "journalctl", "-u", "h9s", "-p", "warning", "-o", "cat")
+            assert "apiserver has ended" in warnings
+            assert " INFO " not in warnings
             (back,) = re.findall(r"`(\S+ upgrade --back)`", failure.value.message)
             print(await asyncio.to_thread(lab.run, "h2", *back.split(), timeout=TIMEOUT_SECONDS))
             assert running_versions(lab) == [NEW_VERSION] * 4
