@@ -20,7 +20,7 @@ from h9s.config import ClientConfig
 from h9s.local.layout import REPLICA_IDS
 from h9s.local.manager import LocalCluster
 from h9s.local.temporary import await_control_plane, leader_id, temporary_control_plane
-from h9s.programs.processes import ProcessError
+from h9s.programs.runner import ProcessError
 
 _CLOCK = SystemClock()
 _LISTED = 10_000

@@ -35,7 +35,7 @@ from h9s.local.bring_up import open_client
 from h9s.local.layout import HOST, REPLICA_IDS, Layout
 from h9s.local.manager import LocalCluster
 from h9s.local.temporary import temporary_control_plane
-from h9s.programs.processes import ProcessError
+from h9s.programs.runner import ProcessError
 
 _CLOCK = SystemClock()
 _ROOT = Path(__file__).resolve().parents[1]

@@ -29,7 +29,8 @@ from h9s.config import ClientConfig
 from h9s.local.layout import HOST, Layout
 from h9s.local.ports import find_base_port
 from h9s.local.temporary import leader_id, temporary_control_plane
-from h9s.programs.processes import ProcessError, start_detached, tail
+from h9s.programs.processes import start_detached, tail
+from h9s.programs.runner import ProcessError
 
 _H9S, _ECHO, _ETCD = "h9s", "echo", "etcd"
 _RATE = "writes/s"

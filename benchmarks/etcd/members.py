@@ -21,7 +21,8 @@ from h9s.config import ClientConfig
 from h9s.errors import UnavailableError, UsageError
 from h9s.local.layout import HOST
 from h9s.local.ports import find_base_port
-from h9s.programs.processes import ProcessError, ProcessRecord, start_detached, tail
+from h9s.programs.processes import ProcessRecord, start_detached, tail
+from h9s.programs.runner import ProcessError
 
 _MEMBERS = ("e1", "e2", "e3")
 

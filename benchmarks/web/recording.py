@@ -14,7 +14,7 @@ from typing import Any
 
 from h9s.diagnosis.verdict import Verdict
 from h9s.gateway.own_api.changes import lines
-from h9s.programs.processes import ProcessError
+from h9s.programs.runner import ProcessError
 
 Document = dict[str, Any]
 #: The type of an event, its resource, and its object as JSON.

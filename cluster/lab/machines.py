@@ -23,12 +23,12 @@ from h9s.errors import H9sError
 from h9s.programs.processes import (
     ProcessRecord,
     record_of,
-    run_to_end,
     running_process,
     save_record,
     start_detached,
     tail,
 )
+from h9s.programs.runner import run_blocking
 
 #: This variable is in the environment of every process of a laboratory. Its value is the state directory.
 MARK = "H9S_LAB"
@@ -193,7 +193,7 @@ class Machine:
 def run_here(command: Sequence[str]) -> str:
     """Run a command on the real machine and return its output. Raises MachineError if it fails."""
     try:
-        return run_to_end(command, error=MachineError)
+        return run_blocking(command).check(MachineError, f"{' '.join(command)} failed")
     except FileNotFoundError:
         raise MachineError(f"{command[0]} is missing; scripts/lab installs what it can") from None
 

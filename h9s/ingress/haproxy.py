@@ -24,10 +24,12 @@ from h9s.ingress import metrics
 from h9s.ingress.config_folder import ConfigFolder
 from h9s.ingress.haproxy_config import IPV6_VARIABLE, MAIN
 from h9s.ingress.ports import PortCheck
+from h9s.programs.runner import run_program, start_program
 
 logger = logging.getLogger(__name__)
 
 _RELOAD_SECONDS = 30.0
+_CHECK_SECONDS = 300.0
 _ANSWER_SECONDS = 5.0
 _POLL_SECONDS = 0.02
 _RESTART_SECONDS = 1.0
@@ -223,13 +225,12 @@ class Haproxy:
         previous = running_haproxies(self._data_dir)
         try:
             self._socket.unlink(missing_ok=True)
-            self._process = await asyncio.create_subprocess_exec(
+            self._process = await start_program(
                 self._program,
                 *("-W", "-C", str(self._folder.current), "-f", MAIN),
                 *("-S", f"{self._socket},mode,600"),
                 env={**os.environ, **variables},
                 pass_fds=tuple(self._descriptors.values()),
-                stdin=asyncio.subprocess.DEVNULL,
             )
         except OSError as error:
             raise HaproxyError(f"HAProxy cannot be started: {error}") from error
@@ -311,22 +312,13 @@ class Haproxy:
 
     async def _check(self, folder: Path) -> str:
         """Why HAProxy rejects a configuration, or "". Raises HaproxyError if it cannot be started."""
-        try:
-            checking = await asyncio.create_subprocess_exec(
-                self._program,
-                *("-c", "-q", "-C", str(folder), "-f", MAIN),
-                stdin=asyncio.subprocess.DEVNULL,
-                stdout=asyncio.subprocess.PIPE,
-                stderr=asyncio.subprocess.STDOUT,
-            )
-        except OSError as error:
-            raise HaproxyError(f"HAProxy cannot be started: {error}") from error
-        output, _ = await checking.communicate()
-        if checking.returncode == 0:
+        command = (self._program, "-c", "-q", "-C", str(folder), "-f", MAIN)
+        done = await run_program(command, seconds=_CHECK_SECONDS, error=HaproxyError)
+        if done.code == 0:
             return ""
         # Without the process id, the reason is the same at every attempt.
-        reason = re.sub(r" +\(\d+\) :", "", output.decode(errors="replace")).strip()
-        return reason[:_MAX_REASON] or f"it exits with code {checking.returncode}"
+        reason = re.sub(r" +\(\d+\) :", "", done.errors + done.output).strip()
+        return reason[:_MAX_REASON] or f"it exits with code {done.code}"
 
     async def _wait_for_worker(self, before: Workers) -> None:
         """Wait until a new worker serves. Since version 3.1, HAProxy lists it before it has read its

@@ -28,15 +28,14 @@ from h9s.local.layout import HOST, REPLICA_IDS, Layout, node_names
 from h9s.local.machines import components
 from h9s.local.settings import Settings, load_settings
 from h9s.programs.processes import (
-    ProcessError,
     ProcessRecord,
     record_of,
-    run_to_end,
     running_process,
     save_record,
     start_detached,
     tail,
 )
+from h9s.programs.runner import ProcessError, run_to_end
 
 _STOP_GRACE_SECONDS = 10.0
 #: Killing or starting one replica holds the lock for less.

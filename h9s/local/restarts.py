@@ -12,7 +12,8 @@ from h9s.errors import UsageError
 from h9s.local.layout import REPLICA_IDS, Layout
 from h9s.local.machines import restart_command
 from h9s.local.manager import exclusive, existing_cluster
-from h9s.programs.processes import ProcessError, load_record, save_record, start_detached
+from h9s.programs.processes import load_record, save_record, start_detached
+from h9s.programs.runner import ProcessError
 
 #: Long enough to see that the cluster does without the replica.
 DOWN_SECONDS = 3.0

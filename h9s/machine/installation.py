@@ -12,19 +12,20 @@ import hashlib
 import os
 import re
 import shutil
-import subprocess
 import sys
 import sysconfig
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from importlib.util import find_spec
 from pathlib import Path
+from subprocess import STDOUT
 from tempfile import TemporaryDirectory
 from zipfile import BadZipFile, ZipFile
 
 from h9s import git_commit
 from h9s.errors import H9sError, UsageError
 from h9s.files.durable import replace_link
+from h9s.programs.runner import run_blocking
 
 #: The checkout or the wheel that contains this module.
 _OWN_SOURCE = Path(__file__).parents[2]
@@ -272,16 +273,9 @@ def _link_packages(source: Path, target: Path) -> None:
 
 
 def _run(command: Sequence[str], *, hint: str = "") -> None:
-    done = subprocess.run(
-        command,
-        env=_environment(),
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-    )
-    if done.returncode != 0:
-        end = "\n".join(done.stdout.strip().splitlines()[-10:])
+    done = run_blocking(command, env=_environment(), stderr=STDOUT)
+    if done.code:
+        end = "\n".join(done.output.strip().splitlines()[-10:])
         raise InstallationError(f"{' '.join(command)} failed:\n{end}\n{hint}".rstrip())
 
 
@@ -313,7 +307,7 @@ def _works(folder: Path) -> bool:
     """Return whether the programs run. An upgrade of the system may have removed their Python."""
     command = [str(folder / "bin/howbectl"), "--help"]
     try:
-        return subprocess.run(command, env=_environment(), capture_output=True).returncode == 0
+        return run_blocking(command, env=_environment()).code == 0
     except OSError:
         return False
 

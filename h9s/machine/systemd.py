@@ -13,7 +13,7 @@ from pathlib import Path
 from h9s.errors import UsageError
 from h9s.files.durable import ORDINARY, replacing
 from h9s.host.layout import Layout
-from h9s.programs.processes import run_to_end
+from h9s.programs.runner import run_to_end
 
 UNIT_DIRECTORY = Path("/etc/systemd/system")
 SERVICE = "h9s.service"

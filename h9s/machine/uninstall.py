@@ -45,8 +45,8 @@ from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.installation import Installation
 from h9s.machine.pace import slowness
 from h9s.machine.supervisor.stop_pods import stop_pods
-from h9s.programs.processes import run_to_end
 from h9s.programs.progress import Progress
+from h9s.programs.runner import run_to_end
 
 #: How long the cluster may take to answer, and the supervisor to stop, in seconds.
 _ANSWER_SECONDS = 10.0

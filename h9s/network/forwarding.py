@@ -11,10 +11,10 @@ import itertools
 import os
 import shlex
 import shutil
-import subprocess
 from ipaddress import IPv4Network
 
 from h9s.errors import H9sError
+from h9s.programs.runner import run_to_end
 
 _SYSTEM_PATH = "/usr/sbin:/sbin"
 _TIMEOUT_SECONDS = 10.0
@@ -73,14 +73,7 @@ def _program() -> str | None:
 
 
 def _run(program: str, *arguments: str) -> str:
-    command = [program, "-w", *arguments]
-    try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=_TIMEOUT_SECONDS, check=False)
-    except (OSError, subprocess.TimeoutExpired) as error:
-        raise ForwardingError(f"{shlex.join(command)}: {error}") from error
-    if done.returncode:
-        raise ForwardingError(f"{shlex.join(command)}: {done.stderr.strip()}")
-    return done.stdout
+    return run_to_end([program, "-w", *arguments], error=ForwardingError, seconds=_TIMEOUT_SECONDS)
 
 
 def _lines(listing: str) -> list[list[str]]:

@@ -9,7 +9,6 @@ import errno
 import os
 import shutil
 import socket
-import subprocess
 import tempfile
 from base64 import b64decode, b64encode
 from collections.abc import Iterator
@@ -24,6 +23,7 @@ from pyroute2.netlink.exceptions import NetlinkError
 
 from h9s.network import netlink
 from h9s.network.links import Link, LinkError, Links
+from h9s.programs.runner import run_blocking
 
 PORT = 8473
 #: Often enough for the shortest time that a NAT usually remembers a UDP flow, 30 s.
@@ -97,16 +97,15 @@ def _start(program: str, name: str) -> None:
     # With a log level, it would keep its output open in the background.
     environment = {"PATH": f"{Path(program).parent}:/usr/bin"}
     with _doing(f"start {_PROGRAM}"), tempfile.TemporaryFile("w+") as output:
-        status = subprocess.call(
+        done = run_blocking(
             [program, name],
-            stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,
             env=environment,
             start_new_session=True,
-            timeout=_TIMEOUT_SECONDS,
+            seconds=_TIMEOUT_SECONDS,
         )
-        if status:
+        if done.code:
             output.seek(0)
             raise LinkError(f"{_PROGRAM} cannot create {name}: {output.read().strip()[-300:]}", 0)
 
@@ -214,5 +213,5 @@ class _ProgramDevice:
 def _doing(what: str) -> Iterator[None]:
     try:
         yield
-    except (NetlinkError, OSError, subprocess.TimeoutExpired) as error:
+    except (NetlinkError, OSError) as error:
         raise LinkError(f"cannot {what}: {error}", 0) from error

@@ -1,1 +1,1 @@
-"""The frames of h9s' programs: daemons and command lines."""
+"""The frames of h9s' programs: daemons and command lines. Also runs other programs."""

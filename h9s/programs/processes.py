@@ -8,23 +8,16 @@ from __future__ import annotations
 import json
 import os
 import signal
-import subprocess
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
 from h9s.concurrency.waiting import becomes_true
-from h9s.errors import H9sError
 from h9s.files.durable import ORDINARY, replacing
 
 _LOG_LIMIT_BYTES = 16 << 20
-_SAID_CHARACTERS = 4000
-
-
-class ProcessError(H9sError):
-    """A process could not be started, has failed or has died; the message ends with what it said last."""
 
 
 @dataclass(frozen=True)
@@ -107,19 +100,6 @@ def start_detached(
         )
     ticks = _start_ticks(pid)
     return ProcessRecord(pid=pid, start_ticks=-1 if ticks is None else ticks, boot_id=_boot_id())
-
-
-def run_to_end(
-    command: Sequence[str], *, error: Callable[[str], H9sError] = ProcessError, what: str = ""
-) -> str:
-    """Run a command and return its output. If it fails, raise `error` with `what` (default: that the command
-    failed) and the end of what it said. Raises OSError if the program cannot be executed."""
-    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        said = (done.stderr or done.stdout).strip()[-_SAID_CHARACTERS:]
-        separator = "\n" if "\n" in said else " "
-        raise error(f"{what or ' '.join(command) + ' failed'}:{separator}{said}")
-    return done.stdout
 
 
 def open_log(log: Path) -> BinaryIO:

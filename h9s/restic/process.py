@@ -12,12 +12,14 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from subprocess import PIPE
 from typing import IO
 from urllib.parse import quote, urlsplit
 
 from h9s._pb.cluster_backups_pb2 import ResticRepository
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.errors import UnsupportedError
+from h9s.programs.runner import start_program
 from h9s.restic import failures, guard
 
 _INHERITED = ("PATH", "HOME", "TMPDIR", "SSL_CERT_FILE", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
@@ -78,11 +80,11 @@ class Run:
         """Run it, and return its exit code. Raises H9sError if it hangs, or retries without hope."""
         with ExitStack() as files:
             command = (require_program(), *_options(self.repository, files), *self.arguments)
-            process = await asyncio.create_subprocess_exec(
+            process = await start_program(
                 *(sys.executable, "-I", "-S", guard.__file__, str(self.folder), str(self.nice), *command),
-                stdin=asyncio.subprocess.PIPE,
-                stdout=self.output or asyncio.subprocess.PIPE,
-                stderr=asyncio.subprocess.PIPE,
+                stdin=PIPE,
+                stdout=self.output or PIPE,
+                stderr=PIPE,
                 env=_environment(self.repository),
                 start_new_session=True,
                 limit=_LONGEST_LINE_BYTES,

@@ -149,6 +149,34 @@ def test_the_rule_for_files_finds_what_it_forbids():
     assert list(replaces_or_syncs(ast.parse(source))) == [1, 2]
 
 
+#: Those who may start programs by themselves, and why.
+OWN_PROGRAM_STARTS = {
+    "programs/runner.py": "does it for all others",
+    "programs/processes.py": "its processes outlive their parent",
+    "machine/upgrade/order_watch.py": "the upgrade outlives its parent",
+    "kubelet/volume_snapshots/claim_users.py": "the guard outlives its parent",
+    "kubelet/volume_snapshots/thaw_guard.py": "runs alone in a bare interpreter",
+    "restic/guard.py": "runs alone in a bare interpreter",
+    "kubelet/volume_snapshots/staging.py": "a small program that starts for each volume",
+    "git_commit.py": "setup.py loads it, and it is in the lowest layer",
+    "apiserver/worker_processes.py": "keeps a pool of workers",
+    "host/images/debian.py": "reads a stream without an event loop",
+    "local/manager.py": "runs several at once without an event loop",
+    "testing/namespaces.py": "only tests use it",
+}
+_STARTS_PROGRAM = re.compile(
+    r"subprocess_(exec|shell)\b|\bPopen\(|\bos\.(system|popen|(posix_)?spawn\w*)\("
+    r"|\bsubprocess(\.| import .*)\b(run|call|check_call|check_output|get\w*output)\b"
+)
+
+
+def test_programs_are_started_in_one_place():
+    found = {
+        str(path.relative_to(ROOT / "h9s")) for path in MODULES if _STARTS_PROGRAM.search(path.read_text())
+    }
+    assert found == OWN_PROGRAM_STARTS.keys(), "use h9s.programs.runner"
+
+
 #: Calls whose last argument is a time-out.
 _WAITS = {"timeout", "time_limit", "wait_for", "settimeout", "wait", "join", "result"}
 _TIME_OUT = re.compile(r"(\w*_)?timeout(_\w*)?", re.IGNORECASE)

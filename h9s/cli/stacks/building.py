@@ -10,22 +10,25 @@ import asyncio
 import hashlib
 import json
 import shutil
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import AsyncGenerator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from subprocess import DEVNULL, PIPE, STDOUT
+from subprocess import PIPE, STDOUT
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from h9s.cli.errors import CommandError
+from h9s.programs.runner import running
 from h9s.stacks.members import Stack, plain_name
 
 if TYPE_CHECKING:
     from h9s.compose import Build
 
 _CHUNK_BYTES = 1024 * 1024
+
+_docker = partial(running, "docker", stdout=PIPE, stderr=PIPE, error=CommandError)
 
 
 @dataclass(frozen=True)
@@ -113,18 +116,3 @@ async def saved_image(image: BuiltImage) -> AsyncGenerator[bytes, None]:
 def _require_success(command: str, process: asyncio.subprocess.Process, errors: bytes) -> None:
     if process.returncode:
         raise CommandError(f"`docker {command}` has failed: {errors.decode(errors='replace').strip()}")
-
-
-@asynccontextmanager
-async def _docker(
-    *arguments: str, stdin: int = DEVNULL, stderr: int = PIPE
-) -> AsyncIterator[asyncio.subprocess.Process]:
-    process = await asyncio.create_subprocess_exec(
-        "docker", *arguments, stdin=stdin, stdout=PIPE, stderr=stderr
-    )
-    try:
-        yield process
-    finally:
-        if process.returncode is None:
-            process.kill()
-            await process.communicate()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-import subprocess
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from datetime import datetime
 
@@ -24,6 +23,7 @@ from h9s.gateway.resources import OWN_VERSION
 from h9s.gateway.responses import respond
 from h9s.gateway.status import StatusError, bad_request, invalid, not_found
 from h9s.presentation.columns.column import NONE, UNKNOWN
+from h9s.programs.runner import run_blocking
 from h9s.syntax.durations import human_duration
 
 logger = logging.getLogger(__name__)
@@ -215,21 +215,12 @@ def _victim(document: Document) -> str:
 def _kill(command: Sequence[str], name: str) -> None:
     try:
         # In a session of its own, so that it finishes whatever happens to the gateway.
-        done = subprocess.run(
-            [*command, name],
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            errors="replace",
-            timeout=_COMMAND_SECONDS,
-            start_new_session=True,
-            check=False,
-        )
-    except (OSError, subprocess.TimeoutExpired) as error:
+        done = run_blocking([*command, name], seconds=_COMMAND_SECONDS, start_new_session=True)
+    except OSError as error:
         raise StatusError(500, "InternalError", f"the gateway's --kill-command failed: {error}") from error
-    if done.returncode:
-        logger.warning("--kill-command ended with code %d: %s", done.returncode, done.stderr.strip())
-        reason = done.stderr.strip().rpartition("\n")[2].removeprefix("error: ") or "the command failed"
+    if done.code:
+        logger.warning("--kill-command ended with code %d: %s", done.code, done.errors.strip())
+        reason = done.errors.strip().rpartition("\n")[2].removeprefix("error: ") or "the command failed"
         raise StatusError(409, "Conflict", f"the replica {name!r} is not killed: {reason}", {})
     logger.info("killed the replica %s", name)
 

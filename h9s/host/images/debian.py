@@ -13,9 +13,11 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from subprocess import PIPE
 from typing import IO
 
 from h9s.errors import H9sError
+from h9s.programs.runner import run_to_end
 
 #: What programs run without.
 _LEFT_OUT = (
@@ -77,15 +79,8 @@ class Packages:
             "Debug::NoLocking": "true",
         }
         settings = [word for key, value in options.items() for word in ("-o", f"{key}={value}")]
-        done = subprocess.run(
-            ["apt-get", *settings, *arguments], stdin=subprocess.DEVNULL, capture_output=True, text=True
-        )
-        if done.returncode != 0:
-            said = done.stderr.strip().splitlines()
-            raise PackageError(
-                f"apt-get {arguments[0]} failed: {said[-1] if said else f'exit code {done.returncode}'}"
-            )
-        return done.stdout
+        command = ["apt-get", *settings, *arguments]
+        return run_to_end(command, error=PackageError, what=f"apt-get {arguments[0]} failed")
 
 
 @contextmanager
@@ -99,7 +94,7 @@ def package_files(package: Path) -> Iterator[tuple[tarfile.TarInfo, IO[bytes] | 
     """What a package puts where: entries with paths relative to the root, and files' contents. To be
     used one by one. Raises PackageError."""
     with (
-        subprocess.Popen(["dpkg-deb", "--fsys-tarfile", package], stdout=subprocess.PIPE) as unpacking,
+        subprocess.Popen(["dpkg-deb", "--fsys-tarfile", package], stdout=PIPE) as unpacking,
         tarfile.open(fileobj=unpacking.stdout, mode="r|") as archive,
     ):
         for entry in archive:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import socket
-import subprocess
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
@@ -18,6 +17,7 @@ from h9s.host.images.archive import write_root_archive
 from h9s.host.images.busybox import find_busybox
 from h9s.host.images.debian import Packages, debian_packages
 from h9s.host.images.recipes import RECIPE_LABEL, Recipe
+from h9s.programs.runner import run_to_end
 
 _DEFAULT_ADDRESS = "unix:///var/run/docker.sock"
 
@@ -127,5 +127,4 @@ def _applets(busybox: bytes) -> list[str]:
         program = Path(folder) / "busybox"
         program.write_bytes(busybox)
         program.chmod(0o755)
-        listed = subprocess.run([program, "--list"], check=True, capture_output=True, text=True)
-    return listed.stdout.split()
+        return run_to_end([str(program), "--list"]).split()

@@ -21,7 +21,6 @@ from h9s.api.pods import is_active
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.errors import DiskFullError, RefusedError
 from h9s.kubelet.backups.hooks import between_hooks
-from h9s.kubelet.child_process import run_program
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.images.loaded_images import LoadedImages
 from h9s.kubelet.images.threads import in_thread
@@ -32,6 +31,7 @@ from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
 from h9s.kubelet.volumes.nfs import Export
 from h9s.kubelet.volumes.remove_tree import remove_tree
 from h9s.kubelet.volumes.volume_manager import VolumeManager
+from h9s.programs.runner import run_program
 from h9s.restic.repository import Repository
 
 logger = logging.getLogger(__name__)

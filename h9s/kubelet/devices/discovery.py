@@ -9,9 +9,9 @@ import shutil
 import stat
 from collections.abc import Sequence
 
-from h9s.kubelet.child_process import run_program
 from h9s.kubelet.devices.assignment import Device
 from h9s.kubelet.devices.patterns import DevicePattern
+from h9s.programs.runner import run_program
 
 _NVIDIA_SMI = "nvidia-smi"
 _NVIDIA_SMI_SECONDS = 30.0

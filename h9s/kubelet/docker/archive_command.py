@@ -12,12 +12,12 @@ from contextlib import aclosing, asynccontextmanager
 from typing import Any
 
 from h9s.conventions.stack_volumes import END_OF_NAMES, LIST, PACK
-from h9s.kubelet.child_process import run_program
 from h9s.kubelet.docker import pause_image
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.sandboxes import force_remove
 from h9s.kubelet.images.threads import steps_in_thread
 from h9s.kubelet.runtime import ExecOutput, RuntimeFailureError
+from h9s.programs.runner import run_program
 
 logger = logging.getLogger(__name__)
 

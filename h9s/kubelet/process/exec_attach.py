@@ -12,6 +12,7 @@ from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from functools import partial
 from pathlib import Path
+from subprocess import DEVNULL, PIPE
 
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.kubelet.oom_scores import OWN_FILE
@@ -21,6 +22,7 @@ from h9s.kubelet.process.kill_session import kill_session
 from h9s.kubelet.process.logs import read_log
 from h9s.kubelet.process.records import read_json
 from h9s.kubelet.runtime import AttachOptions, ExecOptions, ExecOutput, LogOptions, RuntimeFailureError
+from h9s.programs.runner import start_program
 
 _PIECE = 64 * 1024
 _CANNOT_RUN = 127
@@ -61,12 +63,11 @@ class ProcessExec:
         if options.tty:
             await self._launch_on_terminal(options, env, cwd, prepare)
             return
-        pipe = asyncio.subprocess.PIPE
-        self._process = await asyncio.create_subprocess_exec(
+        self._process = await start_program(
             *options.command,
-            stdin=pipe if options.stdin else asyncio.subprocess.DEVNULL,
-            stdout=pipe,
-            stderr=pipe,
+            stdin=PIPE if options.stdin else DEVNULL,
+            stdout=PIPE,
+            stderr=PIPE,
             env=dict(env),
             cwd=cwd,
             start_new_session=True,
@@ -88,7 +89,7 @@ class ProcessExec:
         try:
             if options.columns and options.rows:
                 await self.resize(options.columns, options.rows)
-            self._process = await asyncio.create_subprocess_exec(
+            self._process = await start_program(
                 *PYTHON,
                 str(_TERMINAL),
                 *options.command,

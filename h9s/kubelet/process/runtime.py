@@ -62,6 +62,7 @@ from h9s.kubelet.stats import directories
 from h9s.kubelet.stats.model import ContainerStats, DiskUse, Interface
 from h9s.kubelet.volumes import linux_mounts
 from h9s.kubelet.volumes.remove_tree import remove_tree
+from h9s.programs.runner import start_program
 
 _SHIM = Path(__file__).resolve().parent / "shim.py"
 _NO_LIMITS = "the process runtime does not enforce cpu and memory limits"
@@ -213,13 +214,8 @@ class ProcessRuntime:
         directory = self._directory(container_id)
         failing = _as_failure(StartContainerError, "cannot start a shim")
         with metrics.OPERATION_SECONDS.labels("start_container").time(), failing:
-            process = await asyncio.create_subprocess_exec(
-                *images.PYTHON,
-                str(_SHIM),
-                str(directory),
-                stdin=asyncio.subprocess.DEVNULL,
-                env={"PATH": _PATH},
-                start_new_session=True,
+            process = await start_program(
+                *images.PYTHON, str(_SHIM), str(directory), env={"PATH": _PATH}, start_new_session=True
             )
             await process.wait()
         ended = read_json(directory / "exit.json")

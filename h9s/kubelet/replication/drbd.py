@@ -10,13 +10,13 @@ import logging
 import os
 import re
 from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
+from subprocess import PIPE
 from typing import NoReturn
 
 from h9s.errors import H9sError
-from h9s.kubelet.child_process import run_program
 from h9s.kubelet.replication.observed import RESYNCING, Device
+from h9s.programs.runner import run_program, running
 
 logger = logging.getLogger(__name__)
 
@@ -114,23 +114,11 @@ async def follow_events(on_event: Callable[[], None]) -> NoReturn:
     """Call `on_event` whenever a device may have changed, until cancelled."""
     while True:
         try:
-            process = await asyncio.create_subprocess_exec(
-                "drbdsetup",
-                "events2",
-                "all",
-                stdin=asyncio.subprocess.DEVNULL,
-                stdout=asyncio.subprocess.PIPE,
-            )
-        except OSError as error:
-            logger.warning("cannot follow DRBD's events: %s", error)
-        else:
-            assert process.stdout is not None
-            try:
+            async with running("drbdsetup", "events2", "all", stdout=PIPE) as process:
+                assert process.stdout is not None
                 while await process.stdout.read(1 << 16):
                     on_event()
-            finally:
-                with suppress(ProcessLookupError):
-                    process.kill()
-                await process.wait()
+        except OSError as error:
+            logger.warning("cannot follow DRBD's events: %s", error)
         on_event()
         await asyncio.sleep(_RETRY_SECONDS)

@@ -9,7 +9,7 @@ from pathlib import Path
 from h9s.errors import H9sError
 from h9s.kubelet.replication import drbd
 from h9s.kubelet.volumes import linux_mounts
-from h9s.programs.processes import run_to_end
+from h9s.programs.runner import run_to_end
 
 #: Programs, and their packages in Debian and Ubuntu.
 _PACKAGES = {

@@ -16,11 +16,13 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing, closing, suppress
 from functools import partial
 from pathlib import Path
+from subprocess import DEVNULL, PIPE
 
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.errors import DiskFullError, RefusedError, UnsupportedError
 from h9s.kubelet.images.threads import in_thread
 from h9s.kubelet.volume_snapshots.staging import LONGEST_PATH_BYTES
+from h9s.programs.runner import running
 
 #: ACLs are extended attributes too, and as such keep their numeric ids. Labels of SELinux belong to a node.
 _FAITHFUL = ("--numeric-owner", "--xattrs", "--xattrs-include=*", "--xattrs-exclude=security.selinux")
@@ -144,37 +146,29 @@ async def _run(*command: str, beside: Path | None, pieces: AsyncIterator[bytes] 
         (lambda: None) if beside is None else partial(require_space, beside.parent)
     )
     check_space()
-    try:
-        process = await asyncio.create_subprocess_exec(
-            *command,
-            stdin=asyncio.subprocess.DEVNULL if pieces is None else asyncio.subprocess.PIPE,
-            stdout=asyncio.subprocess.DEVNULL,
-            stderr=asyncio.subprocess.PIPE,
-            # Without the user's TAR_OPTIONS, and with English messages.
-            env={"PATH": os.environ.get("PATH", os.defpath), "LC_ALL": "C"},
-        )
-    except FileNotFoundError as error:
-        raise UnsupportedError(f"snapshots need GNU {command[0]}, which is not installed") from error
-    assert process.stderr is not None
-    # Only the first: a volume can cause a complaint for each of its files.
-    complaint = asyncio.create_task(process.stderr.readuntil(b"\n"))
-    feeding = asyncio.create_task(_feed(process.stdin, pieces))
-    try:
-        while not (await asyncio.wait([complaint], timeout=_SPACE_CHECK_SECONDS))[0]:
-            check_space()
-        if complaint.exception() is None:
-            check_space()
-            raise _failure(complaint.result().decode(errors="replace").strip())
-        if isinstance(complaint.exception(), asyncio.LimitOverrunError):
-            raise RefusedError(f"{command[0]} has failed at a path that is too long")
-        if code := await process.wait():
-            raise RefusedError(f"{command[0]} has ended with code {code}")
-        await feeding
-    finally:
-        if process.returncode is None:
-            process.kill()
-        await cancel_and_wait(complaint, feeding)
-        await process.communicate()
+    if shutil.which(command[0]) is None:
+        raise UnsupportedError(f"snapshots need GNU {command[0]}, which is not installed")
+    # Without the user's TAR_OPTIONS, and with English messages.
+    environment = {"PATH": os.environ.get("PATH", os.defpath), "LC_ALL": "C"}
+    stdin = DEVNULL if pieces is None else PIPE
+    async with running(*command, stdin=stdin, stdout=DEVNULL, stderr=PIPE, env=environment) as process:
+        assert process.stderr is not None
+        # Only the first: a volume can cause a complaint for each of its files.
+        complaint = asyncio.create_task(process.stderr.readuntil(b"\n"))
+        feeding = asyncio.create_task(_feed(process.stdin, pieces))
+        try:
+            while not (await asyncio.wait([complaint], timeout=_SPACE_CHECK_SECONDS))[0]:
+                check_space()
+            if complaint.exception() is None:
+                check_space()
+                raise _failure(complaint.result().decode(errors="replace").strip())
+            if isinstance(complaint.exception(), asyncio.LimitOverrunError):
+                raise RefusedError(f"{command[0]} has failed at a path that is too long")
+            if code := await process.wait():
+                raise RefusedError(f"{command[0]} has ended with code {code}")
+            await feeding
+        finally:
+            await cancel_and_wait(complaint, feeding)
 
 
 async def _feed(pipe: asyncio.StreamWriter | None, pieces: AsyncIterator[bytes] | None) -> None:

@@ -13,9 +13,10 @@ import logging
 import os
 import sys
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext, suppress
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
+from subprocess import PIPE
 from typing import NoReturn, Protocol
 from weakref import WeakValueDictionary
 
@@ -31,6 +32,7 @@ from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from h9s.kubelet.volume_snapshots.claim_users import FreezeLimitError as FreezeLimitError
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
 from h9s.kubelet.volumes import local_path
+from h9s.programs.runner import running
 from h9s.syntax.quantity import format_bytes
 
 logger = logging.getLogger(__name__)
@@ -201,19 +203,9 @@ class Captures:
     ) -> Copier:
         source = await in_thread(local_path.directory_to_read, volume, self._store.root)
         reserve = await in_thread(self._reserve)
-        process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-P", "-m", staging.__name__),
-            *map(str, (source, home, *reserve, int(for_archive))),
-            stdin=asyncio.subprocess.PIPE,
-            stdout=asyncio.subprocess.PIPE,
-        )
-
-        @stack.push_async_callback
-        async def end() -> None:
-            with suppress(ProcessLookupError):
-                process.kill()
-            await process.communicate()
-
+        arguments = map(str, (source, home, *reserve, int(for_archive)))
+        program = running(sys.executable, "-P", "-m", staging.__name__, *arguments, stdin=PIPE, stdout=PIPE)
+        process = await stack.enter_async_context(program)
         return Copier(volume.metadata.name, process, reserve)
 
     @asynccontextmanager

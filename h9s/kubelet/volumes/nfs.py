@@ -26,9 +26,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from h9s.concurrency.tasks import abandon
-from h9s.kubelet.child_process import run_program
 from h9s.kubelet.containers.run_options import VolumeError
 from h9s.kubelet.volumes import linux_mounts
+from h9s.programs.runner import run_program
 
 logger = logging.getLogger(__name__)
 

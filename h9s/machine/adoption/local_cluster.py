@@ -35,7 +35,7 @@ from h9s.machine.joining.addresses import find_address
 from h9s.machine.joining.server_files import Cluster, ServerFiles, new_cluster_id, save_identity
 from h9s.machine.joining.tokens import with_random_ones
 from h9s.pki import Credential, read_pem
-from h9s.programs.processes import run_to_end
+from h9s.programs.runner import run_to_end
 from h9s.raft.snapshots.inspection import inspect
 from h9s.raft.snapshots.log_comparison import LogComparison, ReplicaLog
 from h9s.store.clocks import Clocks

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Iterable, Iterator, Mapping
 
 from h9s.diagnosis.verdict import Verdict, fault
 from h9s.machine.supervisor.state import SupervisorState
+from h9s.programs.runner import run_blocking
 
 #: A component that has ended more often, and not long ago, will end again.
 _RESTARTS = 3
@@ -19,10 +19,9 @@ def read_log() -> list[str]:
     """The newest lines of h9s's log in systemd's journal; none if the machine has no journal."""
     command = ["journalctl", "--unit=h9s.service", f"--lines={_READ_LINES}", "--output=cat", "--no-pager"]
     try:
-        done = subprocess.run(command, capture_output=True, timeout=_TIMEOUT_SECONDS, check=False)
-    except (FileNotFoundError, subprocess.TimeoutExpired):
+        return run_blocking(command, seconds=_TIMEOUT_SECONDS).output.splitlines()
+    except (FileNotFoundError, TimeoutError):
         return []
-    return done.stdout.decode(errors="replace").splitlines()
 
 
 def last_lines(log: Iterable[str], components: Iterable[str]) -> dict[str, list[str]]:

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import shlex
 import shutil
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from subprocess import DEVNULL, PIPE
 from typing import Protocol
 
-from h9s.concurrency.time_limit import time_limit
 from h9s.errors import H9sError
 from h9s.machine.firewall.needs import Needs
+from h9s.programs.runner import run_program
 
 #: Runs a command and returns its output. Raises FirewallError.
 Run = Callable[[Sequence[str]], Awaitable[str]]
@@ -88,18 +86,6 @@ def change_times(paths: Iterable[Path]) -> tuple[int | None, ...]:
 
 async def run_command(words: Sequence[str]) -> str:
     """A `Run`. The program is never killed: it could leave half of the rules."""
-    program, english = find_program(words[0]) or words[0], {**os.environ, "LC_ALL": "C", "LANGUAGE": "C"}
-    try:
-        process = await asyncio.create_subprocess_exec(
-            program, *words[1:], stdin=DEVNULL, stdout=PIPE, stderr=PIPE, env=english
-        )
-        async with time_limit(_COMMAND_SECONDS):
-            output, errors = await process.communicate()
-    except TimeoutError:
-        raise FirewallError(f"`{shlex.join(words)}` does not end") from None
-    except OSError as error:
-        raise FirewallError(f"cannot run {words[0]}: {error.strerror}") from error
-    if process.returncode:
-        said = (errors or output).decode(errors="replace").strip()
-        raise FirewallError(f"`{shlex.join(words)}` failed: {said}")
-    return output.decode(errors="replace")
+    command = (find_program(words[0]) or words[0], *words[1:])
+    done = await run_program(command, seconds=_COMMAND_SECONDS, error=FirewallError, kill=False)
+    return done.check(FirewallError, f"`{shlex.join(words)}` failed")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import ctypes
 import re
 import shutil
-import subprocess
 import sys
 import sysconfig
 from collections.abc import Iterable
@@ -14,6 +13,7 @@ from pathlib import Path
 from h9s.errors import UsageError
 from h9s.machine.image.packages import installed_packages
 from h9s.machine.image.root import ImageRoot
+from h9s.programs.runner import run_blocking
 
 #: Parts of Python's library that h9s does not use.
 _NOT_USED = (
@@ -93,10 +93,10 @@ def needed_libraries(programs: Iterable[Path]) -> set[Path]:
     Raises UsageError."""
     try:
         # It fails for programs that need none.
-        done = subprocess.run(["ldd", *map(str, programs)], capture_output=True, text=True, check=False)
+        done = run_blocking(["ldd", *map(str, programs)])
     except FileNotFoundError:
         raise UsageError("this machine has no ldd, which finds the libraries that programs need") from None
-    found = {Path(path) for path in re.findall(r"(/\S+) \(0x", done.stdout)}
+    found = {Path(path) for path in re.findall(r"(/\S+) \(0x", done.output)}
     return {path for path in found if "site-packages" not in path.parts}
 
 

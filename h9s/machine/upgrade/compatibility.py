@@ -6,7 +6,6 @@ can read: `h9s check-files`. Its name, options and exit code must stay as they a
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -17,6 +16,7 @@ from h9s.errors import RefusedError
 from h9s.host.layout import Layout
 from h9s.host.settings import load_settings
 from h9s.machine.identity import SERVER, MachineIdentity
+from h9s.programs.runner import run_blocking
 from h9s.raft.log import records
 from h9s.raft.log.storage import FileStorage
 from h9s.raft.members.feature_levels import FEATURE_LEVEL
@@ -66,12 +66,9 @@ def ask(program: Path, *, feature_level: int, claims: Sequence[str] = ()) -> Non
         f"--feature-level={feature_level}",
         *([_COPIES] if claims else []),
     ]
-    try:
-        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-    except OSError as error:
-        raise RefusedError(f"{program} does not run: {error.strerror}") from error
-    if done.returncode != 0:
-        reason = (done.stderr or done.stdout).strip().removeprefix("error: ")
+    done = run_blocking(command, error=RefusedError)
+    if done.code:
+        reason = (done.errors or done.output).strip().removeprefix("error: ")
         if _COPIES in reason:
             reason = (
                 f"it has no replicated volumes, and this machine keeps copies of {', '.join(claims)}. First "

@@ -15,8 +15,9 @@ from h9s.local.layout import REPLICA_IDS, Layout
 from h9s.local.machines import KILL_OPTION
 from h9s.local.manager import LocalCluster, exclusive, existing_cluster
 from h9s.local.settings import Settings, save_settings
-from h9s.programs.processes import ProcessError, ProcessRecord, save_record, start_detached
+from h9s.programs.processes import ProcessRecord, save_record, start_detached
 from h9s.programs.progress import NoProgress
+from h9s.programs.runner import ProcessError
 from tests.waiting import until
 
 SLEEP = (shutil.which("sleep") or "sleep", "1000")

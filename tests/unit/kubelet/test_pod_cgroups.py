@@ -2,11 +2,11 @@
 
 import pytest
 
-from h9s.kubelet.child_process import Finished
 from h9s.kubelet.docker import slices
 from h9s.kubelet.docker.labels import Owner
 from h9s.kubelet.docker.pod_cgroups import PodCgroups
 from h9s.kubelet.runtime import Size
+from h9s.programs.runner import Finished
 
 SIZE = Size(1000, 1500, 64 << 20)
 OWNER = Owner("cluster", "n1")

@@ -6,15 +6,13 @@ it sends. The credentials go there through a pipe.
 
 from __future__ import annotations
 
-import asyncio
 import json
 import sys
 from collections.abc import Sequence
-from subprocess import DEVNULL, PIPE
 
-from h9s.concurrency.time_limit import time_limit
 from h9s.ingress.acme.dns01.settings import DnsSettings
 from h9s.ingress.acme.dns01.zones import DnsError, Record
+from h9s.programs.runner import run_program
 
 _SECONDS, _SECONDS_FOR_RECORD = 60, 5
 
@@ -32,17 +30,11 @@ async def change(settings: DnsSettings, zone: str, records: Sequence[Record], *,
     }
     command = (sys.executable, "-P", "-m", f"{__package__}.lexicon_call", str(seconds + 1))
     try:
-        process = await asyncio.create_subprocess_exec(*command, stdin=PIPE, stdout=PIPE, stderr=DEVNULL)
-    except OSError as error:
-        raise DnsError(f"cannot start Lexicon: {error.strerror}") from None
-    try:
-        async with time_limit(seconds):
-            problem, _ = await process.communicate(json.dumps(request).encode())
+        done = await run_program(command, seconds=seconds, data=json.dumps(request).encode())
     except TimeoutError:
         raise DnsError(f"the provider has not answered within {seconds} s") from None
-    finally:
-        if process.returncode is None:
-            process.kill()
-            await process.wait()
-    if process.returncode:
-        raise DnsError(problem.decode(errors="replace") or f"Lexicon has ended with {process.returncode}")
+    except OSError as error:
+        raise DnsError(f"cannot start Lexicon: {error.strerror}") from None
+    if done.code:
+        # Its standard error may contain credentials.
+        raise DnsError(done.output or f"Lexicon has ended with {done.code}")

@@ -15,9 +15,9 @@ from h9s.api.replication import current_nodes
 from h9s.client import Client
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
-from h9s.kubelet.child_process import Finished, run_program
 from h9s.kubelet.replication import fencing, handler
 from h9s.kubelet.replication.observed import Device
+from h9s.programs.runner import Finished, run_program
 from h9s.testing.fake_api import FakeApi
 from tests.waiting import TIMEOUT_SECONDS, until
 

@@ -82,7 +82,7 @@ def test_the_other_version_is_asked(tmp_path, script, reason):
 
 
 def test_a_missing_program_is_refused(tmp_path):
-    with pytest.raises(RefusedError, match="does not run"):
+    with pytest.raises(RefusedError, match="h9s cannot be started: No such file"):
         ask(tmp_path / "h9s", feature_level=3)
 
 
