@@ -123,18 +123,26 @@ def without_machines(
     for obj in (*_changed(state, backup), target, secret, backup, restore):
         transaction.mutations.add(key=_key(obj), value=encode(obj))
     SecretEncryption(state.secret_keys, rng=rng).encrypt_transaction(transaction)
-    editor, count, revision = (
-        KeyspaceEditor(state.snapshot.groups),
-        state.snapshot.objects,
-        state.snapshot.revision,
-    )
+    return _applied(transaction, state.snapshot)
+
+
+def with_objects(snapshot: StateSnapshot, objects: Sequence[ApiObject]) -> StateSnapshot:
+    """The state with these objects added or replaced. None of them may be a Secret."""
+    transaction = Transaction()
+    for obj in objects:
+        transaction.mutations.add(key=_key(obj), value=encode(obj))
+    return _applied(transaction, snapshot)
+
+
+def _applied(transaction: Transaction, snapshot: StateSnapshot) -> StateSnapshot:
+    editor, count, revision = KeyspaceEditor(snapshot.groups), snapshot.objects, snapshot.revision
     for mutation in transaction.mutations:
         count += mutation.HasField("value") - (editor.get(mutation.key) is not None)
         if mutation.HasField("value"):
             editor.set(mutation.key, KeyValue(mutation.key, mutation.value, revision, revision))
         else:
             editor.delete(mutation.key)
-    return state.snapshot._replace(groups=editor.finish(), objects=count)
+    return snapshot._replace(groups=editor.finish(), objects=count)
 
 
 def _gone(state: SavedState) -> Iterator[ApiObject]:

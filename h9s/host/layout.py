@@ -45,6 +45,11 @@ class Layout:
         return self.etc / "token"
 
     @property
+    def acme_ca(self) -> Path:
+        """The CA certificates of the ACME authority, if the machine got them from the cluster."""
+        return self.etc / "cluster-acme-ca.crt"
+
+    @property
     def admin_config(self) -> Path:
         """The administrator's client configuration, on servers."""
         return self.etc / "howbectl.yaml"

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Address
 from pathlib import Path
 
@@ -93,6 +93,9 @@ class MachineSettings:
     network: network_pb2.ClusterNetworkSpec = field(default_factory=network_pb2.ClusterNetworkSpec)
     state_snapshots: StateSnapshotSettings = StateSnapshotSettings()
     log_level: str = "info"
+    cluster_defaults: bool = True
+    #: The fields of machine.proto that the file or an option sets. No default of the cluster replaces them.
+    given: frozenset[str] = field(default=frozenset(), compare=False)
 
 
 def load_settings(path: Path, options: machine_pb2.MachineConfiguration | None = None) -> MachineSettings:
@@ -102,6 +105,7 @@ def load_settings(path: Path, options: machine_pb2.MachineConfiguration | None =
     """
     configuration = machine_pb2.MachineConfiguration()
     options = options or machine_pb2.MachineConfiguration()
+    given = {descriptor.name for descriptor, _ in options.ListFields()}
     if path.exists():
         document = read_yaml(path, what="the configuration")
         if document not in (None, ""):
@@ -110,6 +114,8 @@ def load_settings(path: Path, options: machine_pb2.MachineConfiguration | None =
             unread = json_mapping.read(configuration, document)
             problems = [f"{problem.path}: {problem.message}" for problem in unread]
             _refuse(problems or list(_problems(configuration)), f"{path}: ")
+            # The message cannot tell an empty list from a missing one.
+            given |= {each.name for each in options.DESCRIPTOR.fields if each.json_name in document}
             # Raises UsageError for ranges that no cluster can have.
             new_network(configuration.network, source=path)
     _refuse(list(_problems(options)), "")
@@ -120,7 +126,7 @@ def load_settings(path: Path, options: machine_pb2.MachineConfiguration | None =
     if options.network.trusted_networks:
         configuration.network.ClearField("trusted_networks")
     configuration.MergeFrom(options)
-    settings = _settings(configuration, folder=path.parent)
+    settings = replace(_settings(configuration, folder=path.parent), given=frozenset(given))
     # The file may keep the address while the ingress is off.
     settings.acme.check(has_ingress=settings.ingress or not options.acme_email)
     _requests(options).require_ingress(settings.ingress)
@@ -166,6 +172,7 @@ def _settings(found: machine_pb2.MachineConfiguration, *, folder: Path) -> Machi
         network=found.network,
         state_snapshots=_state_snapshots(found, folder),
         log_level=found.log_level or default.log_level,
+        cluster_defaults=found.cluster_defaults or not found.HasField("cluster_defaults"),
     )
 
 

@@ -2,18 +2,27 @@
 
 from __future__ import annotations
 
+import asyncio
 from shlex import quote
 
 from h9s.api.cluster_network import WIREGUARD
 from h9s.apiserver.rpc.join_token_file import load_tokens
 from h9s.apiserver.settings import Settings
-from h9s.errors import UsageError
+from h9s.client.cluster_settings import read_cluster_settings
+from h9s.client.retry import RetryPolicy
+from h9s.clock import SystemClock
+from h9s.config import ClientConfig
+from h9s.conventions.machine_defaults import as_options
+from h9s.errors import H9sError, UsageError
 from h9s.host.layout import DEFAULT_BASE_PORT, Layout, Ports
 from h9s.host.settings import MachineSettings
+from h9s.machine.checks.servers import open_client
 from h9s.machine.identity import WORKER, MachineIdentity
 from h9s.machine.joining.addresses import find_address
+from h9s.machine.own_settings import shared_settings
 from h9s.network import wireguard
 
+_ANSWER_SECONDS = 5.0
 _ENCRYPTED = (
     "this machine's address is public, so WireGuard encrypts the traffic of pods between machines "
     f"(UDP port {wireguard.PORT})"
@@ -32,7 +41,25 @@ def introduction(
         what = f"{_ENCRYPTED}\n{what}"
     if not shows_tokens:
         return f"{what}. `h9s join-command` prints how other machines join\n{web_page}"
-    return f"{what}. On other machines, as root:\n{join_commands(settings, layout)}\n{web_page}"
+    # A cluster's first server does not run yet. Its options are about to become the defaults.
+    has_defaults = _is_alone(layout) or asyncio.run(cluster_has_defaults(layout))
+    commands = join_commands(settings, layout, has_defaults=has_defaults)
+    return f"{what}. On other machines, as root:\n{commands}\n{web_page}"
+
+
+def _is_alone(layout: Layout) -> bool:
+    path = layout.apiserver_config
+    return path.exists() and len(Settings.load(path).replicas) == 1
+
+
+async def cluster_has_defaults(layout: Layout) -> bool:
+    """Whether the cluster answers, and gives new servers their options. One with older servers does not."""
+    try:
+        config, retry = ClientConfig.load(layout.admin_config), RetryPolicy(deadline=_ANSWER_SECONDS)
+        async with open_client(config, clock=SystemClock(), name="h9s", retry=retry) as admin:
+            return (await read_cluster_settings(admin)).spec.HasField("machine_defaults")
+    except H9sError:
+        return False
 
 
 def _first_transport(layout: Layout) -> str:
@@ -40,16 +67,17 @@ def _first_transport(layout: Layout) -> str:
     return Settings.load(path).network.spec.transport if path.exists() else ""
 
 
-def join_commands(settings: MachineSettings, layout: Layout) -> str:
-    """Return a text with the command for servers and the one for workers. Raises UsageError."""
+def join_commands(settings: MachineSettings, layout: Layout, *, has_defaults: bool) -> str:
+    """Return a text with the command for servers and the one for workers. Unless the cluster `has_defaults`,
+    the first one repeats this server's options. Raises UsageError."""
     if not layout.join_tokens.exists():
         raise UsageError("only servers know the tokens: run this command on one of them")
     tokens = load_tokens(layout.join_tokens)
     host = find_address(settings)
-    virtual = f" --vip {settings.vip}" if settings.vip else ""
+    own = "" if has_defaults else as_options(shared_settings(settings), ca_file=settings.acme.ca_file)
     lines = [
-        _command(command, token, host, settings.ports) + options
-        for command, token, options in (("server", tokens.server, virtual), ("agent", tokens.worker, ""))
+        f"{_command(command, token, host, settings.ports)} {options}".rstrip()
+        for command, token, options in (("server", tokens.server, own), ("agent", tokens.worker, ""))
         if token
     ]
     if settings.external_address and tokens.worker:

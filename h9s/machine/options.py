@@ -30,6 +30,12 @@ shared_options = combined(
         metavar="FILE",
         help="The file with the token to join with (-: standard input). Default: $H9S_TOKEN, else a prompt.",
     ),
+    click.option(
+        "--cluster-defaults/--no-cluster-defaults",
+        default=None,
+        help="Whether a new machine takes over the cluster's virtual address, Ingress and ACME options.  "
+        "[default: yes]",
+    ),
     click.option("--node-name", help="Default: the machine's name."),
     click.option("--address", help="The IP address at which other machines reach this one. Default: found."),
     click.option("--external-address", help="The IPv4 address that leads to this machine from beyond a NAT."),
@@ -85,7 +91,9 @@ shared_options = combined(
         help="engine: pods reach only those of this machine.  [default: cluster]",
     ),
     click.option(
-        "--ingress/--no-ingress", default=None, help="Whether howbe-ingress runs here.  [default: no]"
+        "--ingress/--no-ingress",
+        default=None,
+        help="Whether howbe-ingress runs here.  [default: no; on a new server, as in its cluster]",
     ),
     class_option,
     request_options,

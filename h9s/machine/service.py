@@ -23,7 +23,7 @@ from h9s.errors import UsageError
 from h9s.host.forking import fork, preload
 from h9s.host.layout import Layout
 from h9s.host.plan import MachineSpec, plan
-from h9s.host.settings import MachineSettings
+from h9s.host.settings import MachineSettings, load_settings
 from h9s.machine import systemd
 from h9s.machine.adoption.adoption import Adoption
 from h9s.machine.adoption.local_cluster import LocalClusterAdoption
@@ -72,6 +72,10 @@ class StartRequest:
                 "`h9s uninstall` makes it a new one"
             )
         return identity
+
+    def current_settings(self) -> MachineSettings:
+        """Read the settings again, with the cluster's defaults that `set_up` has added to the file."""
+        return load_settings(self.layout.configuration, self.options)
 
     def save_options(self) -> bool:
         """Write the options into the configuration file, so that later starts need none. Return whether that
@@ -133,10 +137,10 @@ def run(request: StartRequest, *, on_set_up: Callable[[MachineIdentity], None]) 
         is_new = identity is None
         if identity is None:
             tokens = request.prepare()
-            _in_child(lambda: asyncio.run(request.set_up(tokens)))
+            _in_child(lambda: on_set_up(asyncio.run(request.set_up(tokens))))
             identity = MachineIdentity.load(layout.identity)
             assert identity is not None
-            on_set_up(identity)
+            settings = request.current_settings()
         request.save_options()
         if identity.role == SERVER:
             address = update_server(settings, layout, clock=SystemClock())

@@ -81,13 +81,14 @@ def start(
         # This choice is saved too, and an older version would refuse the option.
         sys.argv = [word for word in sys.argv if word not in ("--kubeconfig", "--no-kubeconfig")]
         # What a service prints is kept in a log, which more people may read.
-        shows_tokens = sys.stdout.isatty()
         run(
             request,
-            on_set_up=lambda identity: click.echo(
-                introduction(identity, settings, layout, shows_tokens=shows_tokens)
-            ),
+            on_set_up=lambda identity: _introduce(request, identity, shows_tokens=sys.stdout.isatty()),
         )
+
+
+def _introduce(request: StartRequest, identity: MachineIdentity, *, shows_tokens: bool) -> None:
+    click.echo(introduction(identity, request.current_settings(), request.layout, shows_tokens=shows_tokens))
 
 
 def _chooses_storage(
@@ -117,7 +118,8 @@ def _install(request: StartRequest, *, chooses_storage: bool) -> None:
             systemd.systemctl("stop", systemd.SERVICE)
         identity = asyncio.run(_set_up_soon(request, tokens))
         if identity is not None:
-            click.echo(introduction(identity, settings, layout, shows_tokens=True))
+            settings = request.current_settings()
+            _introduce(request, identity, shows_tokens=True)
         else:
             # The service goes on with it.
             layout.etc.mkdir(parents=True, exist_ok=True)

@@ -22,6 +22,13 @@ def cluster_settings_errors(settings: ClusterSettings) -> FieldErrors:
     return errors
 
 
+@rules.status
+def cluster_settings_status_errors(settings: ClusterSettings) -> FieldErrors:
+    """Errors of the labels, which new Nodes get as they are."""
+    nodes = settings.status.former_nodes
+    return check.each("status.formerNodes", nodes, lambda it, path: check.labels(it.labels, f"{path}.labels"))
+
+
 def _defaults_errors(defaults: MachineDefaults, path: str) -> FieldErrors:
     texts: tuple[tuple[str, str, Callable[[str], object]], ...] = (
         ("vip", defaults.vip, _require_host_address),

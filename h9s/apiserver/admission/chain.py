@@ -15,9 +15,10 @@ from typing import Any, cast
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import config_pb2, core_pb2, network_pb2, volumes_pb2
+from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore
-from h9s.api import storage
+from h9s.api import cluster_settings, storage
 from h9s.api.custom_kinds import CustomKinds
 from h9s.api.kinds import APPLICATIONS_LEVEL, EXTENSIONS_LEVEL, REPLICATION_LEVEL, ApiObject, Kind, kind_of
 from h9s.api.manifests.unsupported_fields import IgnoredField
@@ -110,6 +111,14 @@ class Admission:
         host_folders.tie(new, self._keys)
         ranges = self._limit_ranges(namespace, index)
         return bool(ranges) and limit_ranges.set_resource_defaults(new, ranges)
+
+    def restore_labels(self, node: core_pb2.Node) -> None:
+        """Add the labels that a node of this name had before the cluster was restored, in place. So no pod
+        or volume is placed before they are back."""
+        stored = self._keys.peek(kind_of(ClusterSettings), "", cluster_settings.NAME)
+        for former in ClusterSettings.FromString(stored or b"").status.former_nodes:
+            if former.name == node.metadata.name:
+                node.metadata.labels.update({**former.labels, **node.metadata.labels})
 
     def mutate_update(self, new: ApiObject, old: ApiObject) -> None:
         """Keep the account, priority, addresses and transport of `old` where `new` has none, in place."""

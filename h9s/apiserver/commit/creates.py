@@ -95,6 +95,8 @@ class Creates:
             draft.admission.require_active_namespace(metadata.namespace, index)
             if draft.admission.mutate_create(new, index):
                 draft.require_valid(kind, new, validation.validate_create(new))
+        elif isinstance(new, core_pb2.Node):
+            draft.admission.restore_labels(new)
         if isinstance(new, CertificateSigningRequest):
             certificate_requests.admit_new(new, context)
         if kind.feature_level >= EXTENSIONS_LEVEL:

@@ -6,6 +6,7 @@ import asyncio
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 import click
@@ -23,9 +24,9 @@ from h9s.clock import Clock, wall_ms
 from h9s.conventions.generations import restored_id
 from h9s.host.layout import Layout
 from h9s.host.settings import MachineSettings
+from h9s.machine.backups.restored_settings import write_restored_server
 from h9s.machine.identity import MachineIdentity
-from h9s.machine.joining.addresses import find_address
-from h9s.machine.joining.server_files import Cluster, ServerFiles, new_cluster_id, save_identity
+from h9s.machine.joining.server_files import Cluster, new_cluster_id, save_identity
 from h9s.machine.joining.tokens import with_random_ones
 from h9s.pki import Credential
 from h9s.restic.credentials import access_to
@@ -78,11 +79,8 @@ class TargetBackup:
             secret_keys=state.files[SECRET_KEYS],
             join_tokens=format_tokens(tokens),
         )
-        # It asks the kernel with an event loop of its own.
-        address = await asyncio.to_thread(find_address, settings)
-        await asyncio.to_thread(
-            ServerFiles.of(cluster, settings, layout, address, clock=clock).write, state=begun
-        )
+        write = partial(write_restored_server, cluster, settings, layout, saved=state.snapshot, state=begun)
+        await asyncio.to_thread(write, clock=clock, rng=rng)
         return save_identity(layout)
 
 

@@ -22,9 +22,9 @@ from h9s.errors import DamagedError, RefusedError, UsageError, usage_error_from_
 from h9s.files.state_snapshot import read_keys
 from h9s.host.layout import Layout
 from h9s.host.settings import MachineSettings
+from h9s.machine.backups.restored_settings import write_restored_server
 from h9s.machine.identity import MachineIdentity
-from h9s.machine.joining.addresses import find_address
-from h9s.machine.joining.server_files import Cluster, ServerFiles, new_cluster_id, save_identity
+from h9s.machine.joining.server_files import Cluster, new_cluster_id, save_identity
 from h9s.machine.joining.tokens import with_random_ones
 from h9s.machine.state_snapshots.keys import decrypt_keys
 from h9s.pki import Credential, read_pem
@@ -52,7 +52,6 @@ def restore(
     UsageError, DamagedError, UnsupportedError. Nothing was changed then.
     """
     require_new(layout)
-    address = find_address(settings)
     encrypted = _read_encrypted_keys(file)
     if encrypted is None:
         keys = _read_keys_beside(file)
@@ -72,7 +71,7 @@ def restore(
         secret_keys=keys.secret_keys,
         join_tokens=format_tokens(tokens),
     )
-    ServerFiles.of(cluster, settings, layout, address, clock=clock).write(state=state)
+    write_restored_server(cluster, settings, layout, saved=state, state=state, clock=clock, rng=rng)
     identity = save_identity(layout)
     logger.info("cluster %s was restored from %s: %s", identity.cluster_id, file, described(summary))
     return identity

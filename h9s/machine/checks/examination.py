@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from h9s import __version__
 from h9s._pb import core_pb2
+from h9s.client.cluster_settings import read_cluster_settings, read_machine_reports
 from h9s.client.kubeconfig import LOCAL_API_HOST
 from h9s.client.retry import RetryPolicy
 from h9s.clock import Clock
@@ -33,6 +34,7 @@ from h9s.machine.checks.cluster_network import (
     wireguard_findings,
 )
 from h9s.machine.checks.connections import OPEN, PortAnswer, port_findings, tls_error, try_overlay, try_port
+from h9s.machine.checks.differences import difference_findings
 from h9s.machine.checks.disks import disk_findings, measure_disk
 from h9s.machine.checks.editors import editor_findings, read_access
 from h9s.machine.checks.engine import ask_engine, engine_address, engine_findings
@@ -218,6 +220,8 @@ async def _node_and_network(
         try:
             nodes = (await client.list(core_pb2.Node)).items
             network = await read_network(client)
+            shared = await read_cluster_settings(client)
+            reports = await read_machine_reports(client, shared)
             volumes = await read_volumes(client)
             access = await read_access(client) if files.is_server else None
         except H9sError as error:
@@ -243,6 +247,9 @@ async def _node_and_network(
             Check("network", f"transport {network.transport}; trusted networks: {trusted}", tuple(findings))
         )
     found.append(Check("volumes", "none depends on one node", tuple(volume_findings(volumes, nodes))))
+    if reports:
+        differences = tuple(difference_findings(reports, shared.spec.machine_defaults))
+        found.append(Check("settings", "no difference between the machines does harm", differences))
     if access is not None:
         found.append(Check("editors", "none is root on the nodes", tuple(editor_findings(access, nodes))))
     return found

@@ -108,7 +108,7 @@ def preflight(
         free_bytes=free_bytes(layout.state),
         listeners=tuple(one for one in find_listeners(ports) if one.pid not in replaced),
         address_error=_address_error(address),
-        vip_error=_vip_error(settings, address) if holds_vip else "",
+        vip_error=vip_error(settings, address) if holds_vip else "",
         interface_error=interface_error,
         network_error=network_error(settings, address) if role == SERVER and not settings.join else "",
         import_errors=tuple(_import_errors(PROGRAMS[kind].module for kind in kinds)),
@@ -257,7 +257,8 @@ def network_error(settings: MachineSettings, address: str) -> str:
     return ""
 
 
-def _vip_error(settings: MachineSettings, address: str) -> str:
+def vip_error(settings: MachineSettings, address: str) -> str:
+    """Why the machine with this address cannot hold its virtual address; "" if it can. Blocks."""
     try:
         interface = settings.interface or interface_of(address)
         return virtual_ip_error(settings.vip, interface=interface, is_new=not settings.join)

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import click
 
 from h9s.host.layout import Layout
 from h9s.host.settings import load_settings
-from h9s.machine.join_commands import join_commands
+from h9s.machine.join_commands import cluster_has_defaults, join_commands
 
 
 @click.command()
 def command() -> None:
     """Print the commands with which other servers and workers join. They contain the tokens."""
     layout = Layout()
-    click.echo(join_commands(load_settings(layout.configuration), layout))
+    has_defaults = asyncio.run(cluster_has_defaults(layout))
+    click.echo(join_commands(load_settings(layout.configuration), layout, has_defaults=has_defaults))

@@ -20,6 +20,7 @@ from h9s.ingress.acme.permission import allow_acme
 from h9s.machine.controller.admin_config import AdminConfigUpdater
 from h9s.machine.controller.firewall_updater import FirewallUpdater
 from h9s.machine.controller.gateway_updater import GatewayUpdater
+from h9s.machine.controller.settings_report import report_settings
 from h9s.machine.default_storage import apply_once
 from h9s.machine.firewall.commands import installed_firewalls, this_machine
 from h9s.machine.gateway_files import GatewayFiles
@@ -90,6 +91,7 @@ async def _serve(
         group.create_task(virtual_addresses.run(), name="virtual-addresses")
         orders = OrderWatch(client, machine=identity.node_name, layout=layout, rng=rng)
         group.create_task(orders.run(), name="orders to upgrade")
+        group.create_task(report_settings(client, identity, settings, layout), name="settings")
         if settings.manage_firewall:
             machine = partial(this_machine, identity, settings)
             firewall = FirewallUpdater(client, layout, machine=machine, installed=installed_firewalls)

@@ -36,6 +36,7 @@ from h9s.machine.checks.cluster_network import (
 from h9s.machine.checks.finding import refuse
 from h9s.machine.identity import MachineIdentity, require_valid_name
 from h9s.machine.joining.addresses import find_address
+from h9s.machine.joining.defaults import await_defaults, take_defaults
 from h9s.machine.joining.first_server import founds_cluster, other_servers
 from h9s.machine.joining.server_files import Cluster, ServerFiles, new_cluster_id, save_identity
 from h9s.machine.joining.timeout import NAME_IS_FREE_SECONDS, UNLIMITED, retry_on
@@ -124,8 +125,11 @@ async def join_as_server(
             ignored = ignored_settings(settings.network, network, is_warning=False)
             unusable = wireguard_findings(network.transport, settings, is_worker=settings.worker)
             refuse([*ignored, *unusable], role="server")
+        defaults = await await_defaults(admin) if settings.cluster_defaults else None
         if not any(replica.id == own.id for replica in cluster.replicas):
             await _add_replica(admin, own)
+    if defaults is not None:
+        await asyncio.to_thread(take_defaults, defaults, settings, layout, role="server")
     files.write(incarnation=new_incarnation(rng))
     logger.info("joined cluster %s", cluster.id)
     return save_identity(layout)

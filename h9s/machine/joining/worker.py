@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 from functools import partial
 
@@ -16,6 +17,7 @@ from h9s.machine.checks.clocks import refuse_wrong_clock
 from h9s.machine.checks.cluster_network import read_network, wireguard_findings
 from h9s.machine.checks.finding import refuse
 from h9s.machine.identity import WORKER, MachineIdentity, require_valid_name
+from h9s.machine.joining.defaults import await_defaults, take_defaults
 from h9s.machine.joining.timeout import NAME_IS_FREE_SECONDS, UNLIMITED, retry_on
 from h9s.machine.joining.tokens import require_token
 
@@ -41,6 +43,10 @@ async def join_as_worker(
             network = await read_network(node)
         if network is not None and network.transport == WIREGUARD:
             refuse(findings, role=WORKER)
+    if settings.ingress and settings.cluster_defaults:
+        async with Client(joined.config, clock=clock, rng=rng, retry=UNLIMITED, name="join") as node:
+            defaults = await await_defaults(node)
+        await asyncio.to_thread(take_defaults, defaults, settings, layout, role=WORKER)
     joined.config.save(layout.client_config(HOWBELET))
     identity = MachineIdentity(role=WORKER, node_name=settings.node_name, cluster_id=joined.cluster_id)
     identity.save(layout.identity)

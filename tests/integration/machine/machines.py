@@ -41,6 +41,8 @@ class Machines:
             address="127.0.0.1",
             join=tuple(f"127.0.0.1:{self._ports(other).join}" for other in join),
             ports=self._ports(number),
+            # No machine controller runs that would store them.
+            cluster_defaults=False,
         )
         return settings, Layout(etc=path / "etc", state=path / "state", run=path / "run")
 

@@ -408,7 +408,9 @@ def test_one_server_comes_back_from_sftp_and_notifies_after_a_reboot(tmp_path):
             site.sit_at(host)
             site.run("cat >id", text=(tmp_path / "user").read_text())
         target = f"{site.sftp} --password-file pw --ssh-key id --known-hosts known"
-        site.run("h9s server --install")
+        vip = lab.topology.free_address
+        site.run(f"h9s server --install --vip {vip} --ingress; howbectl label node h1 disk=ssd")
+        site.run("howbectl create ingress web --rule=/=nothing:80")
         site.run("howbectl apply -f -; howbectl rollout status deployment/photos", text=PHOTOS)
         site.run("mkdir /srv/diary; touch /srv/diary/monday; howbectl stack deploy -c - diary", text=DIARY)
         site.show(f"echo http://{site.address}:8080 >hook; howbectl notify --webhook-file hook --save")
@@ -417,6 +419,9 @@ def test_one_server_comes_back_from_sftp_and_notifies_after_a_reboot(tmp_path):
 
         site.server = "h2"
         site.show(f"h9s server --install --restore {target}; howbectl backup restore monday --lost")
+        assert site.get("node h2")["metadata"]["labels"]["disk"] == "ssd"
+        block_until(lambda: vip in site.run("howbectl get ingress"))
+        block_until(lambda: " 503 " in site.run(f"curl --silent --include --max-time 5 http://{vip} || true"))
         assert block_until(lambda: site.run("howbectl logs deployment/photos || true")) == "found started\n"
         diary = "howbectl logs -n diary deployment/diary 2>/dev/null || true"
         assert block_until(lambda: site.run(diary)) == "monday\n"

@@ -41,7 +41,7 @@ def test_it_says_so_and_leaves_the_restored_cluster_alone(lab):
         return "well" in shell(WORKER, "h9s status >&2 && echo well || true")
 
     vip = lab.topology.free_address
-    shell(OLD, f"h9s server --install --vip {vip}")
+    shell(OLD, f"h9s server --install --vip {vip} --ingress --max-header-size 64k")
     token = shell(OLD, "sed -n 's/^server: //p' /var/lib/h9s/server/join-tokens.yaml")
     shell(WORKER, f"h9s agent --install --join {vip} --token-file -", text=token)
     config = "/var/lib/h9s/howbelet/howbelet.yaml"
@@ -49,8 +49,9 @@ def test_it_says_so_and_leaves_the_restored_cluster_alone(lab):
     backup = shell(OLD, "cd /var/lib/h9s; h9s backup >&2; base64 $(ls -t backups/* | head -1); sync")
     lab.lose_power(OLD)
     shell(NEW, "base64 -d >/root/backup", text=backup)
-    restore = f"h9s server --install --restore /root/backup --vip {vip} --node-name {OLD} --token-file -"
-    shell(NEW, restore, text=token)
+    restore = f"h9s server --install --restore /root/backup --node-name {OLD} --token-file -"
+    took_over = f"took over the cluster's --vip {vip} --ingress --max-header-size 64k"
+    assert took_over in shell(NEW, restore, text=token)
     block_until(is_worker_well)
     run_pod(NEW, "after")
 
@@ -74,3 +75,9 @@ def test_it_says_so_and_leaves_the_restored_cluster_alone(lab):
     run_pod(NEW, "last")
     shell(NEW, "howbectl exec after -- ls /mark")
     block_until(is_worker_well)
+
+    join = shell(NEW, "h9s join-command").splitlines()[0]
+    assert join.endswith("--token-file -")
+    assert took_over in shell(OLD, f"{join} --node-name returned")
+    shell(OLD, "h9s server --install --no-ingress; systemctl restart h9s")
+    block_until(lambda: "without the Ingress holds it: returned" in shell(NEW, "h9s doctor || true"))

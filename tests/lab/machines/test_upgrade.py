@@ -75,7 +75,8 @@ async def test_all_machines_are_upgraded_while_the_cluster_serves(
     install_release(lab, release, tmp_path)
     wheel = provide_version(lab.layout.wheels_dir, NEW_VERSION)
     broken = provide_version(lab.layout.wheels_dir, BROKEN_VERSION, works=False)
-    await asyncio.to_thread(form_cluster, lab)
+    vip = lab.topology.free_address
+    await asyncio.to_thread(form_cluster, lab, "--vip", vip)
     async with open_client(lab) as client:
         await await_machines(client)
         callers = await Callers.start(lab, client)
@@ -95,6 +96,7 @@ async def test_all_machines_are_upgraded_while_the_cluster_serves(
                 False,
             ]
             await callers.await_all_paths()
+            assert f"--vip {vip}" in await asyncio.to_thread(lab.run, "h2", "h9s", "join-command")
 
             upgrade = ("h9s", "upgrade", "--all", wheel)
             print(await asyncio.to_thread(lab.run, "h1", *upgrade, timeout=scaled(300)))
@@ -118,3 +120,4 @@ async def test_all_machines_are_upgraded_while_the_cluster_serves(
         calls = await callers.results(at_least=100)
     assert [call for call in calls if call != "ok"] == []
     assert containers(lab) == before
+    assert vip in lab.run("h1", "howbectl", "get", "clustersettings")

@@ -1,5 +1,7 @@
 """What a new machine says of itself, and how others join."""
 
+from dataclasses import replace
+
 import pytest
 
 from h9s.apiserver.rpc.join_token_file import format_tokens
@@ -7,6 +9,7 @@ from h9s.client.join_tokens import JoinTokens
 from h9s.errors import UsageError
 from h9s.host.layout import Layout, Ports
 from h9s.host.settings import MachineSettings
+from h9s.ingress.acme.settings import AcmeSettings
 from h9s.machine.identity import SERVER, WORKER, MachineIdentity
 from h9s.machine.join_commands import introduction, join_commands
 
@@ -23,25 +26,34 @@ def layout(tmp_path):
 
 
 def test_each_role_has_a_command_with_its_token(layout):
-    server, worker = join_commands(SETTINGS, layout).splitlines()
+    server, worker = join_commands(SETTINGS, layout, has_defaults=True).splitlines()
     assert server.strip() == (
         """echo 'the servers'"'"' own token' | """
-        "h9s server --install --join 10.0.0.1 --token-file - --vip 10.0.0.9"
+        "h9s server --install --join 10.0.0.1 --token-file -"
     )
     assert worker.strip() == (
         "echo 'a token that workers have' | h9s agent --install --join 10.0.0.1 --token-file -"
     )
 
 
+def test_a_cluster_without_defaults_needs_all_options_again(layout):
+    settings = replace(SETTINGS, ingress=True, access_log=False, acme=AcmeSettings("o'neil@example.com"))
+    server, worker = join_commands(settings, layout, has_defaults=False).splitlines()
+    assert server.endswith(
+        """--vip 10.0.0.9 --ingress --no-access-log --acme-email 'o'"'"'neil@example.com'"""
+    )
+    assert worker.endswith("--token-file -")
+
+
 def test_other_ports_are_named(layout):
     settings = MachineSettings(node_name="m1", address="10.0.0.1", ports=Ports(8400))
-    assert "--join 10.0.0.1:8403 --base-port 8400" in join_commands(settings, layout)
+    assert "--join 10.0.0.1:8403 --base-port 8400" in join_commands(settings, layout, has_defaults=True)
 
 
 def test_workers_know_no_tokens(layout):
     layout.join_tokens.unlink()
     with pytest.raises(UsageError, match="only servers"):
-        join_commands(SETTINGS, layout)
+        join_commands(SETTINGS, layout, has_defaults=True)
 
 
 def test_a_log_gets_no_tokens(layout):

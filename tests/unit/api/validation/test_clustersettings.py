@@ -1,5 +1,8 @@
 """The rules for the ClusterSettings."""
 
+# Messages take dicts for their fields, which their stubs do not know.
+# mypy: disable-error-code="arg-type"
+
 import pytest
 
 from h9s import pki

@@ -1,0 +1,82 @@
+"""How the cluster's defaults for new machines follow from its servers, and which options they stand for.
+
+Pure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from shlex import quote
+
+from h9s._pb.cluster_settings_pb2 import ClusterSettings, MachineDefaults, MachineReport
+
+FIELDS = tuple(MachineDefaults.DESCRIPTOR.fields_by_name)
+#: These only make sense together.
+ACME_FIELDS = ("acme_email", "acme_server", "acme_ca")
+_OPTIONS = {"ingress_classes": "ingress-class", "trusted_proxies": "trusted-proxy"}
+
+
+def only(values: MachineDefaults, names: Collection[str]) -> MachineDefaults:
+    """A copy that has only these fields."""
+    return MachineDefaults(**{each.name: value for each, value in values.ListFields() if each.name in names})
+
+
+def replaced(values: MachineDefaults, source: MachineDefaults, names: Collection[str]) -> MachineDefaults:
+    """A copy in which these fields are those of `source`."""
+    result = only(values, set(FIELDS).difference(names))
+    result.MergeFrom(only(source, names))
+    return result
+
+
+def as_options(values: MachineDefaults, *, ca_file: str = "FILE") -> str:
+    """The options of `h9s server` that give a machine these values, quoted for a shell."""
+    words = []
+    for field, value in values.ListFields():
+        name = _OPTIONS.get(field.name, field.name.replace("_", "-"))
+        if isinstance(value, bool):
+            words.append(f"--{name}" if value else f"--no-{name}")
+        elif field.name == "acme_ca":
+            words.append(f"--acme-ca-file {quote(ca_file)}")
+        else:
+            words += [f"--{name} {quote(text)}" for text in ([value] if isinstance(value, str) else value)]
+    return " ".join(words)
+
+
+def with_report(
+    stored: ClusterSettings, own: MachineReport, *, members: Collection[str], voters: Collection[str]
+) -> ClusterSettings:
+    """The object after a server has reported.
+
+    A cluster without defaults gets them once all voters have reported. Later, a default follows when the last
+    server that had its value changes to the value that all others have.
+    """
+    reports = {each.name: each for each in stored.status.servers if each.name in members}
+    before = reports.get(own.name)
+    reports[own.name] = own
+    servers = list(reports.values())
+    result = ClusterSettings()
+    result.CopyFrom(stored)
+    result.status.ClearField("servers")
+    result.status.servers.extend(servers)
+    defaults = result.spec.machine_defaults
+    if not stored.spec.HasField("machine_defaults"):
+        if reports.keys() >= set(voters):
+            defaults.CopyFrom(_most_common([each.shared for each in servers]))
+            defaults.SetInParent()
+    elif before is not None:
+        for names in (*((name,) for name in FIELDS if name not in ACME_FIELDS), ACME_FIELDS):
+            # A server without pods has no say about the Ingress.
+            values = [only(each.shared, names) for each in servers if each.worker or names == ("vip",)]
+            is_agreed = all(value == only(own.shared, names) for value in values)
+            if is_agreed and only(before.shared, names) == only(defaults, names):
+                defaults.CopyFrom(replaced(defaults, own.shared, names))
+    return result
+
+
+def _most_common(servers: Sequence[MachineDefaults]) -> MachineDefaults:
+    """Servers without a virtual address or an Ingress do not count for it: they may just have missed it."""
+    addresses = [each.vip for each in servers if each.vip]
+    ingresses = [only(each, set(FIELDS) - {"vip"}) for each in servers if each.ingress]
+    found = max(ingresses, key=ingresses.count, default=MachineDefaults())
+    found.vip = max(addresses, key=addresses.count, default="")
+    return found

@@ -1,0 +1,66 @@
+"""Machines report their settings to a real apiserver, and new ones get its defaults and their labels."""
+
+# Messages take dicts for their fields, which their stubs do not know.
+# mypy: disable-error-code="arg-type"
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from h9s._pb.core_pb2 import Node
+from h9s.client.cluster_settings import read_cluster_settings, read_machine_reports
+from h9s.errors import ForbiddenError
+from h9s.host.layout import HOWBELET
+from h9s.host.settings import load_settings
+from h9s.ingress.settings import IngressSettings
+from h9s.machine.controller.settings_report import report_settings, store_report
+from h9s.machine.join_commands import cluster_has_defaults
+from h9s.machine.joining import defaults
+from h9s.machine.joining.worker import join_as_worker
+from h9s.machine.own_settings import server_report
+from tests.integration.machine.machines import OUTSIDE, TOKENS, client_of, incarnations, set_up
+from tests.waiting import TIMEOUT_SECONDS
+
+REQUESTS = IngressSettings(max_header_size="64k")
+LABELS = {"node-role.kubernetes.io/database": "true", "disk": "ssd"}
+
+
+async def test_new_machines_wait_for_the_defaults_and_get_their_labels(machines, monkeypatch):
+    monkeypatch.setattr(defaults, "ingress_findings", lambda _: [])
+    (first, layout), (second, other), (third, outer) = (
+        machines.machine(number, join=(1,) * (number > 1)) for number in (1, 2, 3)
+    )
+    first = replace(first, ingress=True, requests=REQUESTS)
+    identity = await set_up((first, layout))
+    await machines.start(layout)
+    async with client_of(layout.admin_config) as admin, asyncio.TaskGroup() as group:
+        joining = group.create_task(set_up((replace(second, cluster_defaults=True), other)))
+        await incarnations(admin, "m1")
+        assert not await cluster_has_defaults(layout)
+        reporting = group.create_task(report_settings(admin, identity, first, layout))
+        await joining
+        third = replace(third, ingress=True, cluster_defaults=True)
+        worker = await join_as_worker(third, outer, TOKENS.worker, **OUTSIDE)
+        reporting.cancel()
+        assert load_settings(other.configuration).ingress
+        assert [load_settings(each.configuration).requests for each in (other, outer)] == [REQUESTS] * 2
+
+        stored = await read_cluster_settings(admin)
+        stored.status.former_nodes.add(name="m3", labels=LABELS)
+        stored = await admin.update_status(stored)
+        async with client_of(outer.client_config(HOWBELET)) as node, asyncio.timeout(TIMEOUT_SECONDS):
+            with pytest.raises(ForbiddenError):
+                await node.update_status(stored)
+            created = await node.create(Node(metadata={"name": "m3", "labels": {"disk": "nvme"}}))
+            assert created.metadata.labels == {**LABELS, "disk": "nvme"}
+            reporting = group.create_task(report_settings(node, worker, third, outer))
+            while len(reports := await read_machine_reports(node, stored)) < 2:
+                await asyncio.sleep(0.05)
+            reporting.cancel()
+        assert [(each.name, each.shared.ingress) for each in reports] == [("m1", True), ("m3", True)]
+
+        assert await store_report(admin, server_report(first, layout))
+        assert not (await read_cluster_settings(admin)).status.former_nodes
+        monkeypatch.setattr(type(admin), "commit", lambda *_, **__: pytest.fail("nothing has changed"))
+        assert await store_report(admin, server_report(first, layout))
