@@ -21,8 +21,8 @@ from h9s.machine.backups import restored_settings
 from h9s.machine.joining import defaults
 from h9s.machine.joining.server_files import Cluster
 from h9s.raft.snapshots.inspection import inspect
-from h9s.store.backup import with_revision_gap
 from h9s.store.state_machine import StateMachine
+from h9s.store.state_snapshot import with_revision_gap
 
 FREE, USED = "192.0.2.9", "192.0.2.10"
 WEB = {
