@@ -364,6 +364,7 @@ class RecentActivity(_message.Message):
     SYNCS_FIELD_NUMBER: _builtins.int
     COMMITS_FIELD_NUMBER: _builtins.int
     FAILOVERS_FIELD_NUMBER: _builtins.int
+    STALLS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def syncs(self) -> _containers.RepeatedCompositeFieldContainer[Global___LatencySample]:
         """How long the disk took to make a write to the journal durable."""
@@ -376,16 +377,21 @@ class RecentActivity(_message.Message):
     def failovers(self) -> _containers.RepeatedCompositeFieldContainer[Global___Failover]:
         """The last 20."""
 
+    @_builtins.property
+    def stalls(self) -> _containers.RepeatedCompositeFieldContainer[Global___LatencySample]:
+        """How long its process did not run when it was due to."""
+
     def __init__(
         self,
         *,
         syncs: _abc.Iterable[Global___LatencySample] | None = ...,
         commits: _abc.Iterable[Global___LatencySample] | None = ...,
         failovers: _abc.Iterable[Global___Failover] | None = ...,
+        stalls: _abc.Iterable[Global___LatencySample] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["commits", b"commits", "failovers", b"failovers", "syncs", b"syncs"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commits", b"commits", "failovers", b"failovers", "stalls", b"stalls", "syncs", b"syncs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

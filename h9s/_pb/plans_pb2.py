@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from h9s._pb import api_pb2 as h9s_dot_v1_dot_api__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x12h9s/v1/plans.proto\x12\x06h9s.v1\x1a\x10h9s/v1/api.proto\"]\n\x0bPlanRequest\x12%\n\noperations\x18\x01 \x03(\x0b\x32\x11.h9s.v1.Operation\x12\x15\n\rwithout_nodes\x18\x02 \x03(\t\x12\x10\n\x08\x61ny_node\x18\x03 \x01(\x08\"y\n\x0cPlanResponse\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12#\n\x06\x63hange\x18\x02 \x01(\x0b\x32\x13.h9s.v1.PlanOutcome\x12#\n\x06losses\x18\x03 \x03(\x0b\x32\x13.h9s.v1.PlanOutcome\x12\r\n\x05notes\x18\x04 \x03(\t\"\x8a\x01\n\x0bPlanOutcome\x12\r\n\x05nodes\x18\x01 \x03(\t\x12 \n\x04pods\x18\x02 \x03(\x0b\x32\x12.h9s.v1.PlannedPod\x12%\n\x08\x66indings\x18\x03 \x03(\x0b\x32\x13.h9s.v1.PlanFinding\x12\x0e\n\x06voters\x18\x04 \x01(\x05\x12\x13\n\x0bvoters_left\x18\x05 \x01(\x05\"[\n\nPlannedPod\x12#\n\x08workload\x18\x01 \x01(\x0b\x32\x11.h9s.v1.ObjectKey\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04\x66\x61te\x18\x03 \x01(\t\x12\x0c\n\x04node\x18\x04 \x01(\t\"s\n\x0bPlanFinding\x12\x10\n\x08severity\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12!\n\x06object\x18\x03 \x01(\x0b\x32\x11.h9s.v1.ObjectKey\x12\x0f\n\x07message\x18\x04 \x01(\t\x12\x0e\n\x06\x61\x64vice\x18\x05 \x01(\t2:\n\x05Plans\x12\x31\n\x04Plan\x12\x13.h9s.v1.PlanRequest\x1a\x14.h9s.v1.PlanResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x12h9s/v1/plans.proto\x12\x06h9s.v1\x1a\x10h9s/v1/api.proto\"]\n\x0bPlanRequest\x12%\n\noperations\x18\x01 \x03(\x0b\x32\x11.h9s.v1.Operation\x12\x15\n\rwithout_nodes\x18\x02 \x03(\t\x12\x10\n\x08\x61ny_node\x18\x03 \x01(\x08\"\x9d\x01\n\x0cPlanResponse\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12#\n\x06\x63hange\x18\x02 \x01(\x0b\x32\x13.h9s.v1.PlanOutcome\x12#\n\x06losses\x18\x03 \x03(\x0b\x32\x13.h9s.v1.PlanOutcome\x12\r\n\x05notes\x18\x04 \x03(\t\x12\"\n\x05stuck\x18\x05 \x03(\x0b\x32\x13.h9s.v1.PlanFinding\"\x8a\x01\n\x0bPlanOutcome\x12\r\n\x05nodes\x18\x01 \x03(\t\x12 \n\x04pods\x18\x02 \x03(\x0b\x32\x12.h9s.v1.PlannedPod\x12%\n\x08\x66indings\x18\x03 \x03(\x0b\x32\x13.h9s.v1.PlanFinding\x12\x0e\n\x06voters\x18\x04 \x01(\x05\x12\x13\n\x0bvoters_left\x18\x05 \x01(\x05\"[\n\nPlannedPod\x12#\n\x08workload\x18\x01 \x01(\x0b\x32\x11.h9s.v1.ObjectKey\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04\x66\x61te\x18\x03 \x01(\t\x12\x0c\n\x04node\x18\x04 \x01(\t\"s\n\x0bPlanFinding\x12\x10\n\x08severity\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12!\n\x06object\x18\x03 \x01(\x0b\x32\x11.h9s.v1.ObjectKey\x12\x0f\n\x07message\x18\x04 \x01(\t\x12\x0e\n\x06\x61\x64vice\x18\x05 \x01(\t2:\n\x05Plans\x12\x31\n\x04Plan\x12\x13.h9s.v1.PlanRequest\x1a\x14.h9s.v1.PlanResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,14 +34,14 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_PLANREQUEST']._serialized_start=48
   _globals['_PLANREQUEST']._serialized_end=141
-  _globals['_PLANRESPONSE']._serialized_start=143
-  _globals['_PLANRESPONSE']._serialized_end=264
-  _globals['_PLANOUTCOME']._serialized_start=267
-  _globals['_PLANOUTCOME']._serialized_end=405
-  _globals['_PLANNEDPOD']._serialized_start=407
-  _globals['_PLANNEDPOD']._serialized_end=498
-  _globals['_PLANFINDING']._serialized_start=500
-  _globals['_PLANFINDING']._serialized_end=615
-  _globals['_PLANS']._serialized_start=617
-  _globals['_PLANS']._serialized_end=675
+  _globals['_PLANRESPONSE']._serialized_start=144
+  _globals['_PLANRESPONSE']._serialized_end=301
+  _globals['_PLANOUTCOME']._serialized_start=304
+  _globals['_PLANOUTCOME']._serialized_end=442
+  _globals['_PLANNEDPOD']._serialized_start=444
+  _globals['_PLANNEDPOD']._serialized_end=535
+  _globals['_PLANFINDING']._serialized_start=537
+  _globals['_PLANFINDING']._serialized_end=652
+  _globals['_PLANS']._serialized_start=654
+  _globals['_PLANS']._serialized_end=712
 # @@protoc_insertion_point(module_scope)

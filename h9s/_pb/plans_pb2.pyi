@@ -63,6 +63,7 @@ class PlanResponse(_message.Message):
     CHANGE_FIELD_NUMBER: _builtins.int
     LOSSES_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
+    STUCK_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """Of the copy."""
     @_builtins.property
@@ -75,6 +76,10 @@ class PlanResponse(_message.Message):
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """What the plan cannot know about this cluster."""
 
+    @_builtins.property
+    def stuck(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlanFinding]:
+        """The objects that make no progress, with or without what is planned. The notes name the first few too."""
+
     def __init__(
         self,
         *,
@@ -82,10 +87,11 @@ class PlanResponse(_message.Message):
         change: Global___PlanOutcome | None = ...,
         losses: _abc.Iterable[Global___PlanOutcome] | None = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
+        stuck: _abc.Iterable[Global___PlanFinding] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["change", b"change"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "losses", b"losses", "notes", b"notes", "revision", b"revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "losses", b"losses", "notes", b"notes", "revision", b"revision", "stuck", b"stuck"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

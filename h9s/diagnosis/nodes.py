@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 from h9s._pb.core_pb2 import Node
 from h9s._pb.meta_pb2 import Condition
 from h9s.api import components
@@ -15,14 +13,14 @@ from h9s.syntax.durations import human_duration
 
 _DOCTOR = "run `h9s doctor` on {}"
 #: By the type and status of a ready node's condition: the label, the cause unless the message is, and the
-#: next step.
+#: next step if one is known.
 FAULTS = {
     (components.RUNTIME_READY, "False"): (
         "No Docker",
         "its container runtime does not answer, so no container starts there",
-        "start Docker on {0}, or run `h9s doctor` there",
+        "start Docker on {}; if it runs, read `journalctl -u docker` there",
     ),
-    ("NetworkUnavailable", "True"): ("No network", "its pods have no network", _DOCTOR),
+    ("NetworkUnavailable", "True"): ("No network", "its pods have no network", ""),
     (components.MEMORY_PRESSURE, "True"): (
         "Low on memory",
         "it is low on memory",
@@ -34,17 +32,22 @@ FAULTS = {
         "it runs too many processes",
         "stop what starts them on {}",
     ),
-    (components.SERVICE_PROXY_READY, "False"): ("Proxy fails", "", _DOCTOR),
-    (components.INGRESS_CONTROLLER_READY, "False"): ("Ingress fails", "", _DOCTOR),
+    (components.SERVICE_PROXY_READY, "False"): ("Proxy fails", "", ""),
+    (components.INGRESS_CONTROLLER_READY, "False"): ("Ingress fails", "", ""),
 }
 #: With those that may be another machine's fault, or pass by themselves.
 _PROBLEMS = FAULTS | {
     (components.SERVICE_PROXY_READY, "Unknown"): (
         "No proxy",
         "its howbe-proxy does not report, so Services may be out of date there",
-        _DOCTOR,
+        "",
     ),
-    (POD_NETWORK_READY, "False"): ("Pods cut off", "", _DOCTOR),
+    (POD_NETWORK_READY, "False"): ("Pods cut off", "", ""),
+}
+#: By the reason of the condition Ready.
+_SILENCES = {
+    components.NODE_SILENT: "no heartbeat from its howbelet for {}",
+    components.HOWBELET_STOPPED: "its howbelet has been down for {}; its machine is up",
 }
 
 
@@ -74,13 +77,38 @@ def _of_conditions(node: Node, snapshot: Snapshot) -> Verdict:
         return Verdict("error", "Not ready", _silence(ready, snapshot), step, said)
     if ready.reason == components.HOWBELET_RESTARTING:
         return Verdict("warning", "Howbelet down", ready.message, f"wait, or {doctor}", said)
-    if found := [(each, texts) for key, texts in _PROBLEMS.items() if (each := condition(node, *key))]:
-        first, (label, cause, step) = found[0]
-        evidence = tuple(_fact(name, each) for each, _ in found)
-        return Verdict("warning", label, cause or first.message or first.type, step.format(name), evidence)
+    if found := bad_conditions(node):
+        return of_condition(name, found[0])._replace(evidence=tuple(_fact(name, each) for each in found))
     if node.spec.unschedulable:
         return Verdict("idle", "Cordoned", "it takes no new pods", f"run `howbectl uncordon {name}`")
     return Verdict("ok", "Ready")
+
+
+def bad_conditions(node: Node, *, has_ingress: bool = False) -> list[Condition]:
+    """Return those that need attention, the most telling first. `has_ingress`: howbe-ingress is known to be
+    wanted there. Otherwise its silence means nothing, since its condition outlasts it."""
+    ranks = {key: rank for rank, key in enumerate(_PROBLEMS)}
+    found = (
+        each
+        for each in filter(_is_bad, node.status.conditions)
+        if has_ingress or (each.type, each.status) != (components.INGRESS_CONTROLLER_READY, "Unknown")
+    )
+    return sorted(found, key=lambda each: ranks.get((each.type, each.status), len(ranks)))
+
+
+def _is_bad(found: Condition) -> bool:
+    """Judge by the name, so that new conditions and those of other programs need no rule."""
+    if not found.type.endswith("Ready"):
+        return found.status == "True"
+    # Where the apiservers judge, Unknown means silence; where the node does, that it has not tried yet.
+    return found.status == "False" or (found.status != "True" and found.type in components.LIVENESS)
+
+
+def of_condition(node: str, found: Condition, *, otherwise: str = _DOCTOR) -> Verdict:
+    """Return the verdict on a bad condition. `otherwise`: the next step if no repair is known, with {} for
+    the node's name."""
+    label, cause, step = _PROBLEMS.get((found.type, found.status), ("Unhealthy", "", ""))
+    return Verdict("warning", label, cause or found.message or found.type, (step or otherwise).format(node))
 
 
 def _fact(node: str, found: Condition) -> str:
@@ -88,9 +116,8 @@ def _fact(node: str, found: Condition) -> str:
 
 
 def _silence(ready: Condition, snapshot: Snapshot) -> str:
-    """The message of a silent node tells how long it had been silent when the condition was written."""
-    match = re.fullmatch(r"((?:no heartbeat|its howbelet) .* for) (\d{1,9})(?:\.\d+)? s(;.*|)", ready.message)
-    if not match or not ready.last_transition_time.seconds:
+    # Older leaders have not noted the last heartbeat.
+    heard = ready.last_heartbeat_time.seconds or ready.last_transition_time.seconds
+    if not heard or ready.reason not in _SILENCES:
         return ready.message or ready.reason or "it does not report"
-    since = max(snapshot.now - ready.last_transition_time.seconds, 0)
-    return f"{match[1]} {human_duration(int(match[2]) + since)}{match[3]}"
+    return _SILENCES[ready.reason].format(human_duration(max(snapshot.now - heard, 0)))

@@ -11,8 +11,10 @@ from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.core_pb2 import Pod
 from h9s.api.kinds import ApiObject, is_too_new, kind_of
 from h9s.api.labels import MAX_REQUIREMENTS
+from h9s.client.replicas import ask_replicas
 from h9s.concurrency.bounded import gather_bounded
 from h9s.diagnosis.rules import diagnose, surveyed
+from h9s.diagnosis.servers import RECENT_SECONDS, of_servers
 from h9s.diagnosis.snapshot import Query, Snapshot, UnreadError, identity_of
 from h9s.diagnosis.verdict import LEVELS, Subject, Verdict, subject_of
 from h9s.errors import DamagedError, ForbiddenError, H9sError, InvalidError
@@ -25,6 +27,8 @@ S = TypeVar("S")
 
 #: More lists of one kind than this are read as one.
 _FEW = 3
+#: How long the first server may take to answer, and the others after it.
+_ANSWER_SECONDS, _STRAGGLER_SECONDS = 5.0, 2.0
 
 
 async def _directly(work: Callable[[], T]) -> T:
@@ -48,6 +52,7 @@ class Reader:
         self._snapshot = Snapshot(now or client.clock.wall(), asks_scheduler=asks_scheduler)
         #: The lists that are forbidden or damaged. Verdicts do without them.
         self.refusals: dict[Query, H9sError] = {}
+        self._sees_servers = True
 
     async def diagnose(self, objects: Sequence[ApiObject]) -> list[Verdict]:
         """The verdict on each."""
@@ -62,6 +67,12 @@ class Reader:
             is_read and kind_of(each.cls).namespaced for each, is_read in self._snapshot.lists.items()
         ):
             raise self.refusals[Query(Pod, namespace)]
+        return await self.unwell_of(objects, or_starting=or_starting)
+
+    async def unwell_of(
+        self, objects: Sequence[ApiObject], *, or_starting: bool = False
+    ) -> list[tuple[Subject, Verdict]]:
+        """The same, of objects that a rule has listed."""
         judged = zip(objects, await self.ask_each(diagnose, objects), strict=True)
         found = [
             (subject_of(obj), verdict)
@@ -70,10 +81,32 @@ class Reader:
         ]
         return sorted(found, key=lambda each: (LEVELS.index(each[1].level), each[0].namespace))
 
+    async def servers(self) -> list[tuple[Subject, Verdict]]:
+        """The verdict on each server; none in the past, of which they keep no record. This needs no majority.
+        Raises ForbiddenError."""
+        if self._revision:
+            return []
+        answers = await ask_replicas(
+            self._client, recent_seconds=RECENT_SECONDS, timeout=_ANSWER_SECONDS, grace=_STRAGGLER_SECONDS
+        )
+        return list(of_servers(answers.values()).items())
+
+    async def unwell_servers(self) -> list[tuple[Subject, Verdict]]:
+        """Those that need attention, if the user may see them. Otherwise `left_out` says so."""
+        try:
+            return [each for each in await self.servers() if each[1].is_unwell]
+        except ForbiddenError:
+            self._sees_servers = False
+            return []
+
     def left_out(self, namespace: str) -> str:
         """A warning that names the resources which could not be listed there; "" if all could."""
         names = {kind_of(each.cls).plural for each in self.refusals if each.namespace == namespace}
-        return f"not seen, since you cannot list them: {', '.join(sorted(names))}" if names else ""
+        if not (namespace or self._sees_servers):
+            names.add("servers")
+        damage = {error.message for error in self.refusals.values() if isinstance(error, DamagedError)}
+        unseen = f"not seen, since you cannot list them: {', '.join(sorted(names))}"
+        return "; ".join((unseen, *sorted(damage))) if names else ""
 
     async def ask(self, rule: Callable[[S, Snapshot], T], subject: S) -> T:
         """What the rule says."""

@@ -17,7 +17,7 @@ from h9s.diagnosis.full_volumes import with_full_claims
 from h9s.diagnosis.host_folders import folder_problem, missing_folder, partial_push
 from h9s.diagnosis.nodes import of_node
 from h9s.diagnosis.pods import of_pod
-from h9s.diagnosis.snapshot import Query, Snapshot, identity_of
+from h9s.diagnosis.snapshot import Query, Snapshot, UnreadError, identity_of
 from h9s.diagnosis.verdict import STATELESS, Verdict, is_deleted, look_closer, quoted
 
 #: By the name of the class, which no custom kind has.
@@ -49,7 +49,16 @@ _SURVEYED = (
 
 
 def diagnose(obj: ApiObject, snapshot: Snapshot) -> Verdict:
-    """The verdict on an object of any kind. An unwell one has a next step. Raises UnreadError."""
+    """The verdict on an object of any kind. An unwell one has a next step. Raises only UnreadError."""
+    try:
+        return _diagnose(obj, snapshot)
+    except UnreadError:
+        raise
+    except Exception as error:  # noqa: BLE001 - one odd object must not hide the verdicts on all others
+        return Verdict("warning", "Unknown", f"its diagnosis failed: {error!r}", look_closer(obj))
+
+
+def _diagnose(obj: ApiObject, snapshot: Snapshot) -> Verdict:
     if isinstance(obj, Pod):
         return with_full_claims(of_pod(obj, snapshot), [obj], snapshot)
     key = obj.metadata.uid if isinstance(obj, CustomObject) else identity_of(obj)

@@ -15,9 +15,12 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, batch_pb2, cluster_pb2, log_pb2
 from h9s._pb.config_pb2 import Secret
-from h9s._pb.core_pb2 import Pod
+from h9s._pb.core_pb2 import Namespace, Node, Pod
+from h9s._pb.policy_pb2 import PodDisruptionBudget
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject, ClassOrKind, M, kind_of
-from h9s.api.objects import collection_prefix, decode, encode, object_key, parse_key
+from h9s.api.objects import collection_prefix, decode, encode, from_any, object_key, parse_key
 from h9s.client import Client
 from h9s.client.informer import Index, Informer
 from h9s.client.operations import create
@@ -55,6 +58,8 @@ Admit: TypeAlias = Callable[[Sequence[api_pb2.Operation], View, Timestamp], Iter
 
 #: What takes longer than this, in seconds, does not happen.
 HORIZON_SECONDS = 24 * 3600.0
+#: A workload that wants more pods than the first number gets no more than about the second.
+_MOST_PODS, _SAMPLE = 10_000, 100
 #: Their waits end in pods that start or stop. Those of the others are polls, or deadlines of rollouts.
 _WAITING = (
     NodeLifecycleController,
@@ -63,6 +68,15 @@ _WAITING = (
     StatefulSetController,
     DaemonSetController,
 )
+#: What the keys of those controllers name whose `event_object` does not tell.
+_KEYED_BY: dict[type[Any], type[Any]] = {
+    NodeLifecycleController: Node,
+    ReplicatedVolumeController: ReplicatedVolume,
+    EphemeralVolumeController: Pod,
+    HostFolderController: PersistentVolumeClaim,
+    VolumeController: PersistentVolume,
+    DisruptionController: PodDisruptionBudget,
+}
 
 
 class NoShortcutError(Exception):
@@ -121,8 +135,10 @@ class ClusterCopy:
         self.hidden: set[str] = set()
         self.cluster.pods_by_node = _PodsByNode(self.cluster, self.hidden)
         self.scheduling = state.SchedulingState()
-        #: By uid: the objects whose controllers' last commit was refused, with the reason.
+        #: By uid: the objects whose last change by a component has failed, with the reason.
         self.refusals: dict[str, tuple[ApiObject, str]] = {}
+        #: The same for unexpected errors, which the end of a trial does not take back.
+        self.crashes: dict[str, tuple[ApiObject, str]] = {}
         #: The keys that a trial has written, in that order.
         self._changed: dict[str, None] = {}
         #: Under True: the pods without a node.
@@ -210,11 +226,37 @@ class ClusterCopy:
                 queue = self._queues[controller]
                 for key in list(queue):
                     del queue[key]
-                    self._carry_out(controller, key, _result(controller.decide(key)))
+                    with self.tolerating(self._subject(controller, key)):
+                        self._carry_out(controller, key, _result(controller.decide(key)))
             elif self.scheduling.waiting_count:
                 self._schedule()
             else:
                 return
+
+    @contextmanager
+    def tolerating(self, obj: ApiObject | None) -> Iterator[None]:
+        """Add an error of the block to the `refusals` of the object, if there is one. The real components go
+        on with all other objects too."""
+        try:
+            yield
+        except Exception as error:
+            if obj is None or isinstance(error, MemoryError):
+                raise
+            if isinstance(error, H9sError):
+                self.refusals[obj.metadata.uid] = (obj, error.message)
+            else:
+                self.crashes[obj.metadata.uid] = self.refusals[obj.metadata.uid] = (obj, repr(error))
+
+    def _subject(self, controller: Controller[Any], key: Any) -> ApiObject | None:
+        """Return the object that a controller's key stands for, or else its namespace."""
+        of = self.cluster.cache.of
+        if isinstance(controller, GarbageCollector | DependsOnController):
+            return of(Namespace).get(
+                "", key.namespace if isinstance(controller, GarbageCollector) else key[0]
+            )
+        if cls := _KEYED_BY.get(type(controller)):
+            return cast("ApiObject | None", of(cls).get(*(("", key) if isinstance(key, str) else key)))
+        return controller.event_object(key)
 
     def wait(self, *, until: float) -> bool:
         """Let the time pass until a controller wants to look again; return whether one does."""
@@ -232,26 +274,43 @@ class ClusterCopy:
         for controller, queue in self._queues.items():
             found = (obj.metadata for obj, _ in self.refusals.values() if type(obj) is controller.events_on)
             queue.update(dict.fromkeys((each.namespace, each.name) for each in found))
+        for pod in self.pending.get(True):
+            if pod.metadata.uid in self.refusals:
+                self.scheduling.observe(None, pod)
 
     def _schedule(self) -> None:
         cycle = self.scheduling.schedule()
         for binding in cycle.bindings:
-            try:
-                self.commit(bind_pod(*binding))
-            except ConflictError:
-                # Another pod of this round has bound the same claim.
-                self.scheduling.forget_assumed(binding.pod)
+            self.refusals.pop(binding.pod.metadata.uid, None)
+            with self._scheduling(binding.pod):
+                try:
+                    self.commit(bind_pod(*binding))
+                except ConflictError:
+                    # Another pod of this round has bound the same claim.
+                    self.scheduling.forget_assumed(binding.pod)
         if self.hidden and cycle.nominations:
             self.scheduling.forget_all_assumed()
             raise NoShortcutError
         for operations in commits_of(cycle._replace(bindings=[]), now_timestamp(self.clock)):
-            self.commit(operations)
+            with self._scheduling(cast("Pod", from_any(operations[0].object))):
+                self.commit(operations)
+
+    @contextmanager
+    def _scheduling(self, pod: Pod) -> Iterator[None]:
+        """If the block fails, take the pod from the scheduler, which would try it again without end."""
+        has_failed = True
+        with self.tolerating(pod):
+            yield
+            has_failed = False
+        if has_failed:
+            self.scheduling.forget_victims(pod)
+            self.scheduling.observe(pod, None)
 
     def _carry_out(self, controller: Controller[Any], key: Hashable, decision: Decision) -> None:
         failure, subject = decision.failure, controller.event_object(key)
         creates = any(each.verb == each.CREATE for each in decision.operations)
-        if creates and subject is not None and self._is_endless(subject):
-            self.refusals[subject.metadata.uid] = (subject, "its pods are evicted as soon as they are there")
+        if creates and subject is not None and (why := self._why_endless(subject)):
+            self.refusals[subject.metadata.uid] = (subject, why)
             return
         try:
             if decision.operations:
@@ -271,10 +330,14 @@ class ClusterCopy:
             due = self.clock.now + decision.requeue_after
             heapq.heappush(self._timers, (due, next(self._order), controller, key))
 
-    def _is_endless(self, subject: Any) -> bool:
-        """Whether a workload creates pods far more often than it needs any, so that no rest would come."""
-        sizes = (getattr(subject.spec, name, 0) for name in ("replicas", "completions"))
-        return self._creations[subject.metadata.uid] > 20 + 3 * max(len(self.cluster.nodes), *sizes)
+    def _why_endless(self, subject: Any) -> str:
+        """Return why a workload would go on creating pods, so that no rest would come; "" if it would not."""
+        spec, uid = subject.spec, subject.metadata.uid
+        size = max(getattr(spec, name, 0) for name in ("replicas", "parallelism"))
+        if size > _MOST_PODS and len(self.cluster.dependents(uid)) >= _SAMPLE:
+            return f"it wants {size:,} pods, and a plan tries at most {_MOST_PODS:,} of one workload"
+        needed = max(len(self.cluster.nodes), size, min(getattr(spec, "completions", 0), _SAMPLE))
+        return "its pods are evicted as soon as they are there" * (self._creations[uid] > 20 + 3 * needed)
 
     def _write(self, values: Iterable[tuple[str, bytes | None]]) -> None:
         revision = self._revision = self._revision + 1
@@ -303,8 +366,11 @@ class ClusterCopy:
             kind, namespace, name = parse_key(key)
             collection = self._collections.get(kind.message)
             self._changed[key] = None
-            if collection is not None:
-                collection.apply((namespace, name), found and decode(kind, found.value, found.mod_revision))
+            if collection is None:
+                continue
+            if found is None and (gone := collection.get(namespace, name)):
+                self.refusals.pop(gone.metadata.uid, None)
+            collection.apply((namespace, name), found and decode(kind, found.value, found.mod_revision))
 
 
 def _controllers(cluster: Cluster, secrets: Informer[Secret]) -> Sequence[Controller[Any]]:

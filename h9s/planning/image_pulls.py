@@ -11,9 +11,9 @@ from h9s._pb.plans_pb2 import PlanFinding
 from h9s.api import image_pins, loaded_images, pods
 from h9s.api.objects import key_of
 from h9s.controllers.cluster import Cluster
-from h9s.diagnosis.verdict import listed
+from h9s.diagnosis.verdict import Verdict, listed
+from h9s.planning.findings import finding
 from h9s.planning.workloads import Workload
-from h9s.presentation.plans import NOTICE, OUTAGE
 
 
 def pull_findings(cluster: Cluster, new_pods: Iterable[tuple[Workload, Pod]]) -> Iterator[PlanFinding]:
@@ -49,10 +49,7 @@ def pull_findings(cluster: Cluster, new_pods: Iterable[tuple[Workload, Pod]]) ->
             advice = f"It could not do so beforehand: {why}" if why else ""
         else:
             continue
-        severity = OUTAGE if is_stuck else NOTICE
-        yield PlanFinding(
-            severity=severity, reason="ImagePull", object=workload.key(), message=message, advice=advice
-        )
+        yield finding(workload.key(), Verdict("error" if is_stuck else "idle", "ImagePull", message, advice))
 
 
 def _report(cluster: Cluster, node: str, pin: ImagePin, entry: PinnedImage | None) -> StandbyImageReport:

@@ -3,25 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import partial
+from itertools import starmap
 from typing import Any
 
 from h9s._pb import cluster_pb2, core_pb2, images_pb2, networking_pb2, services_pb2, snapshots_pb2
 from h9s._pb.plans_pb2 import PlanFinding
 from h9s.api import cluster_network, conditions, host_folders, loaded_images, pods, snapshots, storage
 from h9s.api.components import INGRESS_CONTROLLER_READY, SERVICE_PROXY_READY
-from h9s.api.kinds import ApiObject
 from h9s.api.objects import controller_of
-from h9s.api.replication import offer_of
 from h9s.api.services import load_balancer_address
 from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
-from h9s.client import operations
 from h9s.controllers.cluster import Cluster
-from h9s.conventions.last_copies import can_do_without, has_data, ready_names
+from h9s.conventions.last_copies import ready_names
 from h9s.conventions.untied_paths import has_one_pod
 from h9s.conventions.virtual_ips import EXCLUDED_LABEL
-from h9s.placement.node_affinity import matches_any
-from h9s.placement.volume_matching import node_affinity_terms
-from h9s.presentation.plans import NOTICE, OUTAGE
+from h9s.diagnosis.copies import ONLY_COPY, Copies
+from h9s.diagnosis.verdict import Verdict
+from h9s.planning.findings import finding
 
 
 class Machines:
@@ -34,20 +33,12 @@ class Machines:
         #: The machine of each server with a vote, and whether that server works.
         self.voters = [(self._machine_of(each), each.connected) for each in replicas if each.voter]
         self.names = sorted({*self._nodes, *map(self._machine_of, replicas)})
-        #: The volumes that not all nodes can use, each with those that can.
-        self._volumes = [
-            (
-                volume,
-                {
-                    name
-                    for name, node in self._nodes.items()
-                    if matches_any(terms, name, node.metadata.labels)
-                },
-            )
-            for volume in cluster.volumes.items()
-            if (terms := node_affinity_terms(volume)) is not None and volume.spec.claim_ref.name
-            if cluster.replicated_volumes.get("", volume.metadata.name) is None
-        ]
+        self._copies = Copies(
+            cluster.nodes.items(),
+            cluster.volumes.items(),
+            cluster.replicated_volumes.items(),
+            cluster.claims.items(),
+        )
 
     def voters_left(self, lost: Collection[str]) -> int:
         """How many servers with a vote work without these machines."""
@@ -63,7 +54,9 @@ class Machines:
             away = " and ".join(name for name, works in self.voters if not works and name not in lost)
             more = f"Run {2 * len(lost) + 1} servers, each on its own machine: see `h9s join-command`."
             message = "no majority of the servers is left: nothing can be changed, and no pod is replaced"
-            yield _finding(OUTAGE, "NoMajority", None, message, f"Bring {away} back." if away else more)
+            yield finding(
+                None, Verdict("error", "NoMajority", message, f"Bring {away} back." if away else more)
+            )
         yield from self._data(set(lost))
         yield from self._addresses(set(lost))
 
@@ -78,39 +71,28 @@ class Machines:
         )
 
     def _data(self, lost: set[str]) -> Iterator[PlanFinding]:
-        cluster, left = self._cluster, self._ready - lost
-
-        def only_there(nodes: Iterable[str]) -> bool:
-            return not lost.isdisjoint(nodes) and left.isdisjoint(nodes)
-
-        for volume in (volume for volume, nodes in self._volumes if only_there(nodes)):
-            namespace, name = volume.spec.claim_ref.namespace, volume.spec.claim_ref.name
-            claim = cluster.claims.get(namespace, name)
-            if claim is None or not storage.refers_to(volume, claim):
-                yield _finding(NOTICE, "OnlyCopy", volume, "has no claim, and its only copy there")
-            elif (owner := controller_of(claim)) is None or owner.kind != "Pod":
-                move = f"Run `howbectl volume move -n {namespace} {name} --class replicated`."
-                can_move = storage.is_local_path(volume) or host_folders.is_folder(volume)
-                advice = move if can_move else "Use a claim of the class replicated."
-                if sum(not offer_of(node).problem for node in self._nodes.values()) < 2:
-                    advice += " Two nodes must be able to hold a copy first: see `howbectl describe node`."
-                folder = f"({volume.spec.host_path.path}) " * host_folders.is_folder(volume)
-                yield _finding(OUTAGE, "OnlyCopy", claim, f"{folder}has its only copy there", advice)
-        for record in filter(has_data, cluster.replicated_volumes.items()):
-            namespace, name = record.spec.claim_namespace, record.spec.claim_name
-            if record.status.primary in lost and not can_do_without(record, record.status.primary, left):
-                advice = f"`howbectl volume describe -n {namespace} {name}` shows its other copy."
-                subject = cluster.claims.get(namespace, name) or record
-                yield _finding(OUTAGE, "OnlyCopy", subject, "has its only usable copy there", advice)
+        cluster, only_there = self._cluster, partial(self._copies.is_only_on, lost)
+        yield from starmap(finding, self._copies.only_on(lost))
+        for volume in self._copies.unplaced:
+            claim = volume.spec.claim_ref
+            users = (
+                it
+                for it in cluster.pods_by_namespace.get(claim.namespace)
+                if claim.name in storage.claim_names(it)
+            )
+            if any(pod.spec.node_name in lost for pod in users):
+                yield finding(
+                    volume, Verdict("idle", ONLY_COPY, "is a host path, whose files stay on that machine")
+                )
         for image in cluster.cache.of(images_pb2.LoadedImage).items():
             if only_there(loaded_images.holders(image)):
                 advice = "`howbectl image ls` says why other nodes lack it."
-                yield _finding(
-                    NOTICE, "OnlyCopy", image, f"({image.spec.image}) has its only copy there", advice
+                yield finding(
+                    image, Verdict("idle", ONLY_COPY, f"({image.spec.image}) has its only copy there", advice)
                 )
         for snapshot in cluster.cache.of(snapshots_pb2.ClaimSnapshot).items():
             if only_there(snapshots.nodes_of(snapshot)):
-                yield _finding(NOTICE, "OnlyCopy", snapshot, "has its only copy there")
+                yield finding(snapshot, Verdict("idle", ONLY_COPY, "has its only copy there"))
         for pod in (pod for name in sorted(lost) for pod in cluster.pods_by_node.get(name)):
             if paths := _written_host_paths(pod):
                 yield from self._folders(pod, paths)
@@ -140,12 +122,12 @@ class Machines:
             advice = (
                 "Deploy its stack again, and run `howbectl volume move --class replicated` for the folder."
             )
-            yield _finding(
-                OUTAGE, "OnlyCopy", service, f"has its only copy of {', '.join(data)} there", advice
+            yield finding(
+                service, Verdict("error", ONLY_COPY, f"has its only copy of {', '.join(data)} there", advice)
             )
         elif paths:
             message = f"may write to {', '.join(paths)} of that machine, which no other pod gets"
-            yield _finding(NOTICE, "OnlyCopy", pod, message, "Keep data in a claim.")
+            yield finding(pod, Verdict("idle", ONLY_COPY, message, "Keep data in a claim."))
 
     def _addresses(self, lost: set[str]) -> Iterator[PlanFinding]:
         cluster = self._cluster
@@ -174,8 +156,8 @@ class Machines:
             ):
                 advice = "Run a second machine with --ingress."
             if own and (is_lost or own <= missing):
-                yield _finding(
-                    OUTAGE, "AddressLost", obj, f"answers only at {', '.join(sorted(own))}", advice
+                yield finding(
+                    obj, Verdict("error", "AddressLost", f"answers only at {', '.join(sorted(own))}", advice)
                 )
             used |= own & missing
         if used:
@@ -186,7 +168,7 @@ class Machines:
                 else "Let clients use a virtual address."
             )
             message = f"Services or Ingresses no longer answer at {', '.join(sorted(used))}"
-            yield _finding(NOTICE, "AddressLost", None, message, advice)
+            yield finding(None, Verdict("idle", "AddressLost", message, advice))
 
 
 def is_local(replica: cluster_pb2.Replica) -> bool:
@@ -210,10 +192,3 @@ def _serve(condition: str, nodes: Iterable[core_pb2.Node]) -> bool:
 
 def _addresses_of(nodes: Iterable[core_pb2.Node], *types: str) -> set[str]:
     return {each.address for node in nodes for each in node.status.addresses if each.type in types}
-
-
-def _finding(
-    severity: str, reason: str, obj: ApiObject | None, message: str, advice: str = ""
-) -> PlanFinding:
-    key = None if obj is None else operations.key_of(obj)
-    return PlanFinding(severity=severity, reason=reason, object=key, message=message, advice=advice)

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator
 from typing import Any
 
 from h9s._pb import config_pb2, core_pb2, images_pb2, meta_pb2, volumes_pb2
+from h9s._pb.api_pb2 import Operation
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import conditions, loaded_images, pods, replication, storage
 from h9s.api.components import READY
@@ -108,9 +109,7 @@ class Nodes:
             ended = copy.deepcopy(pod)
             ended.status.phase = pods.FAILED
             conditions.remove(ended.status.conditions, "Ready")
-            self._copy.commit(
-                (operations.update_status(ended), operations.delete(pod, grace_period_seconds=0))
-            )
+            self._report(pod, operations.update_status(ended), operations.delete(pod, grace_period_seconds=0))
         return bool(found)
 
     def _start(self) -> bool:
@@ -129,13 +128,19 @@ class Nodes:
             if owner is not None and owner.kind == "Job" and STACK_LABEL in pod.metadata.labels:
                 # Other services wait for its end. Nobody knows how long other Jobs take.
                 pod.status.phase = pods.SUCCEEDED
-                self._copy.commit((operations.update_status(pod),))
+                self._report(pod, operations.update_status(pod))
                 continue
             pod.status.conditions.add(type="Ready", status="True", last_transition_time=now)
             for each in pod.spec.containers:
                 pod.status.container_statuses.add(name=each.name, ready=True).state.running.SetInParent()
             self._copy.put(pod)
         return bool(found)
+
+    def _report(self, pod: core_pb2.Pod, *changes: Operation) -> None:
+        """Commit the end of a pod. If that is refused, it is not tried again."""
+        del self._waiting[key_of(pod)]
+        with self._copy.tolerating(pod):
+            self._copy.commit(changes)
 
     def _serve_volumes(self) -> bool:
         changed = list(filter(None, map(self._next_record, self._cluster.replicated_volumes.items())))

@@ -11,9 +11,10 @@ from h9s._pb.plans_pb2 import PlanFinding, PlanOutcome, PlanRequest, PlanRespons
 from h9s.api import pods
 from h9s.api.kinds import ApiObject, kind_by
 from h9s.api.objects import decode, from_any, key_of, object_key, to_any
-from h9s.diagnosis.verdict import listed
+from h9s.diagnosis.verdict import Verdict, listed
 from h9s.errors import NotFoundError, RefusedError, TooManyDisruptionsError
 from h9s.planning.cluster_copy import ClusterCopy, NoShortcutError
+from h9s.planning.findings import finding
 from h9s.planning.image_pulls import pull_findings
 from h9s.planning.later_pods import LaterPods
 from h9s.planning.losses import Machines, is_local
@@ -21,7 +22,7 @@ from h9s.planning.nodes import Nodes
 from h9s.planning.routes import Routes
 from h9s.planning.shortcut import Shortcut
 from h9s.planning.workloads import Workloads
-from h9s.presentation.plans import DEGRADED, PREEMPTED, SEVERITIES, STARTS, title
+from h9s.presentation.plans import PREEMPTED, SEVERITIES, STARTS, title
 from h9s.syntax.suggestions import suggestion
 
 _Op = api_pb2.Operation
@@ -45,7 +46,7 @@ class Planner:
     def plan(self, request: PlanRequest, share: slice = slice(None)) -> PlanResponse:
         """`share`: of the machines, for `any_node`. Raises H9sError if an operation is refused, or a machine
         unknown."""
-        response = PlanResponse()
+        response, refused_before = PlanResponse(), set(self._copy.refusals)
         if request.operations:
             response.change.CopyFrom(self._change(request.operations))
         if request.any_node or request.without_nodes:
@@ -66,6 +67,10 @@ class Planner:
                 response.notes.append(
                     "The servers share one computer, but count as machines of their own here."
                 )
+        # What the change itself runs into is among its findings.
+        stuck = {uid: each for uid, each in self._copy.refusals.items() if uid in refused_before}
+        for obj, why in (stuck | self._copy.crashes).values():
+            response.stuck.append(finding(obj, Verdict("idle", "Refused", f"stays as it is: {why}")))
         response.notes.extend((*self._unasked(), *[CONTESTED] * self._is_contested))
         for outcome in (response.change, *response.losses):
             if outcome.findings:
@@ -119,8 +124,7 @@ class Planner:
             self._nodes.settle()
             if len(refused) == len(waiting):
                 return [
-                    PlanFinding(severity=DEGRADED, reason="Blocked", object=each.key, message=f"stays: {why}")
-                    for each, why in refused
+                    finding(each.key, Verdict("warning", "Blocked", f"stays: {why}")) for each, why in refused
                 ]
             waiting = [each for each, _ in refused]
 

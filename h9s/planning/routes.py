@@ -13,12 +13,12 @@ from h9s._pb.plans_pb2 import PlanFinding
 from h9s._pb.services_pb2 import Service
 from h9s.api import pods, services
 from h9s.api.objects import Key, controller_of, key_of
-from h9s.client import operations
 from h9s.conventions.ingress_backends import NOT_FOLLOWED, backends_of, find_port
 from h9s.conventions.ingress_classes import is_ours
 from h9s.conventions.pod_templates import template_of
+from h9s.diagnosis.verdict import Level, Verdict
 from h9s.planning.cluster_copy import ClusterCopy
-from h9s.presentation.plans import NOTICE, OUTAGE
+from h9s.planning.findings import finding
 
 _Labels: TypeAlias = frozenset[tuple[str, str]]
 _WORKLOADS: tuple[type[Any], ...] = (
@@ -56,15 +56,15 @@ class Routes:
             if is_diverted or (before.exists and not now.exists):
                 labels = ", ".join(map("=".join, sorted(now.selector)))
                 # The pods of a new one may come from an operator.
-                severity, state = (
-                    (OUTAGE, "stops answering") if before.serves else (NOTICE, "does not answer")
-                )
-                yield _finding(
-                    severity, service, f"{state}: no ready pod has {labels}", "Check its selector."
-                )
+                level: Level = "error" if before.serves else "idle"
+                state = "stops answering" if before.serves else "does not answer"
+                cause = f"{state}: no ready pod has {labels}"
+                yield finding(service, Verdict(level, "NoEndpoints", cause, "check its selector"))
         for key, why in self._bad_backends():
             if (key, why) not in self._known and (ingress := self._cluster.cache.of(Ingress).get(*key)):
-                yield _finding(OUTAGE, ingress, f"leads nowhere: {why}", "Check its backend.")
+                yield finding(
+                    ingress, Verdict("error", "NoEndpoints", f"leads nowhere: {why}", "check its backend")
+                )
 
     def _backings(self) -> Iterator[tuple[Service, _Backing]]:
         by_label: defaultdict[tuple[str, tuple[str, str]], set[tuple[_Labels, bool]]] = defaultdict(set)
@@ -107,8 +107,3 @@ class Routes:
         elif find_port(service, wanted.port) is None:
             return f"the Service {wanted.name} has no TCP port {wanted.port.name or wanted.port.number}"
         return ""
-
-
-def _finding(severity: str, obj: Service | Ingress, message: str, advice: str) -> PlanFinding:
-    key = operations.key_of(obj)
-    return PlanFinding(severity=severity, reason="NoEndpoints", object=key, message=message, advice=advice)

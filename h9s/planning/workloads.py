@@ -8,20 +8,20 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from h9s._pb import api_pb2, apps_pb2, batch_pb2, core_pb2
-from h9s._pb.plans_pb2 import PlanFinding, PlannedPod, PlanOutcome
+from h9s._pb.plans_pb2 import PlannedPod, PlanOutcome
 from h9s.api import conditions, pods, stacks
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import controller_of
 from h9s.controllers.lost_pods import can_move, is_only_on, tied_folder
 from h9s.conventions.drain_guards import is_guard
 from h9s.diagnosis.scheduling import change_after, failed_constraints, room_for_rollout
-from h9s.diagnosis.verdict import sentence
+from h9s.diagnosis.verdict import Level, Verdict
 from h9s.placement.schedule import Unschedulable
 from h9s.placement.state import SCHEDULER_NAMES
 from h9s.planning.cluster_copy import ClusterCopy
+from h9s.planning.findings import finding
 from h9s.planning.nodes import Nodes
 from h9s.presentation import plans
-from h9s.presentation.plans import DEGRADED, NOTICE, OUTAGE
 from h9s.syntax.durations import human_duration
 
 _CLASSES: dict[str, type[Any]] = {
@@ -54,10 +54,8 @@ class Workload(NamedTuple):
         return api_pb2.ObjectKey(group=self.group, kind=self.kind, namespace=self.namespace, name=self.name)
 
 
-class _Cause(NamedTuple):
-    reason: str
-    message: str
-    advice: str
+def _hindrance(reason: str, cause: str, next_step: str = "") -> Verdict:
+    return Verdict("warning", reason, cause, next_step)
 
 
 class Workloads:
@@ -109,8 +107,12 @@ class Workloads:
             )
             outcome.pods.extend(changes)
             if changes or workload in asked:
-                found = self._finding(workload, before, lost, workload in asked, has_majority)
-                outcome.findings.extend([] if found is None else [found])
+                try:
+                    found = self._judge(workload, before, lost, workload in asked, has_majority)
+                except Exception as error:  # noqa: BLE001 - one odd workload must not end the whole plan
+                    found = _hindrance("Blocked", f"cannot be judged: {error!r}")
+                if found is not None:
+                    outcome.findings.append(finding(workload.key(), found))
         return outcome
 
     def new_pods(self) -> Iterator[tuple[Workload, core_pb2.Pod]]:
@@ -183,14 +185,14 @@ class Workloads:
             name = "" if is_generated else pod.metadata.name
             yield PlannedPod(workload=workload.key(), name=name, fate=fate, node=node)
 
-    def _finding(
+    def _judge(
         self,
         workload: Workload,
         before: dict[str, core_pb2.Pod],
         lost: Collection[str],
         is_asked: bool,
         has_majority: bool,
-    ) -> PlanFinding | None:
+    ) -> Verdict | None:
         obj, members = self._object(workload), list(self._pods[workload].values())
         if isinstance(obj, batch_pb2.Job) and conditions.is_true(obj.status.conditions, "Complete"):
             return None
@@ -207,67 +209,62 @@ class Workloads:
             ]
             wanted = len(counted) or min(had, 1)
 
-        def finding(severity: str, reason: str, message: str, advice: str = "") -> PlanFinding:
-            return PlanFinding(
-                severity=severity, reason=reason, object=workload.key(), message=message, advice=advice
-            )
-
         if had and not has and not wanted:
-            return finding(NOTICE, "Stops", "stops, as asked")
+            return Verdict("idle", "Stops", "stops, as asked")
         # New pods first: they have the template that is asked about.
         new = [pod for pod in members if pod.metadata.uid not in before]
-        cause = self._cause(
+        trouble = self._cause(
             workload, new + [pod for pod in members if is_asked and pod.metadata.uid in before]
         )
         if lost and has >= had:
             # Whatever it lacks, it lacks with that machine too.
-            cause = None
-        elif cause and isinstance(obj, apps_pb2.Deployment) and has >= wanted and not lost:
-            may_ask = self._shows_nodes and cause.reason == "DoesNotFit"
+            trouble = None
+        elif trouble and isinstance(obj, apps_pb2.Deployment) and has >= wanted and not lost:
+            may_ask = self._shows_nodes and trouble.label == "DoesNotFit"
             if step := room_for_rollout(members, self._copy.scheduling if may_ask else None):
-                cause = cause._replace(advice=sentence(step))
+                trouble = trouble._replace(next_step=step)
         elif has < min(had, wanted):
             if not has_majority:
-                cause = _Cause("NotReplaced", "without a majority, no pod is replaced", "")
+                trouble = _hindrance("NotReplaced", "without a majority, no pod is replaced")
             else:
-                cause = (
+                trouble = (
                     self._held_back(workload, there)
-                    or cause
+                    or trouble
                     or self._waits(workload, members)
                     or _not_replaced(workload, before.keys() & self._preempted)
                 )
-        elif cause is None and is_asked and workload.kind == "Pod" and not (before or members):
-            cause = _Cause("CannotStart", "it is evicted as soon as it is there", "Check its nodeName.")
-        elif cause is None and is_asked and obj is not None and workload.kind not in ("Job", "Pod"):
+        elif trouble is None and is_asked and workload.kind == "Pod" and not (before or members):
+            trouble = _hindrance("CannotStart", "it is evicted as soon as it is there", "Check its nodeName.")
+        elif trouble is None and is_asked and obj is not None and workload.kind not in ("Job", "Pod"):
             is_outdated = _updated(obj) < wanted
             if is_outdated and (why := _why_no_rollout(obj)):
-                return finding(NOTICE, "Blocked", f"does not get all its new pods: {why}")
+                return Verdict("idle", "Blocked", f"does not get all its new pods: {why}")
             if is_outdated or has < max(wanted, sum(map(pods.is_active, members))):
-                cause = _not_ready(workload)
-        if cause is not None:
+                trouble = _not_ready(workload)
+        if trouble is not None:
             state = f"runs {has} of {wanted} pods" if has < wanted else "does not get all its new pods"
             state = state if has else "stops" if had else "does not start"
-            severity = DEGRADED if has or not (had or is_asked) else OUTAGE
-            return finding(severity, cause.reason, f"{state}: {cause.message}", cause.advice)
+            level: Level = "warning" if has or not (had or is_asked) else "error"
+            return Verdict(level, trouble.label, f"{state}: {trouble.cause}", trouble.next_step)
         if workload not in self._pauses or not (had and has):
             return None
         node = min(pod.spec.node_name for pod in members if _serves(pod))
         message = f"pauses until its pod has started on {node}"
         if lost and (seconds := self._pauses[workload]) > _USUAL_PAUSE_SECONDS:
             message += f", which begins after {human_duration(seconds)}"
-            return finding(NOTICE, "Pauses", message, "Lower its tolerationSeconds.")
+            return Verdict("idle", "Pauses", message, "Lower its tolerationSeconds.")
         if lost and had > 1:
-            return finding(
-                NOTICE, "Pauses", message, "All its pods share a machine: run `howbectl rebalance`."
+            return Verdict(
+                "idle", "Pauses", message, "All its pods share a machine: run `howbectl rebalance`."
             )
-        return finding(NOTICE, "Pauses", message)
+        return Verdict("idle", "Pauses", message)
 
-    def _cause(self, workload: Workload, members: Sequence[core_pb2.Pod]) -> _Cause | None:
+    def _cause(self, workload: Workload, members: Sequence[core_pb2.Pod]) -> Verdict | None:
         """Why some of these pods do not start, or others are not created."""
         for obj, message in self._copy.refusals.values():
             if self.of(obj) == workload:
                 advice = "Raise the quota." if "resource quota" in message else ""
-                return _Cause("Refused", f"a new pod is refused: {message}", advice)
+                return _hindrance("Refused", f"a new pod is refused: {message}", advice)
         for pod in members:
             if not pods.is_active(pod) or pods.is_ready(pod):
                 continue
@@ -275,17 +272,17 @@ class Workloads:
                 return _bound_to_lost_node(pod)
             if pod.spec.node_name:
                 if (found := self._nodes.obstacle(pod))[0]:
-                    return _Cause("CannotStart", *found)
+                    return _hindrance("CannotStart", *found)
             elif pod.spec.scheduling_gates:
                 names = stacks.dependencies(pod) or [each.name for each in pod.spec.scheduling_gates]
-                return _Cause("Blocked", f"it waits for {', '.join(names)}", "")
+                return _hindrance("Blocked", f"it waits for {', '.join(names)}")
             elif pod.spec.scheduler_name not in SCHEDULER_NAMES:
-                return _Cause("Blocked", f"it waits for {pod.spec.scheduler_name}, which no plan can ask", "")
+                return _hindrance("Blocked", f"it waits for {pod.spec.scheduler_name}, which no plan can ask")
             else:
                 return self.misfit(pod)
         return None
 
-    def _waits(self, workload: Workload, members: Sequence[core_pb2.Pod]) -> _Cause | None:
+    def _waits(self, workload: Workload, members: Sequence[core_pb2.Pod]) -> Verdict | None:
         """Which of its own pods keep a workload from having all."""
         obj = self._object(workload)
         for pod in members:
@@ -294,17 +291,19 @@ class Workloads:
             if pod.metadata.HasField("deletion_timestamp"):
                 why = f"it waits until {pod.metadata.name} is gone"
                 if isinstance(obj, apps_pb2.StatefulSet):
-                    return _Cause("NotReplaced", why, "")
+                    return _hindrance("NotReplaced", why)
                 if isinstance(obj, batch_pb2.Job) and obj.spec.pod_replacement_policy == "Failed":
-                    return _Cause("NotReplaced", why, "Set its podReplacementPolicy to TerminatingOrFailed.")
+                    return _hindrance(
+                        "NotReplaced", why, "Set its podReplacementPolicy to TerminatingOrFailed."
+                    )
         return None
 
-    def misfit(self, pod: core_pb2.Pod) -> _Cause:
+    def misfit(self, pod: core_pb2.Pod) -> Verdict:
         """Why no node takes a pod that fits nowhere."""
         refusal = self._copy.scheduling.try_pod(pod)
         assert isinstance(refusal, Unschedulable), "the scheduler has come to rest"
         if not self._shows_nodes:
-            return _Cause("DoesNotFit", refusal.summary().rstrip("."), "")
+            return _hindrance("DoesNotFit", refusal.summary().rstrip("."))
         left = tuple(each for each in refusal.rejections if each.node not in self._given_up)
         nodes = [f"{each.node}: {', '.join(failed_constraints(each))}" for each in left[:_MOST_NODES]]
         why = "; ".join(nodes) or "There is no other node"
@@ -314,9 +313,9 @@ class Workloads:
         kept_away = (any(one.filter == "volumes" for one in each.reasons) for each in left)
         if 0 < len(left) < len(refusal.rejections) and not refusal.cause and all(kept_away):
             advice = "take its volume to another node first: see `howbectl volume move --help`"
-        return _Cause("DoesNotFit", refusal.cause or f"a pod fits nowhere. {why}", sentence(advice))
+        return _hindrance("DoesNotFit", refusal.cause or f"a pod fits nowhere. {why}", advice)
 
-    def _held_back(self, workload: Workload, there: Sequence[core_pb2.Pod]) -> _Cause | None:
+    def _held_back(self, workload: Workload, there: Sequence[core_pb2.Pod]) -> Verdict | None:
         """Why pods on a lost node cannot run elsewhere."""
         cluster = self._cluster
         for pod in there if workload.kind not in ("Pod", "DaemonSet") else ():
@@ -334,9 +333,9 @@ class Workloads:
                     if record
                     else volume and is_only_on(volume, node, cluster.nodes.items())
                 ):
-                    return _Cause("NotReplaced", f"its claim {claim.metadata.name} is on {node}", "")
+                    return _hindrance("NotReplaced", f"its claim {claim.metadata.name} is on {node}")
             if folder := tied_folder(pod, cluster.claims):
-                return _Cause("NotReplaced", f"its folder {folder} is on {node}", "")
+                return _hindrance("NotReplaced", f"its folder {folder} is on {node}")
             if pods.is_active(pod) and not can_move(pod, (), cluster.nodes.items()):
                 # It stays, because its replacement would fit nowhere.
                 replacement = copy.deepcopy(pod)
@@ -344,34 +343,34 @@ class Workloads:
                 return self.misfit(replacement)
             if pods.is_active(pod) and self._nodes.ready:
                 why = f"its pod tolerates that {node} is unreachable, and stays there"
-                return _Cause("NotReplaced", why, "Give that toleration a short tolerationSeconds.")
+                return _hindrance("NotReplaced", why, "Give that toleration a short tolerationSeconds.")
             if workload.kind == "StatefulSet":
                 why = f"{pod.metadata.name} may still run on {node}, and a StatefulSet never runs a pod twice"
-                return _Cause(
+                return _hindrance(
                     "NotReplaced", why, "Give it a claim of the class replicated, or use a Deployment."
                 )
         return None
 
 
-def _bound_to_lost_node(pod: core_pb2.Pod) -> _Cause:
+def _bound_to_lost_node(pod: core_pb2.Pod) -> Verdict:
     why = f"its pod is bound to {pod.spec.node_name}, which is not ready"
-    return _Cause("CannotStart", why, "Remove its nodeName, or its toleration of all taints.")
+    return _hindrance("CannotStart", why, "Remove its nodeName, or its toleration of all taints.")
 
 
-def _not_replaced(workload: Workload, preempted: Collection[str]) -> _Cause:
+def _not_replaced(workload: Workload, preempted: Collection[str]) -> Verdict:
     if workload.kind == "Pod":
         why = f"it is {'preempted' if preempted else 'gone'}, and has no owner that would replace it"
-        return _Cause("NotReplaced", why, "Run it with a Deployment.")
+        return _hindrance("NotReplaced", why, "Run it with a Deployment.")
     if not _is_built_in(workload):
-        return _Cause("NotReplaced", "only its operator, which no plan can ask, may replace its pods", "")
+        return _hindrance("NotReplaced", "only its operator, which no plan can ask, may replace its pods")
     if workload.kind == "Job":
-        return _Cause("NotReplaced", "the end of its pod counts as a failure", "Raise its backoffLimit.")
-    return _Cause("NotReplaced", "no other node takes its pods", "Add a machine on which they may run.")
+        return _hindrance("NotReplaced", "the end of its pod counts as a failure", "Raise its backoffLimit.")
+    return _hindrance("NotReplaced", "no other node takes its pods", "Add a machine on which they may run.")
 
 
-def _not_ready(workload: Workload) -> _Cause:
+def _not_ready(workload: Workload) -> Verdict:
     advice = f"See `howbectl why -n {workload.namespace} {workload.kind.lower()}/{workload.name}`."
-    return _Cause("Blocked", "some of its pods are not ready now, and this does not mend them", advice)
+    return _hindrance("Blocked", "some of its pods are not ready now, and this does not mend them", advice)
 
 
 def _updated(obj: Any) -> int:

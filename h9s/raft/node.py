@@ -15,6 +15,7 @@ from h9s.errors import NotLeaderError, TimeoutExpiredError, UnavailableError
 from h9s.raft.background import BackgroundTasks
 from h9s.raft.core import RaftCore
 from h9s.raft.environment import Environment, ReplicaStorage
+from h9s.raft.latency import RecentLatency
 from h9s.raft.leader_fsync import LeaderFsync
 from h9s.raft.leadership.commit_announcement import CommitAnnouncement
 from h9s.raft.leadership.disk_health import LeaderEligibility, SlowDiskLeadershipTransfer
@@ -130,6 +131,7 @@ class RaftNode:
         announcement = CommitAnnouncement(
             core=self.core, announce=self._send_commit_index, loop=environment.loop
         )
+        self.stalls = RecentLatency(environment.clock)
         self.ticker = Ticker(
             self.core,
             environment,
@@ -362,6 +364,7 @@ class RaftNode:
         self._leader_sync.mark()
 
     def _stalled(self, seconds: float) -> None:
+        self.stalls.observe(seconds)
         self._pre_vote.discount_stall(seconds)
         self.core.discount_stall(seconds)
 

@@ -316,6 +316,7 @@ class ReplicatedStore:
             syncs=self._sync_latency.samples(seconds),
             commits=self._groups.latency.samples(seconds),
             failovers=self.node.failovers.records,
+            stalls=self.node.stalls.samples(seconds),
         )
 
 

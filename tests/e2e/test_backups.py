@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from cluster.slowness import scaled
 from h9s.backups.new_cluster import choose_backup
 from h9s.cli import root as program
 from h9s.errors import RefusedError
@@ -390,6 +391,19 @@ def test_a_target_that_is_added_again_warns_before_retention_removes_anything(si
     # A trial comes after any cleanup.
     site.ok("backup verify tuesday")
     assert len(site.get("clusterbackups")["items"]) == 2
+
+
+def test_a_target_forgets_that_a_node_was_not_ready_when_it_is_back(site):
+    node = "n2" if site.get("pod db-0")["spec"]["nodeName"] == "n1" else "n1"
+    site.ok("backup target rm away")
+    site.cluster.signal(node, signal.SIGSTOP)
+    try:
+        site.ok(f"wait node/{node} --for=condition=Ready=Unknown --timeout={scaled(120):.0f}s")
+        assert f"node '{node}' is not ready" in site.ok(site.adding)
+        assert "is not ready" in site.ok("why backuptarget/away")
+    finally:
+        site.cluster.signal(node, signal.SIGCONT)
+    block_until(lambda: f"'{node}'" not in site.ok("why backuptarget/away"))
 
 
 def test_a_damaged_pack_restores_nothing_and_the_next_backup_is_whole(site):

@@ -22,7 +22,7 @@ longer lose it |
 | fault | a failure that a test causes on purpose |
 | feature level | a number that says what a version of h9s understands |
 | field error | what validation finds wrong in one field of an object |
-| finding | what `h9s doctor` or a plan reports, with its remedy |
+| finding | what `howbectl why`, `h9s doctor`, a plan or the web page reports: a cause and a next step |
 | howbelet | the daemon that runs the pods of a node; Kubernetes' kubelet |
 | kind | a type of object, such as Pod. A *manifest* is an object written as YAML or JSON |
 | leader | the replica that decides all writes |

@@ -45,8 +45,8 @@ credential, and when the client has read nothing for 60 s.
 """,
     "diagnoses": """\
 What `howbectl why` says. The list has all that is unwell, without the workloads that another one controls;
-with `-A` also nodes and backup targets. `kubectl get diagnosis deployment.web -o yaml` shows one, well or
-not.
+with `-A` also servers, nodes and backup targets. `kubectl get diagnosis deployment.web -o yaml` shows one,
+well or not.
 
 | field selector | meaning |
 |---|---|
@@ -76,7 +76,7 @@ request makes a new plan. The user needs `list` on `nodes`.
 What each replica says of itself now. One that answers 0.5 s later than the first shows as `NoAnswer`. The
 parameter `sampleSeconds` (at most 120) adds the latencies of each second. Without a majority only an
 administrator gets an answer; other users get 503 with the cause `NoLeader`, or `NoReplica` if no replica
-answers.
+answers. An unwell replica has a `diagnosis` with what `howbectl why server/NAME` says.
 """,
     "nodeusages": f"{_USAGE}A node's figures are those of its whole machine.",
     "podusages": "As `nodeusages`, for each container. A series goes on through restarts of its container.",

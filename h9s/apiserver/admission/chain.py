@@ -47,6 +47,7 @@ from h9s.syntax.quantity import ResourceList
 
 _NODE = kind_of(core_pb2.Node)
 _VOLUME = kind_of(volumes_pb2.PersistentVolume)
+_CLASS = kind_of(volumes_pb2.StorageClass)
 _LIMITED = (core_pb2.Pod, volumes_pb2.PersistentVolumeClaim)
 _RULES = (config_pb2.LimitRange, config_pb2.ResourceQuota)
 
@@ -88,10 +89,13 @@ class Admission:
     # Mutate
 
     def mutate_create(self, new: ApiObject, index: int) -> bool:
-        """Set a valid new pod's service account, token, priority and defaults of LimitRanges, in place.
+        """Set a valid new pod's service account, token, priority and defaults of LimitRanges, or a new
+        claim's default class, in place.
 
         Returns whether it must be validated again. Raises ForbiddenError if the service account is missing.
         """
+        if isinstance(new, volumes_pb2.PersistentVolumeClaim):
+            self._set_default_class(new)
         if not isinstance(new, core_pb2.Pod):
             return False
         namespace, name = new.metadata.namespace, service_accounts.account_name(new)
@@ -111,6 +115,13 @@ class Admission:
         host_folders.tie(new, self._keys)
         ranges = self._limit_ranges(namespace, index)
         return bool(ranges) and limit_ranges.set_resource_defaults(new, ranges)
+
+    def _set_default_class(self, claim: volumes_pb2.PersistentVolumeClaim) -> None:
+        """Its controller would set it too, but then the quota of the class could not refuse the claim."""
+        if storage.class_of(claim) is None and not claim.spec.volume_name:
+            stored = self._keys.scan_unguarded(_CLASS, "")
+            if default := storage.default_class(_decode_once(_CLASS, value) for _, value in stored):
+                claim.spec.storage_class_name = default.metadata.name
 
     def restore_labels(self, node: core_pb2.Node) -> None:
         """Add the labels that a node of this name had before the cluster was restored, in place. So no pod

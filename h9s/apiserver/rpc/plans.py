@@ -21,7 +21,7 @@ from h9s.apiserver.rpc.calls import Service, ServicerContext, grpc_method
 from h9s.apiserver.worker_processes import WorkerLimitError, Workers
 from h9s.errors import InvalidError, OverloadedError, TooLargeError
 from h9s.pki import Identity
-from h9s.presentation.plans import NOTICE
+from h9s.presentation.plans import NOTICE, sentence
 from h9s.store.protocol import View
 
 MAX_OPERATIONS, MAX_NODES = 10_000, 200
@@ -31,6 +31,7 @@ _SECONDS = 40.0
 _NODES_OF_ONE_PROCESS = 12
 #: Each holds a copy of the cluster while it waits.
 _MAX_AT_ONCE, _MAX_OF_ONE_USER = 8, 4
+_MOST_STUCK = 5
 _HIDDEN = "objects that you may not list are affected"
 _Op = api_pb2.Operation
 _VERBS = (_Op.CREATE, _Op.UPDATE, _Op.DELETE, _Op.EVICT)
@@ -131,6 +132,14 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
                 self.authorizer.allows(caller, Attributes.of_kind("list", kind, namespace)) for kind in kinds
             )
 
+        stuck = [
+            it for it in response.stuck if may_list(it.object.group, it.object.kind, it.object.namespace)
+        ]
+        del response.stuck[:]
+        response.stuck.extend(stuck)
+        response.notes.extend(f"In this plan, {sentence(each)}." for each in stuck[:_MOST_STUCK])
+        if len(stuck) > _MOST_STUCK:
+            response.notes.append(f"In all, {len(stuck)} objects stay as they are: see `howbectl why`.")
         for outcome in filter(lambda each: each.ByteSize(), (response.change, *response.losses)):
             pods = [each for each in outcome.pods if may_list("", "Pod", each.workload.namespace)]
             hidden = {each.fate for each in outcome.pods if not may_list("", "Pod", each.workload.namespace)}

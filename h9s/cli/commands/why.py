@@ -18,7 +18,7 @@ from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.session import Session
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.verdict import Subject, Verdict, diagnosis_document, subject_of
-from h9s.errors import ForbiddenError, NotFoundError, UsageError
+from h9s.errors import ForbiddenError, NotFoundError, UnavailableError, UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -41,6 +41,7 @@ def why_command(session: Session, targets: tuple[str, ...], all_namespaces: bool
     howbectl why                all that is unwell; with -n, in one namespace
     howbectl why deploy/web     also pod, service, ingress, pvc, node and others
     howbectl why stack/shop
+    howbectl why server/m1      whether it answers, stalls or lacks disk space
     howbectl why pods           the unwell ones of a kind
     """
     kind, *names = "/".join(targets).split("/")
@@ -51,6 +52,9 @@ def why_command(session: Session, targets: tuple[str, ...], all_namespaces: bool
         if (named := len(names)) != 1 or all_namespaces:
             raise UsageError("name one stack, as in `stack/NAME`, without --all-namespaces")
         found = session.run(lambda client: _stack(client, session, names[0]))
+    elif kind.lower() in ("server", "servers"):
+        named = len(names)
+        found = session.run(lambda client: _servers(client, names))
     else:
         wanted, query = (
             parse_targets(targets, session.kinds),
@@ -86,6 +90,11 @@ def why_command(session: Session, targets: tuple[str, ...], all_namespaces: bool
 
 async def _everything(client: Client, session: Session, all_namespaces: bool) -> _Found:
     reader, namespace = Reader(client), "" if all_namespaces else session.explicit_namespace or ""
+    servers = [] if namespace else await reader.unwell_servers()
+    for subject, verdict in servers:
+        if verdict.level == "error":
+            # Without a majority, the lists below wait and then fail.
+            print_warning(f"{subject}: {verdict}")
     try:
         found = await reader.unwell(namespace, or_starting=True)
     except ForbiddenError:
@@ -99,7 +108,17 @@ async def _everything(client: Client, session: Session, all_namespaces: bool) ->
             await client.get(Namespace, namespace)
     if left_out := reader.left_out(namespace):
         print_warning(left_out)
-    return found
+    return servers + found
+
+
+async def _servers(client: Client, names: Sequence[str]) -> _Found:
+    found = {subject.name: (subject, verdict) for subject, verdict in await Reader(client).servers()}
+    if not found:
+        raise UnavailableError("no server answers")
+    for name in names:
+        if name not in found:
+            raise NotFoundError(f'no server is named "{name}": there are {", ".join(found)}')
+    return [found[name] for name in names] or [each for each in found.values() if each[1].is_unwell]
 
 
 async def _objects(client: Client, targets: Sequence[Target], query: Query) -> _Found:

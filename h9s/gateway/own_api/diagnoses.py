@@ -38,11 +38,16 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
     if kind.lower() == "stack" and name and request.namespace:
         stack = Subject(STACK, request.namespace, name)
         found = [(stack, await reader.ask(of_stack, stack))]
+    elif kind.lower() in ("server", "servers") and not request.namespace:
+        found = [each for each in await reader.servers() if name in ("", each[0].name)]
+        if request.name and not found:
+            raise StatusError(404, "NotFound", f'no server is named "{name}"')
     elif kind:
         objects = await _objects(request, kind, name, point.revision)
         found = list(zip(map(subject_of, objects), await reader.diagnose(objects), strict=True))
     else:
-        found = await reader.unwell(request.namespace)
+        found = [] if request.namespace else await reader.unwell_servers()
+        found += await reader.unwell(request.namespace)
         request.warnings += filter(None, [reader.left_out(request.namespace)])
     documents = (diagnosis_document(subject, each if name else each.abridged()) for subject, each in found)
     items = await asyncio.to_thread(lambda: [each for each in documents if request.name or matches(each)])

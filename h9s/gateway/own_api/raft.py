@@ -10,14 +10,15 @@ from datetime import datetime
 
 from aiohttp import web
 
-from h9s._pb.cluster_pb2 import ClusterStatusResponse
 from h9s.client import Client
+from h9s.client.replicas import ask_replicas
 from h9s.client.retry import is_retriable
 from h9s.clock import Clock
+from h9s.diagnosis.servers import RECENT_SECONDS
 from h9s.errors import FieldError, H9sError, UnsupportedError
 from h9s.gateway.objects.options import WriteOptions, field_of
 from h9s.gateway.own_api.answers import Document, Row, metadata_filter, send_items
-from h9s.gateway.own_api.raft_state import SUMMARY_SECONDS, RaftState
+from h9s.gateway.own_api.raft_state import RaftState
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.resources import OWN_VERSION
 from h9s.gateway.responses import respond
@@ -62,7 +63,7 @@ class Raft:
         seconds = request.integer("sampleSeconds") or 0
         if not 0 <= seconds <= _MAX_SAMPLE_SECONDS:
             raise bad_request(f"the parameter sampleSeconds must be between 0 and {_MAX_SAMPLE_SECONDS}")
-        state = await self._read(request, recent_seconds=max(seconds, SUMMARY_SECONDS))
+        state = await self._read(request, recent_seconds=max(seconds, RECENT_SECONDS))
         items = _named(request, state.replicas(sample_seconds=seconds))
         for item in items:
             item["spec"]["killable"] = bool(self._kill_command)
@@ -86,32 +87,9 @@ class Raft:
 
     async def _ask_all(self, recent_seconds: int = 1, *, grace: float) -> RaftState:
         """Ask all replicas at once. After the first answer, the others have `grace` seconds."""
-        answers: dict[str, ClusterStatusResponse] = {}
-        tasks: dict[str, asyncio.Task[None]] = {}
-
-        async def ask(server: str) -> None:
-            try:
-                answers[server] = await self._client.cluster_status(
-                    server, timeout=_ANSWER_SECONDS, recent_seconds=recent_seconds
-                )
-            except H9sError as error:
-                logger.debug("%s does not answer: %s", server, error.message)
-
-        deadline = self._clock.monotonic() + _ANSWER_SECONDS
-        async with asyncio.TaskGroup() as group:
-            while True:
-                # A member may have been added since the client last learned of them.
-                named = {member.api_address for answer in answers.values() for member in answer.replicas}
-                for server in named.union(self._client.servers) - {"", *tasks}:
-                    tasks[server] = group.create_task(ask(server))
-                now, pending = self._clock.monotonic(), [task for task in tasks.values() if not task.done()]
-                if answers:
-                    deadline = min(deadline, now + grace)
-                if not pending or now >= deadline:
-                    break
-                await asyncio.wait(pending, timeout=deadline - now, return_when=asyncio.FIRST_COMPLETED)
-            for task in pending:
-                task.cancel()
+        answers = await ask_replicas(
+            self._client, recent_seconds=recent_seconds, timeout=_ANSWER_SECONDS, grace=grace
+        )
         if not answers:
             raise StatusError(503, "ServiceUnavailable", "no apiserver answers", _cause("NoReplica"))
         return RaftState(answers)

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from h9s._pb.cluster_pb2 import ClusterStatusResponse, Failover, LatencySample, Replica
 from h9s.api.kubernetes.times import format_micro_time, format_time
+from h9s.diagnosis.servers import best_informed, of_servers
 from h9s.gateway.own_api.answers import Document
 from h9s.gateway.resources import OWN_VERSION
 
@@ -37,7 +38,7 @@ class RaftState:
 
     @property
     def _newest(self) -> ClusterStatusResponse:
-        return max(self.answers.values(), key=lambda one: (one.term, one.role == "leader", one.commit_index))
+        return best_informed(self.answers.values())
 
     def servers_by_preference(self) -> list[str]:
         """The addresses that answered: the leader's first, then those of replicas that know a leader."""
@@ -53,10 +54,14 @@ class RaftState:
         newest = self._newest
         by_id = {answer.replica_id: answer for answer in self.answers.values()}
         members = newest.replicas or [Replica(id=name, voter=True) for name in by_id]
-        return [
-            _replica(member, by_id.get(member.id), self.leader, sample_seconds)
+        found = {
+            member.id: _replica(member, by_id.get(member.id), self.leader, sample_seconds)
             for member in sorted(members, key=lambda member: member.id)
-        ]
+        }
+        for server, verdict in of_servers(self.answers.values()).items():
+            if verdict.is_unwell:
+                found[server.name]["diagnosis"] = verdict.document()
+        return list(found.values())
 
     def failovers(self) -> list[Document]:
         """The last ones that any replica remembers, the oldest first."""

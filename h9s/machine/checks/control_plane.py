@@ -4,19 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from h9s.cli.cluster_status import ClusterView, disk_warnings
-from h9s.diagnosis.verdict import Verdict, fault, warning
+from h9s.cli.cluster_status import ClusterView
+from h9s.diagnosis.servers import SERVER, of_answer
+from h9s.diagnosis.verdict import Subject, Verdict, fault, warning
 from h9s.machine.checks.clocks import clock_findings
 from h9s.machine.checks.connections import REFUSED, SILENT
+from h9s.machine.checks.finding import elsewhere
 from h9s.machine.checks.servers import ServerAnswer
 
 _LOST = "if they are lost for good, see `A majority is lost for good` in docs/operating.md"
 
 
-def silent_server_finding(answer: ServerAnswer, *, port: str, tls: str) -> Verdict:
+def silent_server_finding(answer: ServerAnswer, *, port: str, tls: str, name: str = "") -> Verdict:
     """Why a server does not answer. `port`: what became of a TCP connection; `tls`: why its certificate is
     not accepted."""
-    server = f"the server at {answer.address}"
+    server = " ".join(filter(None, ("the server", name, "at", answer.address)))
     if port == SILENT:
         return warning(
             f"{server} is off or cut off",
@@ -39,11 +41,16 @@ def silent_server_finding(answer: ServerAnswer, *, port: str, tls: str) -> Verdi
 
 
 def quorum_findings(view: ClusterView) -> Iterator[Verdict]:
-    """Whether the cluster takes writes."""
+    """Whether the cluster takes writes, and whether the servers that answer are well."""
     if not view.is_healthy:
         yield fault(view.summary(), f"start the servers that do not answer; {_LOST}")
-    for cause in disk_warnings(view):
-        yield warning(cause, "free space there")
+    elif view.size == 2:
+        yield warning(
+            "with two servers, the loss of either stops all changes", "add a third: see `h9s join-command`"
+        )
+    for answer in filter(None, view.answers.values()):
+        if (verdict := of_answer(answer)).is_unwell:
+            yield elsewhere(Subject(SERVER, "", answer.replica_id), verdict)
 
 
 def replication_findings(view: ClusterView, replica_id: str) -> Iterator[Verdict]:

@@ -33,11 +33,13 @@ from h9s.machine.checks.cluster_network import (
     stranded_nodes,
     wireguard_findings,
 )
+from h9s.machine.checks.cluster_objects import object_checks
 from h9s.machine.checks.connections import OPEN, PortAnswer, port_findings, tls_error, try_overlay, try_port
 from h9s.machine.checks.differences import difference_findings
 from h9s.machine.checks.disks import disk_findings, measure_disk
 from h9s.machine.checks.editors import editor_findings, read_access
 from h9s.machine.checks.engine import ask_engine, engine_address, engine_findings
+from h9s.machine.checks.finding import Check
 from h9s.machine.checks.firewall import examine_firewalls
 from h9s.machine.checks.kernel import kernel_findings, look_at_kernel
 from h9s.machine.checks.machine_files import MachineFiles
@@ -54,19 +56,9 @@ from h9s.machine.checks.servers import (
     replacement,
 )
 from h9s.machine.checks.supervised import last_lines, read_log, restarting, supervised_findings
-from h9s.machine.checks.volumes import read_volumes, volume_findings
 from h9s.machine.pace import slowness
 
 _OVERLAY_PREFIX = "h9v-"
-
-
-@dataclass(frozen=True)
-class Check:
-    """One check. `summary`: what was found, if nothing is wrong."""
-
-    name: str
-    summary: str
-    findings: tuple[Verdict, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -220,9 +212,9 @@ async def _node_and_network(
         try:
             nodes = (await client.list(core_pb2.Node)).items
             network = await read_network(client)
+            objects = await object_checks(client, nodes, is_server=files.is_server)
             shared = await read_cluster_settings(client)
             reports = await read_machine_reports(client, shared)
-            volumes = await read_volumes(client)
             access = await read_access(client) if files.is_server else None
         except H9sError as error:
             finding = fault(
@@ -246,7 +238,7 @@ async def _node_and_network(
         found.append(
             Check("network", f"transport {network.transport}; trusted networks: {trusted}", tuple(findings))
         )
-    found.append(Check("volumes", "none depends on one node", tuple(volume_findings(volumes, nodes))))
+    found += objects
     if reports:
         differences = tuple(difference_findings(reports, shared.spec.machine_defaults))
         found.append(Check("settings", "no difference between the machines does harm", differences))
@@ -286,7 +278,8 @@ def _server_findings(files: MachineFiles, reached: Reached) -> Iterator[Verdict]
         # Leaves out old addresses of servers that answer at another one.
         if answer.status is None and answer.address in view.answers and answer.address != stopped:
             port, tls = reached.silent[answer.address]
-            yield control_plane.silent_server_finding(answer, port=port.result, tls=tls)
+            name = view.members.get(answer.address, "")
+            yield control_plane.silent_server_finding(answer, port=port.result, tls=tls, name=name)
 
 
 async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock, timeout: float) -> Reached:

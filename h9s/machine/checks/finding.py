@@ -1,12 +1,27 @@
-"""Refuses a machine whose checks find a fault. Pure."""
+"""The results of checks, and the refusal of a machine that has a fault. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 
-from h9s.diagnosis.verdict import Verdict
+from h9s.diagnosis.verdict import Subject, Verdict, one_line, warning
 from h9s.errors import RefusedError
 from h9s.machine.identity import SERVER, Role
+
+
+@dataclass(frozen=True)
+class Check:
+    """One check. `summary`: what was found, if nothing is wrong."""
+
+    name: str
+    summary: str
+    findings: tuple[Verdict, ...] = ()
+
+
+def elsewhere(subject: Subject, verdict: Verdict) -> Verdict:
+    """Return a verdict of `why` as a warning, since it need not be this machine's fault."""
+    return warning(f"{subject}: {one_line(verdict.cause or verdict.label)}", one_line(verdict.next_step))
 
 
 def refuse(findings: Iterable[Verdict], *, role: Role) -> None:

@@ -1,28 +1,29 @@
-"""Judges the conditions of this machine's node by their names, so that new ones need no change here. Pure."""
+"""What `doctor` and a start make of the conditions of this machine's node. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from h9s._pb import core_pb2, meta_pb2
+from h9s._pb import core_pb2
 from h9s.api import conditions
-from h9s.api.components import INGRESS_CONTROLLER_READY, LIVENESS, READY, SERVICE_PROXY_READY
+from h9s.api.components import INGRESS_CONTROLLER_READY, READY, SERVICE_PROXY_READY
+from h9s.diagnosis.nodes import bad_conditions, of_condition
 from h9s.diagnosis.verdict import Verdict, fault, warning
 
 #: The reason of a condition that the node is about to decide.
 _PROBING = "Probing"
+_LOOK_CLOSER = "`howbectl describe node {}` and `journalctl -u h9s` say more"
 
 
 def node_findings(node: core_pb2.Node, *, has_ingress: bool) -> Iterator[Verdict]:
     """One for each bad condition. `has_ingress`: howbe-ingress is to run here."""
-    name = node.metadata.name
-    for condition in node.status.conditions:
+    for each in bad_conditions(node, has_ingress=has_ingress):
         # That of an ingress controller outlasts it.
-        if _is_bad(condition) and (has_ingress or condition.type != INGRESS_CONTROLLER_READY):
-            yield (warning if not condition.type.endswith(("Ready", "Unavailable")) else fault)(
-                f"{condition.type} is {condition.status}: {condition.message or condition.reason}",
-                f"`howbectl describe node {name}` and `journalctl -u h9s` say more",
-            )
+        if has_ingress or each.type != INGRESS_CONTROLLER_READY:
+            step = of_condition(node.metadata.name, each, otherwise=_LOOK_CLOSER).next_step
+            # The node copes with pressure by itself, and others may add conditions of their own.
+            finding = fault if each.type.endswith(("Ready", "Unavailable")) else warning
+            yield finding(f"{each.type} is {each.status}: {each.message or each.reason}", step)
 
 
 def missing_from_node(node: core_pb2.Node, *, has_ingress: bool, awaits_proxies: bool = True) -> str:
@@ -35,10 +36,3 @@ def missing_from_node(node: core_pb2.Node, *, has_ingress: bool, awaits_proxies:
     absent: list[str] = [kind for kind in expected if not conditions.is_true(node.status.conditions, kind)]
     absent += [one.type for one in node.status.conditions if one.reason == _PROBING]
     return f"its node to report {', '.join(absent)}" if absent else ""
-
-
-def _is_bad(condition: meta_pb2.Condition) -> bool:
-    if not condition.type.endswith("Ready"):
-        return condition.status == "True"
-    # Where the apiservers judge, Unknown means silence; where the node does, that it has not tried yet.
-    return condition.status == "False" or (condition.status != "True" and condition.type in LIVENESS)

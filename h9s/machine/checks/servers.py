@@ -17,6 +17,7 @@ from h9s.client.retry import DEFAULT_POLICY, RetryPolicy
 from h9s.clock import Clock, system_random
 from h9s.config import ClientConfig
 from h9s.conventions.generations import OUTDATED, REPLACED
+from h9s.diagnosis.servers import RECENT_SECONDS
 from h9s.errors import H9sError, TimeoutExpiredError, UsageError
 from h9s.host.layout import (
     BACKUPS,
@@ -125,11 +126,11 @@ async def _ask(client: Client, server: str, timeout: float) -> ServerAnswer:
 
 async def _status(client: Client, server: str, timeout: float) -> cluster_pb2.ClusterStatusResponse:
     try:
-        return await client.cluster_status(server, timeout=timeout)
+        return await client.cluster_status(server, timeout=timeout, recent_seconds=RECENT_SECONDS)
     except TimeoutExpiredError:
         if not await is_listening(server, timeout=ANSWER_SECONDS / 3):
             raise
-    return await client.cluster_status(server, timeout=_SECOND_TRY * timeout)
+    return await client.cluster_status(server, timeout=_SECOND_TRY * timeout, recent_seconds=RECENT_SECONDS)
 
 
 def replacement(answers: Collection[ServerAnswer]) -> str:

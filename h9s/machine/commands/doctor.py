@@ -8,11 +8,13 @@ from collections.abc import Iterable, Iterator
 
 import click
 
+from h9s.cli.printers.tables import printable
 from h9s.clock import SystemClock
 from h9s.errors import UsageError
 from h9s.host.layout import Layout
 from h9s.machine import environment
-from h9s.machine.checks.examination import Check, examine
+from h9s.machine.checks.examination import examine
+from h9s.machine.checks.finding import Check
 from h9s.machine.checks.machine_files import read_machine_files
 
 _STATE_WIDTH, _NAME_WIDTH = 9, 14
@@ -23,14 +25,14 @@ def command() -> None:
     """Check this machine, and say what to do about each fault.
 
     Works from the machine's own files, also when no server answers. The exit code is 1 if there is a fault;
-    warnings do not count.
+    warnings do not count. On a server, it also looks at backups, and warns of all that `howbectl why` finds.
     """
     if os.geteuid() != 0:
         raise UsageError("only root may read the keys and data of this machine: run `sudo h9s doctor`")
     layout = Layout()
     environment.load(layout.environment)
     checks = asyncio.run(examine(read_machine_files(layout), clock=SystemClock()))
-    click.echo("\n".join(line for check in checks for line in lines_of(check)))
+    click.echo(printable("\n".join(line for check in checks for line in lines_of(check))))
     if has_failed(checks):
         raise SystemExit(1)
 

@@ -23,7 +23,7 @@ from h9s.controllers.state_metrics.storage import add_replicated_volume
 from h9s.controllers.storage import local_path
 from h9s.conventions import volume_records as records
 from h9s.errors import ForbiddenError, InvalidError
-from h9s.machine.checks.volumes import Volumes, read_volumes, volume_findings
+from h9s.machine.checks.cluster_objects import object_checks
 from h9s.monitoring.exposition import Exposition
 from h9s.notifier.observer import Observer
 from tests.scrapes import Scrape
@@ -90,6 +90,8 @@ def store(cluster: FakeCluster, record: ReplicatedVolume, ready: str = "n1 n2", 
     nodes = {name: named(Node, name) for name in ("n1", "n2")}
     for name, node in nodes.items():
         node.status.conditions.add(type="Ready", status="True" if name in ready else "Unknown")
+        node.metadata.annotations[replication.NODE_OFFER] = Offer(free_bytes=2**33).annotation()
+        node.metadata.labels["kubernetes.io/hostname"] = name
         node.status.conditions[0].last_transition_time.seconds = now.seconds - ago
     phase, message = record.status.phase, record.status.message = summary(
         ObservedVolume(record, nodes, now=now)
@@ -127,6 +129,12 @@ def with_client(cluster: FakeCluster, work: Any) -> Any:
             return await work(client)
 
     return asyncio.run(run())
+
+
+def doctor(cluster: FakeCluster, *names: str) -> Any:
+    nodes = [cluster.stored(Node, name) for name in names]
+    (volumes,) = with_client(cluster, lambda client: object_checks(client, nodes, is_server=False))
+    return volumes.findings
 
 
 def test_ls_has_volumes_and_snapshots_and_its_formats_for_scripts_only_snapshots(cluster, howbectl):
@@ -176,7 +184,9 @@ def test_an_older_apiserver_has_no_records(cluster, howbectl):
     store(cluster, level())
     refuse(cluster, InvalidError("unknown kind 'ReplicatedVolume.h9s.io'"), ReplicatedVolume)
     assert "n2 (the only copy)" in howbectl("volume ls").stdout
-    assert not with_client(cluster, read_volumes).records
+    assert [each.cause for each in doctor(cluster, "n1", "n2")] == [
+        "the loss of n2 would take the only copy of default/notes"
+    ]
 
 
 @pytest.mark.parametrize(
@@ -288,10 +298,10 @@ def test_discard_gives_up_one_copy(cluster, howbectl):
     ("record", "ready", "notified", "found", "metrics"),
     [
         (level(), "n1 n2", "", "", [2, 0, 0]),
-        (level(4096), "n1 n2", "differ in 4Ki", "needs attention", [2, 0, 4096]),
-        (resyncing(), "n1 n2", "Degraded: only", "n1 would take the only current copy", [1, 0.4, 0]),
-        (resyncing(), "", "Unavailable", "is unavailable", [1, 0, 0]),
-        (restored(), "n1 n2", "from a backup", "is unavailable", [0, 0, 0]),
+        (level(4096), "n1 n2", "differ in 4Ki", "differ in 4Ki", [2, 0, 4096]),
+        (resyncing(), "n1 n2", "Degraded: only", "only the copy on n1 is current", [1, 0.4, 0]),
+        (resyncing(), "", "Unavailable", "no copy is known", [1, 0, 0]),
+        (restored(), "n1 n2", "from a backup", "from a backup", [0, 0, 0]),
     ],
 )
 def test_notify_doctor_and_metrics_agree(cluster, record, ready, notified, found, metrics):
@@ -301,12 +311,14 @@ def test_notify_doctor_and_metrics_agree(cluster, record, ready, notified, found
     )
     assert [notified in each.cause for each in seen.problems.values()] == [True] * bool(notified)
     assert "PersistentVolumeClaim" in seen.kinds
-    local, *others = volume_findings(with_client(cluster, read_volumes), [])
+    *others, local = doctor(cluster, "n1", "n2")
     assert (local.cause, local.is_warning) == (
         "the loss of n2 would take the only copy of default/notes",
         True,
     )
-    assert [found in each.cause for each in others] == [True] * bool(found)
+    expected = [found] * bool(found)
+    expected += ["the loss of n1 would take the only copy of default/db"] * (metrics[0] < 2)
+    assert all(words in each.cause for words, each in zip(expected, others, strict=True))
     add_replicated_volume(out := Exposition(), record)
     for name, value in zip(("current_copies", "resync_done_ratio", "differing_bytes"), metrics, strict=True):
         assert Scrape(out.text().encode()).values(f"h9s_volume_{name}", persistentvolumeclaim="db") == [value]
@@ -325,6 +337,7 @@ def test_the_offer_of_a_node_in_describe_and_doctor(cluster, howbectl, offer, wo
     node.metadata.annotations[replication.NODE_OFFER] = offer.annotation()
     cluster.put(node)
     assert words in " ".join(howbectl("describe node n1").stdout.split())
-    unused = Volumes(classes=[named(StorageClass, "replicated", provisioner=replication.PROVISIONER)])
-    used = unused._replace(claims=[claim("db", "replicated")])
-    assert [len(volume_findings(each, [node])) for each in (unused, used)] == counts
+    cluster.put(named(StorageClass, "replicated", provisioner=replication.PROVISIONER))
+    unused = doctor(cluster, "n1")
+    cluster.put(claim("db", "replicated"))
+    assert [len(unused), len(doctor(cluster, "n1"))] == counts

@@ -39,7 +39,12 @@ from tests.unit.diagnosis.objects import (
 
 LONG_AGO = "2020-01-01T00:00:00Z"
 RUNS = {"state": {"running": {"startedAt": LONG_AGO}}}
-SILENT = {"type": "Ready", "status": "Unknown", "message": "no heartbeat from its howbelet for 8 s"}
+SILENT = {
+    "type": "Ready",
+    "status": "Unknown",
+    "reason": "NodeStatusUnknown",
+    "message": "no heartbeat from its howbelet for 8 s",
+}
 STOPPED = {
     **SILENT,
     "reason": "HowbeletStopped",

@@ -23,7 +23,8 @@ from h9s.machine.checks.connections import (
     try_port,
 )
 from h9s.machine.checks.disks import DiskFacts, disk_findings, measure_disk
-from h9s.machine.checks.examination import Check, examine
+from h9s.machine.checks.examination import examine
+from h9s.machine.checks.finding import Check
 from h9s.machine.checks.machine_files import read_machine_files
 from h9s.machine.checks.servers import ServerAnswer, cluster_view, load_client_config
 from h9s.machine.checks.supervised import last_lines, restarting, supervised_findings

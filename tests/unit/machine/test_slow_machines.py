@@ -70,7 +70,7 @@ async def test_no_second_cluster_is_founded_beside_a_slow_server(monkeypatch, mu
 
 
 async def test_a_server_that_takes_connections_is_asked_again_with_more_time(monkeypatch, mute):
-    async def status(server, *, timeout):
+    async def status(server, *, timeout, recent_seconds=0):
         if timeout < 3:
             raise TimeoutExpiredError("no answer")
         return cluster_pb2.ClusterStatusResponse(replica_id=server, role="leader")

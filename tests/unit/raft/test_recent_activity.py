@@ -141,3 +141,13 @@ def test_a_leader_that_is_found_again_is_no_failover_and_few_are_kept():
             log.leader("r1", term)
             log.no_leader(last_heard=clock.now)
     assert [seen.term for seen in log.records] == list(range(KEPT + 1, 2 * KEPT + 1))
+
+
+@virtual
+async def test_a_replica_remembers_how_long_it_stood_still():
+    cluster = await Cluster().start_all()
+    late = cluster.followers[0]
+    late.node.ticker._expected = late.node.core.monotonic() - 3
+    late.node.ticker.detect_stall()
+    assert [round(each.longest_seconds) for each in late.recent_activity(10).stalls] == [3]
+    assert not cluster.leader.recent_activity(10).stalls

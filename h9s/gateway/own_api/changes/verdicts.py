@@ -27,7 +27,7 @@ from h9s.client import Client
 from h9s.concurrency.time_limit import time_limit
 from h9s.diagnosis.rules import diagnose
 from h9s.diagnosis.snapshot import Identity, Query, Snapshot, UnreadError, may_matter
-from h9s.diagnosis.verdict import Verdict, subject_of
+from h9s.diagnosis.verdict import Verdict
 from h9s.errors import TimeoutExpiredError, UnavailableError
 from h9s.gateway.own_api.changes import lines
 from h9s.syntax.names import LAST_APPLIED
@@ -161,10 +161,6 @@ class Verdicts:
                 )
                 waiting.append(identity)
                 continue
-            except Exception:
-                # One odd object must not take the page from all who see it.
-                logger.exception("cannot diagnose %s", subject_of(obj))
-                verdict = Verdict("warning", "Unknown", "its diagnosis failed", "read the gateway's log")
             if self._sent.get(uid := obj.metadata.uid) != (verdict := verdict.abridged()):
                 self._sent[uid] = verdict
                 changed[type(obj).__name__, verdict].append(uid)

@@ -1,5 +1,6 @@
 // The first page: what is well, what is not, how full the machines are, and what happened last.
 
+import { healthFrom } from "../cluster/cache.js";
 import { queryNodeUsage } from "../cluster/capacity.js";
 import { healthOf, isUnwell } from "../cluster/health.js";
 import { isHidden, may } from "../cluster/permissions.js";
@@ -31,7 +32,11 @@ import { leaderOf, raftHealth } from "../raft/health.js";
 
 await useStyles(new URL("../styles/overview.css", import.meta.url));
 
-const OTHERS = ["CronJob", "Job", "Pod", "Service", "Ingress", "PersistentVolumeClaim", "HorizontalPodAutoscaler"];
+/** With nodes and workloads, the kinds that `howbectl why` looks at. */
+const OTHERS = [
+  ...["CronJob", "Job", "Pod", "Service", "Ingress", "Secret", "PersistentVolumeClaim", "HorizontalPodAutoscaler"],
+  ...["PodDisruptionBudget", "ResourceQuota", "BackupTarget"],
+];
 const LEVELS = ["ok", "busy", "warning", "error", "idle"];
 const CLUSTER_STATUS = { group: "h9s.io", plural: "clusterstatus", namespaced: false };
 const [PROBLEMS, EVENTS] = [6, 6];
@@ -54,10 +59,22 @@ const survey = memoized([...RESOURCES.keys()], () => {
   const pods = judge(cluster.list("Pod"));
   const unwellPods = pods.filter(({ object, health }) => isUnwell(health) && !isManaged(object));
   const others = OTHERS.flatMap((kind) => (kind === "Pod" ? unwellPods : topLevel(kind)));
-  const judged = [...nodes, ...workloads, ...others, ...topLevel("BackupTarget")];
+  const judged = [...nodes, ...workloads, ...others, ...(route.params.namespace ? [] : topLevel("Namespace"))];
   const problems = ["error", "warning"].flatMap((level) => judged.filter((each) => each.health.level === level));
   return { nodes: tally(nodes), workloads: tally(workloads), pods: tally(pods), problems };
 });
+
+/** Servers are not stored as objects, so their diagnoses come with the replicas. */
+function serverProblems(replicas) {
+  const items = cluster.isPast || route.params.namespace || replicas?.error ? [] : (replicas?.value?.items ?? []);
+  return items
+    .filter((each) => each.diagnosis)
+    .map(({ metadata: { name }, diagnosis }) => ({
+      object: { kind: "Server", metadata: { name, uid: `server ${name}` } },
+      health: healthFrom(diagnosis),
+      link: h("a", { class: "link", href: href("/raft") }, text(name)),
+    }));
+}
 
 const latestEvents = memoized(["Event"], () => latestFirst(cluster.list("Event")).slice(0, EVENTS));
 
@@ -111,7 +128,7 @@ function controlPlaneTile(replicas) {
 }
 
 function problemsCard(problems, limit, showMore) {
-  const line = ({ object, health }) =>
+  const line = ({ object, health, link }) =>
     h(
       "li",
       { key: object.metadata.uid },
@@ -122,7 +139,7 @@ function problemsCard(problems, limit, showMore) {
         h(
           "div",
           null,
-          h("span", { class: "strong" }, objectLink(object)),
+          h("span", { class: "strong" }, link ?? objectLink(object)),
           h("span", { class: "muted small" }, [object.kind, object.metadata.namespace].filter(Boolean).join(" in ")),
         ),
         h("div", { class: "muted" }, text(health.cause)),
@@ -204,7 +221,8 @@ export default function Overview(_, signal) {
   return () => {
     if (may("get", CLUSTER_STATUS))
       replicas ??= query(() => request(`${OWN_API}/replicas`, { signal }), signal, { every: POLL_MS });
-    const { nodes, workloads, pods, problems } = survey();
+    const { nodes, workloads, pods, problems: unwell } = survey();
+    const problems = [...serverProblems(replicas), ...unwell];
     const isEmpty =
       !cluster.isPast && !isUnseen("Pod") && !["Pod", ...WORKLOAD_KINDS].some((kind) => cluster.list(kind).length);
     return h(

@@ -41,6 +41,11 @@ export function raftHealth(replicas, error) {
     const spare = answering > majority ? "" : ", but one more loss would stop them";
     return { level: "warning", label: "Degraded", cause: `${leads}. ${missing}. Writes go on${spare}.` };
   }
+  const unwell = replicas.filter((each) => each.diagnosis);
+  if (unwell.length) {
+    const causes = unwell.map((each) => `${nameOf(each)}: ${each.diagnosis.cause}`);
+    return { level: "warning", label: unwell[0].diagnosis.state, cause: `${leads}. ${causes.join(" ")}` };
+  }
   const behind = replicas.filter(isBehind).map(nameOf);
   if (behind.length) {
     return { level: "busy", label: "Catching up", cause: `${leads}. ${NAMES.format(behind)} must catch up.` };

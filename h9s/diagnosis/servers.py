@@ -1,0 +1,80 @@
+"""Judges the servers by what they say of themselves and of each other."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from h9s._pb.cluster_pb2 import ClusterStatusResponse, LatencySample, Replica
+from h9s.diagnosis.verdict import Subject, Verdict
+
+#: The kind of their subjects. Servers are not stored as objects.
+SERVER = "Server"
+#: The rules need the servers' activity of this many seconds.
+RECENT_SECONDS = 120
+#: A server stalls if its pauses of at least the first length add up to the second, in seconds. Any machine
+#: has a short pause now and then, but these come close to an election timeout.
+_PAUSE_SECONDS, _STALL_SECONDS = 0.5, 2.0
+_READY = Verdict("ok", "Ready")
+
+
+def best_informed(answers: Iterable[ClusterStatusResponse]) -> ClusterStatusResponse:
+    """Return the answer of the leader, or else that of the server which has heard the latest."""
+    return max(answers, key=lambda each: (each.term, each.role == "leader", each.commit_index))
+
+
+def of_servers(answers: Collection[ClusterStatusResponse]) -> dict[Subject, Verdict]:
+    """Return the verdict on each member, given the answers of those that could be reached."""
+    if not answers:
+        return {}
+    newest = best_informed(answers)
+    by_name = {each.replica_id: each for each in answers}
+    silent = {each.id for each in newest.replicas if each.id not in by_name and not _takes_part(each, newest)}
+    voters = {each.id for each in newest.replicas if each.voter}
+    found = {}
+    for name in sorted(each.id for each in newest.replicas):
+        if name in silent:
+            found[name] = _of_silent(name, left=len(voters - silent), voters=len(voters))
+        else:
+            found[name] = of_answer(by_name[name]) if name in by_name else _READY
+    return {Subject(SERVER, "", name): verdict for name, verdict in found.items()}
+
+
+def of_answer(answer: ClusterStatusResponse) -> Verdict:
+    """Return the verdict on a server that answers."""
+    name, usage = answer.replica_id, answer.usage
+    if usage.disk_is_short:
+        free, reserve = usage.disk_free_bytes >> 20, usage.disk_reserve_bytes >> 20
+        cause = f"its disk is nearly full: {free:,} MiB are free, and it keeps {reserve:,} MiB in reserve"
+        if answer.role == "leader":
+            cause += ". It leads, so the cluster accepts nothing that adds data"
+        return Verdict("warning", "Low on disk", cause, f"free disk space on {name}")
+    if pauses := _pauses(answer.recent.syncs):
+        step = f"give {name} a faster disk, or move programs that write much to another one"
+        return Verdict("warning", "Stalling", f"it waited for its disk {pauses}", step)
+    if pauses := _pauses(answer.recent.stalls):
+        step = f"see whether {name} is short of processor time or swaps, and move load away from it"
+        return Verdict("warning", "Stalling", f"its apiserver stood still {pauses}", step)
+    return _READY
+
+
+def _takes_part(member: Replica, witness: ClusterStatusResponse) -> bool:
+    """Whether a member works although it has not answered. A user may reach only some of the servers."""
+    return member.connected and (member.caught_up if witness.role == "leader" else bool(witness.leader_id))
+
+
+def _of_silent(name: str, *, left: int, voters: int) -> Verdict:
+    cause = "it does not answer: it is off, cut off or stalled"
+    step = f"start {name} if it is off, and run `h9s doctor` there"
+    if voters and 2 * left <= voters:
+        cause += f". With {left} of {voters} servers, nothing can be changed, but pods keep running"
+        return Verdict("error", "No majority", cause, step)
+    return Verdict("warning", "No answer", cause, step)
+
+
+def _pauses(samples: Iterable[LatencySample]) -> str:
+    """Describe the long pauses; "" if they are too few to matter."""
+    pauses = [each.longest_seconds for each in samples if each.longest_seconds >= _PAUSE_SECONDS]
+    if sum(pauses) < _STALL_SECONDS:
+        return ""
+    longest = f", up to {max(pauses):.1f} s at a time" if len(pauses) > 1 else ""
+    return f"for {sum(pauses):.1f} s in the last {RECENT_SECONDS // 60} minutes{longest}"

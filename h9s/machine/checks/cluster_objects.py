@@ -1,0 +1,57 @@
+"""The checks of the cluster's objects, which say what `howbectl why` and `howbectl plan` do."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from functools import partial
+
+from h9s._pb.cluster_backups_pb2 import BackupTarget
+from h9s._pb.core_pb2 import Node
+from h9s._pb.volumes_pb2 import PersistentVolume
+from h9s.client.client import Client
+from h9s.diagnosis.reading import Reader
+from h9s.diagnosis.rules import listed_objects, surveyed
+from h9s.diagnosis.snapshot import Query, Snapshot
+from h9s.diagnosis.verdict import Verdict, count, warning
+from h9s.machine.checks.finding import Check, elsewhere
+from h9s.machine.checks.volumes import volume_findings
+from h9s.presentation.backup_status import ages
+
+#: By kind. All other kinds belong to the check "cluster".
+_CHECKS = {"PersistentVolumeClaim": "volumes", "BackupTarget": "backups"}
+_MOST_FINDINGS = 10
+
+
+async def object_checks(client: Client, nodes: Sequence[Node], *, is_server: bool) -> list[Check]:
+    """A worker's credentials do not show the whole cluster, so it checks only volumes. Raises H9sError."""
+    reader = Reader(client)
+    rule = surveyed if is_server else partial(listed_objects, kinds=["PersistentVolumeClaim"])
+    found: defaultdict[str, list[Verdict]] = defaultdict(list)
+    for subject, verdict in await reader.unwell_of(await reader.ask(rule, "")):
+        found[_CHECKS.get(subject.kind, "cluster")].append(elsewhere(subject, verdict))
+    for findings in found.values():
+        if rest := findings[_MOST_FINDINGS:]:
+            more = count(len(rest), "more object is", "more objects are")
+            findings[_MOST_FINDINGS:] = [warning(f"{more} unwell", "`howbectl why` lists all")]
+    found["volumes"] += await reader.ask(volume_findings, nodes)
+    checks = [Check("volumes", "none depends on one node", tuple(found["volumes"]))]
+    if is_server:
+        checks.append(await reader.ask(_backups, found["backups"]))
+        if left_out := reader.left_out(""):
+            found["cluster"].append(warning(left_out, "run `howbectl why` as an administrator"))
+        checks.append(Check("cluster", "no object is unwell", tuple(found["cluster"])))
+    return checks
+
+
+def _backups(findings: Sequence[Verdict], snapshot: Snapshot) -> Check:
+    if not snapshot.sees(Query(BackupTarget)):
+        return Check("backups", "", (warning("the targets cannot be read", "run `howbectl backup ls`"),))
+    if targets := snapshot.find(BackupTarget):
+        summary = "; ".join(f"{each.metadata.name}: {ages(each, snapshot.now)}" for each in targets)
+        return Check("backups", summary, tuple(findings))
+    if any(each.spec.claim_ref.name for each in snapshot.find(PersistentVolume)):
+        return Check(
+            "backups", "", (warning("volumes are not backed up", "see `howbectl backup target add --help`"),)
+        )
+    return Check("backups", "there is no target, and no volume that needs one")

@@ -1,0 +1,118 @@
+"""What `why` and `doctor` say of servers, of backups, and of an object that no rule can judge."""
+
+from __future__ import annotations
+
+import pytest
+
+from h9s._pb.cluster_backups_pb2 import BackupTarget
+from h9s._pb.cluster_pb2 import ClusterStatusRequest, ClusterStatusResponse, Replica
+from h9s._pb.core_pb2 import Node
+from h9s.cli.cluster_status import ClusterView
+from h9s.diagnosis import rules
+from h9s.diagnosis.servers import of_servers
+from h9s.errors import ForbiddenError
+from h9s.gateway.own_api.raft_state import RaftState
+from h9s.machine.checks.cluster_objects import object_checks
+from h9s.machine.checks.control_plane import quorum_findings
+from h9s.machine.commands.doctor import has_failed
+from tests.unit.cli.test_volume_copies import level, named, store, with_client
+
+NAMES = ("m1", "m2", "m3")
+
+
+def answer(name, *, behind=(), **fields):
+    role = "leader" if name == "m1" else "follower"
+    members = [Replica(id=each, voter=True, connected=True, caught_up=each not in behind) for each in NAMES]
+    return ClusterStatusResponse(replica_id=name, role=role, leader_id="m1", replicas=members, **fields)
+
+
+def pauses(kind, *seconds):
+    return {"recent": {kind: [{"longest_seconds": each} for each in seconds]}}
+
+
+def doctor(cluster):
+    checks = with_client(cluster, lambda client: object_checks(client, [], is_server=True))
+    assert not has_failed(checks)
+    return {each.name: [finding.cause for finding in each.findings] or each.summary for each in checks}
+
+
+@pytest.mark.parametrize(
+    ("fields", "words"),
+    [
+        (pauses("stalls", 1.5, *[0.2] * 20), ""),
+        (pauses("stalls", 0.9, 1.4), "stood still for 2.3 s in the last 2 minutes, up to 1.4 s at a time"),
+        (pauses("syncs", 4), "waited for its disk for 4.0 s"),
+        ({"usage": {"disk_is_short": True}}, "disk is nearly full"),
+    ],
+)
+def test_why_doctor_and_the_page_name_the_same_server(cluster, howbectl, fields, words):
+    answers = dict(zip(cluster.servers, (answer("m1"), answer("m2", **fields), answer("m3")), strict=True))
+    cluster.statuses = answers
+    for said in (
+        howbectl("why").stdout.split("Server")[1:],
+        howbectl("why servers").stdout.split("Server")[1:],
+        [each.cause for each in quorum_findings(ClusterView(answers))],
+        [str((it["metadata"], it["diagnosis"])) for it in RaftState(answers).replicas() if "diagnosis" in it],
+    ):
+        assert ["m2" in each and words in each for each in said] == [True] * bool(words)
+    assert howbectl("why server/m1").lines == ["Server m1: Ready"]
+    assert "there are m1, m2, m3" in howbectl("why server/m4").stderr
+
+
+@pytest.mark.parametrize(
+    ("behind", "labels"),
+    [((), ["Ready", "Ready"]), (["m2"], ["No answer", "Ready"]), (["m2", "m3"], ["No majority"] * 2)],
+)
+def test_the_leader_speaks_for_servers_that_the_user_cannot_reach(behind, labels):
+    assert [each.label for each in of_servers([answer("m1", behind=behind)]).values()] == ["Ready", *labels]
+
+
+def test_a_user_who_may_not_see_the_servers_is_told_so(cluster, howbectl):
+    def refuse(_server, _method, request):
+        if isinstance(request, ClusterStatusRequest):
+            raise ForbiddenError("no")
+
+    cluster.intercept = refuse
+    said = howbectl("why")
+    assert (said.exit_code, "cannot list them: servers" in said.stderr) == (0, True)
+
+
+def test_doctor_warns_of_two_servers():
+    answers = {name: answer(name) for name in NAMES[:2]}
+    for each in answers.values():
+        del each.replicas[2]
+    (found,) = quorum_findings(ClusterView(answers))
+    assert (found.is_warning, "two servers" in found.cause) == (True, True)
+
+
+def test_doctor_looks_at_backups(cluster, howbectl):
+    assert doctor(cluster)["backups"] == "there is no target, and no volume that needs one"
+    store(cluster, level())
+    assert doctor(cluster)["backups"] == ["volumes are not backed up"]
+    cluster.put(named(BackupTarget, "away", status={"phase": "Ready"}))
+    assert doctor(cluster)["backups"] == "away: last complete never, last proven never"
+    cluster.put(named(BackupTarget, "away", status={"phase": "Ready", "complete_due_time": {"seconds": 1}}))
+    assert doctor(cluster)["backups"] == ["BackupTarget away: a complete backup is overdue: there is none"]
+    assert "A complete backup is overdue: there is none." in howbectl("why").stdout
+
+
+def test_a_rule_that_fails_on_one_object_hides_no_other(cluster, howbectl, monkeypatch):
+    monkeypatch.setitem(rules._RULES, "BackupTarget", lambda *_: int("odd"))
+    cluster.put(named(BackupTarget, "away"))
+    cluster.put(named(Node, "n1", status={"conditions": [{"type": "Ready", "status": "Unknown"}]}))
+    for said in (howbectl("why").stdout, str(doctor(cluster))):
+        assert all(
+            words in said for words in ("BackupTarget away", "diagnosis failed: ValueError", "Node n1")
+        )
+
+
+@pytest.mark.parametrize(
+    ("reason", "words"),
+    [("NodeStatusUnknown", "No heartbeat from its howbelet for 45s."), ("HowbeletStopped", "down for 45s;")],
+)
+def test_the_silence_of_a_node_does_not_depend_on_its_message(cluster, howbectl, clock, reason, words):
+    node = named(Node, "n1")
+    ready = node.status.conditions.add(type="Ready", status="Unknown", reason=reason, message="reworded")
+    ready.last_heartbeat_time.seconds = int(clock.wall()) - 45
+    cluster.put(node)
+    assert words in howbectl("why node/n1").stdout
