@@ -30,6 +30,9 @@ _IDLE_SECONDS = 10.0
 _COMMIT_BYTES = 64 * 1024
 #: The most Commits in one message.
 _MESSAGE_ITEMS = 64
+#: A gateway's message with fewer Commits waits for more, for about as many turns of the event loop as a REST
+#: request needs to get here.
+_ENOUGH_ITEMS, _GATHER_TURNS = 12, 6
 
 
 class SharedCommitStream:
@@ -97,6 +100,8 @@ class _StreamSession:
         self._sending = asyncio.create_task(self._send(), name="commits-sending")
         self._receiving = asyncio.create_task(self._receive(), name="commits-receiving")
         self._is_draining = False
+        #: Whether the last Commit was for a REST request, and came while others were in progress.
+        self._expects_more = False
         self.has_ended = False
 
     async def commit(
@@ -107,6 +112,7 @@ class _StreamSession:
         loop = asyncio.get_running_loop()
         answer: _Answer = loop.create_future()
         timer = loop.call_later(timeout, self._expire, answer, timeout)
+        self._expects_more = info is not None and bool(self._answers)
         self._answers[tag] = answer
         self._unsent.append(api_pb2.CommitStreamRequest.Item(tag=tag, commit=request, request=info))
         self._has_unsent.set()
@@ -134,6 +140,8 @@ class _StreamSession:
     async def _send(self) -> None:
         try:
             while await self._has_unsent.wait():
+                if self._expects_more:
+                    await self._gather()
                 # Without Commits whose caller has given up: it has retried elsewhere, or was cancelled.
                 items = [item for item in self._unsent[:_MESSAGE_ITEMS] if item.tag in self._answers]
                 del self._unsent[:_MESSAGE_ITEMS]
@@ -144,6 +152,13 @@ class _StreamSession:
         except H9sError:
             # The stream has ended; reading from it raises the reason.
             return
+
+    async def _gather(self) -> None:
+        """REST requests arrive one by one, and each message may cost all replicas a log entry and a sync."""
+        for _ in range(_GATHER_TURNS):
+            if len(self._unsent) >= _ENOUGH_ITEMS:
+                return
+            await asyncio.sleep(0)
 
     async def _receive(self) -> None:
         failure: H9sError = UnavailableError(f"{self._server} ended the stream")

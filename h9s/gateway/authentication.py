@@ -57,7 +57,7 @@ def delegation_of(http: web.BaseRequest, holder: Identity | None) -> Delegation:
         delegation = Delegation(name=holder.name, role=holder.role, uid=holder.uid)
         if holder.validity is not None:
             delegation.expires_at_seconds = int(holder.validity.expires_at)
-    if any(name.lower().startswith("impersonate-") for name in http.headers):
+    if "\nimpersonate-" in "\n".join(("", *http.headers)).lower():
         delegation.impersonate.CopyFrom(_impersonated(http))
     describe(delegation.request, http)
     info = delegation.request
@@ -205,7 +205,8 @@ def describe(info: RequestInfo, http: web.BaseRequest) -> None:
 
 
 def _field(raw: str) -> str:
-    return _text(unquote(raw[:_MAX_FIELD_LENGTH]))
+    raw = raw[:_MAX_FIELD_LENGTH]
+    return raw if raw.isascii() and "%" not in raw else _text(unquote(raw))
 
 
 def _text(text: str) -> str:

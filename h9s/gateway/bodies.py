@@ -97,12 +97,21 @@ def _parse_json(text: str) -> Parsed:
     try:
         # orjson refuses NaN and halves of surrogate pairs; only the standard library shows duplicate keys.
         value = orjson.loads(text)
-        _find_duplicates(json.loads(text, object_pairs_hook=tuple), "", 0, duplicates)
+        if not _is_shallow_and_unique(text, value):
+            _find_duplicates(json.loads(text, object_pairs_hook=tuple), "", 0, duplicates)
     except RecursionError:
         raise bad_request(f"the body is nested more than {_MAX_DEPTH} levels deep") from None
     except ValueError as error:
         raise bad_request(f"the body is not valid JSON: {error}") from error
     return Parsed(value, tuple(duplicates))
+
+
+def _is_shallow_and_unique(text: str, value: Any) -> bool:
+    """Whether it is certain, without a second parse, that the text is not too deep and has no key twice."""
+    if text.count("{") + text.count("[") > _MAX_DEPTH or "\\u0022" in text:
+        return False
+    # A key that was dropped takes its quotes with it. Only the escape above could make up for them.
+    return orjson.dumps(value).count(b'"') == text.count('"')
 
 
 def _find_duplicates(value: Any, path: str, depth: int, found: list[str]) -> None:

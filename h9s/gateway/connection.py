@@ -56,7 +56,7 @@ def refusal_of_long_lists(http: web.BaseRequest) -> web.Response | None:
     if http.rel_url.raw_query_string.count("&") >= MAX_PARAMETERS:
         return _last_response(431, f"the URL has more than {MAX_PARAMETERS} parameters")
     for name in _LIST_HEADERS:
-        if sum(map(len, http.headers.getall(name, ()))) > MAX_LIST_HEADER_BYTES:
+        if name in http.headers and sum(map(len, http.headers.getall(name))) > MAX_LIST_HEADER_BYTES:
             return _last_response(431, f"the header {name} is longer than {MAX_LIST_HEADER_BYTES} bytes")
     return None
 
@@ -131,10 +131,12 @@ class Connection(web.RequestHandler):
     def data_received(self, data: bytes) -> None:
         if self._is_refused:
             return
-        if data and not self.is_busy and (self._last_body is None or self._last_body.is_eof()):
-            self._expect_head()
+        is_head = data and not self.is_busy and (self._last_body is None or self._last_body.is_eof())
         try:
             super().data_received(data)
+            # Most heads arrive in one piece, and need no timer.
+            if is_head and not self._messages:
+                self._expect_head()
             self._fail_broken_body()
         except ValueError as error:
             # aiohttp lets some errors of its URL parser through, here and in `start`.

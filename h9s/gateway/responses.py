@@ -143,6 +143,8 @@ def chunks(parts: Iterable[bytes]) -> Iterator[bytes]:
 
 def add_warnings(response: web.StreamResponse, warnings: Sequence[str]) -> None:
     """Add a Warning header for each text, which may contain any character."""
+    if not warnings:
+        return
     unique = list(dict.fromkeys(warnings))
     if len(unique) > _MAX_WARNINGS:
         unique[_MAX_WARNINGS:] = [f"{len(unique) - _MAX_WARNINGS} more warnings are left out"]

@@ -190,8 +190,8 @@ def _request(http: web.BaseRequest, client: Client, path: ResourcePath) -> ApiRe
 def _verb(request: ApiRequest, *, watch: bool) -> str:
     """Kubernetes' verb for the request; "" if there is none."""
     method = request.http.method
-    is_endless = request.flag("watch") or request.resource.verbs == ("watch",)
-    if watch or (method == "GET" and not request.name and is_endless):
+    is_list = method == "GET" and not request.name
+    if watch or (is_list and (request.flag("watch") or request.resource.verbs == ("watch",))):
         return "watch" if method == "GET" else ""
     if request.subresource:
         return _SUBRESOURCE_VERBS.get(method, "")
@@ -200,6 +200,8 @@ def _verb(request: ApiRequest, *, watch: bool) -> str:
 
 def _timeout(text: str) -> float:
     """The seconds that a request may take, by its parameter `timeout`, such as `1m30s`."""
+    if not text:
+        return _REQUEST_SECONDS
     if text != "0" and _DURATION.sub("", text):
         raise bad_request(f"the parameter timeout must be a duration such as 30s, not {text!r}")
     seconds = sum(float(number) * _UNITS[unit] for number, unit in _DURATION.findall(text))

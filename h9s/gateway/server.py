@@ -8,7 +8,7 @@ import socket
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
 from typing import NoReturn, cast
 from weakref import WeakKeyDictionary
 
@@ -29,7 +29,7 @@ from h9s.pki import Identity
 Handler = Callable[[web.BaseRequest, Identity | None], Awaitable[web.StreamResponse]]
 
 _METHODS = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"})
-_WATCH, _CONNECT = "WATCH", "CONNECT"
+_WATCH, _CONNECT, _OTHER = "WATCH", "CONNECT", "other"
 _WATCH_PATH = re.compile(r"/(api|apis/[^/]+)/[^/]+/watch/|/apis/h9s\.io/v1/changes/?$")
 #: In metrics, the code of a request that was cancelled. Proxies use the same.
 _CANCELLED = 499
@@ -47,7 +47,7 @@ _IN_PROGRESS = Gauge(
     "h9s_gateway_requests_in_progress", "Requests that are being served, by verb", ["verb"], registry=REGISTRY
 )
 #: `labels` checks its arguments and takes a lock at each call.
-_seconds_of, _in_progress_of = cache(_REQUEST_SECONDS.labels), cache(_IN_PROGRESS.labels)
+_seconds_of = cache(_REQUEST_SECONDS.labels)
 _CONNECTIONS = Gauge("h9s_gateway_connections", "Open connections of clients", registry=REGISTRY)
 
 
@@ -112,10 +112,15 @@ class Server:
     async def run(self, listening: socket.socket) -> NoReturn:
         """Serve until cancelled, then close the socket and all connections."""
         _CONNECTIONS.set_function(lambda: len(self._http.connections))
+        for verb in (*_METHODS, _WATCH, _CONNECT, _OTHER):
+            _IN_PROGRESS.labels(verb).set_function(partial(self._count_requests, verb))
         try:
             await self._acceptor.run(listening)
         finally:
             await self._stop()
+
+    def _count_requests(self, verb: str) -> int:
+        return list(self._requests.values()).count(verb)
 
     async def _stop(self) -> None:
         self._is_stopping = True
@@ -151,8 +156,7 @@ class Server:
         self._requests[task] = verb
         task.add_done_callback(self._requests.pop)
         try:
-            with _in_progress_of(verb).track_inprogress():
-                response = await self._handler(http, self._user(connection))
+            response = await self._handler(http, self._user(connection))
             code = response.status
             if self._is_stopping or code == web.HTTPUnauthorized.status_code:
                 # A client can show another certificate only on a new connection.
@@ -185,4 +189,4 @@ def _verb(http: web.BaseRequest) -> str:
     has_flag = http.query.get("watch", "0").lower() not in ("0", "false")
     if http.method == "GET" and (has_flag or _WATCH_PATH.match(http.rel_url.raw_path)):
         return _WATCH
-    return http.method if http.method in _METHODS else "other"
+    return http.method if http.method in _METHODS else _OTHER

@@ -172,7 +172,12 @@ class Reader:
             self.field_error(path, line, f"expected an object, got {_described(value, text)}")
             return
         value_field = _fields(cast(Descriptor, field.message_type))["value"]
+        takes_text = value_field.type == FieldDescriptor.TYPE_STRING
         for key, item in value.items():
+            if takes_text and type(item) is type(key) is str and item.isascii() and key.isascii():
+                # Nothing can be wrong with this entry, so its place is not needed.
+                entries[key] = item
+                continue
             _, item_line, item_text = _place(path, line, value, key)
             item_path = f"{path}[{key}]"
             if _is_number(item) and is_quantity(field):

@@ -8,6 +8,7 @@ from __future__ import annotations
 import base64
 import json
 from collections.abc import Callable
+from functools import cache
 from typing import Any, cast
 
 from google.protobuf import json_format
@@ -103,6 +104,7 @@ class Writer:
         return lambda entries: {key: convert(entries[key]) for key in sorted(entries)}
 
 
+@cache
 def map_value(field: FieldDescriptor) -> FieldDescriptor | None:
     """The field that describes a map's values; None if it is not a map."""
     entry = field.message_type

@@ -8,7 +8,7 @@ preconditions.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 from weakref import WeakValueDictionary
@@ -50,9 +50,12 @@ class Writes:
 
     async def create(self, request: ApiRequest) -> web.StreamResponse:
         """POST to a collection."""
+        await _next_stage()
         renderer, options = Renderer(request, self._clock), WriteOptions.of(request)
         change = Change(request, await _sent_object(request), options, now=self._clock.wall())
+        await _next_stage()
         new = await request.compute(lambda: change.replace(None))
+        await _next_stage()
         request.name = new.metadata.name or new.metadata.generate_name
         if new.metadata.resource_version not in ("", "0"):
             raise bad_request("resourceVersion should not be set on objects to be created")
@@ -180,6 +183,14 @@ class Writes:
         if options.dry_run:
             return SerializedObject(request.resource, live.revision if live else 0, stored.value.value)
         return self._cache.get(request.resource, stored)
+
+
+def _next_stage() -> Awaitable[None]:
+    """Let the requests that arrived together all finish one stage before the next begins (cohort scheduling).
+
+    The code of one stage fits into the processor's caches, but that of a whole request does not.
+    """
+    return asyncio.sleep(0)
 
 
 def _has_built_in_body(request: ApiRequest) -> bool:

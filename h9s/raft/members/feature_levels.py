@@ -59,7 +59,11 @@ class FeatureLevels:
     def common(self, members: Iterable[str]) -> int:
         """The level that all members have. One that never connected may run the first version, unless the
         log says that all were upgraded."""
-        return max(self._agreed(), min((self._heard.get(name, 1) for name in members), default=1))
+        agreed = self._agreed()
+        if agreed >= FEATURE_LEVEL:
+            # Every write asks several times, and this is the answer except during an upgrade.
+            return agreed
+        return max(agreed, min((self._heard.get(name, 1) for name in members), default=1))
 
     def incompatibility(self, name: str, level: int) -> str:
         """Why a replica with this level may not connect; empty if it may."""

@@ -1,10 +1,11 @@
 """Commits that follow one another travel over one stream, and each fares as a call of its own would."""
 
 import asyncio
+from unittest import mock
 
 import pytest
 
-from h9s._pb import api_pb2
+from h9s._pb import access_pb2, api_pb2
 from h9s.client import operations
 from h9s.client.shared_commit_stream import SharedCommitStream
 from h9s.client.transport import COMMIT_STREAM
@@ -58,6 +59,24 @@ async def test_many_commits_share_one_stream_and_each_has_its_own_answer():
             api_pb2.CommitRequest(operations=[operations.create(pod("p7"))]), timeout=1.0
         )
     assert len(commits.streams) == 1
+
+
+@virtual
+async def test_commits_of_rest_requests_that_come_one_by_one_share_a_message():
+    commits = Commits()
+    await commits.send(0)
+    write = commits.streams[0].write = mock.AsyncMock(wraps=commits.streams[0].write)
+    commits.api.hang("a:1")
+    sending = []
+    for number in range(1, 5):
+        send = commits.shared.send(commits.request(number), timeout=5.0, info=access_pb2.RequestInfo())
+        sending.append(asyncio.ensure_future(send))
+        await asyncio.sleep(0)
+        await asyncio.sleep(0)
+    commits.api.restart("a:1")
+    await asyncio.gather(*sending)
+    # The first one was alone, and has not waited.
+    assert [len(call.args[0].items) for call in write.call_args_list] == [1, 3]
 
 
 @virtual
