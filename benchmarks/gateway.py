@@ -8,6 +8,7 @@ the best case for the gateway's cache. The first list of a new gateway is the wo
 from __future__ import annotations
 
 import asyncio
+import itertools
 import re
 import sys
 from collections.abc import Awaitable, Callable
@@ -19,7 +20,8 @@ from typing import Any
 
 import aiohttp
 
-from benchmarks.report import Result, at_most, median, percentile, ratio
+from benchmarks.counts import costs_per_write, countable_processes
+from benchmarks.report import Result, at_least_times, at_most, median, percentile, ratio
 from benchmarks.usage import usage_of
 from cluster.kubernetes_apiserver import kubernetes_apiserver, missing_for_apiserver, open_session
 from h9s._pb import api_pb2, config_pb2, core_pb2, meta_pb2
@@ -34,6 +36,8 @@ from h9s.local.temporary import temporary_cluster
 _CLOCK = SystemClock()
 _GATEWAY = "g1"
 _WRITERS = 32
+_CREATES = f"creates of ConfigMaps, {_WRITERS} at a time"
+_COUNTED_WRITES = 1000
 _NAMESPACE = "default"
 _PODS, _CONFIG_MAPS = (f"/api/v1/namespaces/{_NAMESPACE}/{plural}" for plural in ("pods", "configmaps"))
 _AS_TABLE = {"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io"}
@@ -63,12 +67,17 @@ async def run_gateway(folder: Path, settings: GatewaySettings) -> list[Result]:
             open_session(kubeconfig, raise_for_status=True) as session,
         ):
             await _await_answer(session, f"/api/v1/namespaces/{_NAMESPACE}/serviceaccounts/default")
-            peer = await _measure_objects(session, None, settings)
-    async with temporary_cluster(folder / "h9s", workers=1, gateways=True) as running:
-        results = await _measure_h9s(running.cluster, settings)
+            create = partial(_post, session, _CONFIG_MAPS, _config_map)
+            peer = [Result(_CREATES, median([await _rate(create, each) for each in _rounds(settings)]), "/s")]
+            peer += await _measure_lists(session, None, settings)
+    with countable_processes(folder):
+        async with temporary_cluster(folder / "h9s", workers=1, gateways=True) as running:
+            results = await _measure_h9s(running.cluster, settings)
     peers = {each.name: each.value for each in peer}
     return [
-        replace(each, peer=peers.get(each.name), ratio=ratio(each.value, peers.get(each.name)))
+        replace(each, peer=peers[each.name], ratio=ratio(each.value, peers[each.name]))
+        if each.name in peers
+        else each
         for each in results
     ]
 
@@ -87,7 +96,8 @@ async def _measure_h9s(cluster: LocalCluster, settings: GatewaySettings) -> list
     ):
         watches = await _idle_watches(session, gateway.pid, settings)
         watches += await _event_delay(session, client, settings)
-        results = await _measure_objects(session, client, settings)
+        results = await _measure_creates(cluster, session, client, settings)
+        results += await _measure_lists(session, client, settings)
         await asyncio.to_thread(cluster.stop, _GATEWAY)
         cluster.start(_GATEWAY)
         await _await_answer(session, "/readyz")
@@ -100,37 +110,62 @@ async def _measure_h9s(cluster: LocalCluster, settings: GatewaySettings) -> list
     ]
 
 
-async def _measure_objects(
+async def _measure_creates(
+    cluster: LocalCluster, session: aiohttp.ClientSession, client: Client, settings: GatewaySettings
+) -> list[Result]:
+    """REST and gRPC take turns, because the speed of a machine changes over time."""
+    over_rest = partial(_post, session, _CONFIG_MAPS, _config_map)
+
+    def over_grpc(number: int) -> Awaitable[object]:
+        return client.create(_config_map_message(f"grpc-{number}"))
+
+    rest, grpc = [], []
+    for numbers in _rounds(settings):
+        rest.append(await _rate(over_rest, numbers))
+        grpc.append(await _rate(over_grpc, numbers))
+    unused = itertools.count(numbers.stop)
+
+    async def load(create: Callable[[int], Awaitable[object]]) -> int:
+        count = min(settings.listed_pods, _COUNTED_WRITES)
+        await _rate(lambda _: create(next(unused)), range(count))
+        return count
+
+    apiservers = {"apiservers": REPLICA_IDS}
+    return [
+        Result(_CREATES, median(rest), "/s", aim="≥ 600 /s", met=median(rest) >= 600),
+        Result("creates over gRPC", median(grpc), "/s"),
+        at_least_times("creates over REST, beside gRPC", rest, "/s", 0.6, grpc, "gRPC"),
+        *await costs_per_write(
+            "REST", partial(load, over_rest), cluster, {"gateway": [_GATEWAY], **apiservers}
+        ),
+        *await costs_per_write("gRPC", partial(load, over_grpc), cluster, apiservers),
+    ]
+
+
+def _rounds(settings: GatewaySettings) -> list[range]:
+    """Return the numbers of the ConfigMaps to create in each round."""
+    size = max(_WRITERS, settings.listed_pods // 2 // settings.rounds)
+    return [range(turn * size, (turn + 1) * size) for turn in range(settings.rounds)]
+
+
+async def _measure_lists(
     session: aiohttp.ClientSession, client: Client | None, settings: GatewaySettings
 ) -> list[Result]:
     """`client`: to measure the same over gRPC."""
     many, rounds = settings.listed_pods, settings.rounds
-    few, creates = many // 10, many // 2
-
-    async def post(path: str, make: Callable[[int], dict[str, Any]], number: int) -> None:
-        async with session.post(path, json=make(number)) as response:
-            await response.read()
+    few = many // 10
 
     async def grpc_list(name: str) -> list[Result]:
         return (
             [Result(f"{name} over gRPC", await _time(partial(_list, client), rounds), "ms")] if client else []
         )
 
-    rate = await _rate(partial(post, _CONFIG_MAPS, _config_map), range(creates))
+    await _rate(partial(_post, session, _PODS, _pod), range(few))
     results = [
-        Result(f"creates of ConfigMaps, {_WRITERS} at a time", rate, "/s", aim="≥ 600 /s", met=rate >= 600)
-    ]
-    if client:
-        rate = await _rate(
-            lambda number: client.create(_config_map_message(f"grpc-{number}")), range(creates)
-        )
-        results.append(Result("creates over gRPC", rate, "/s"))
-    await _rate(partial(post, _PODS, _pod), range(few))
-    results.append(
         at_most(f"kubectl get pods with {few} pods", await _time(partial(_table, session), rounds), "ms", 40)
-    )
+    ]
     results += await grpc_list(f"list of {few} pods")
-    await _rate(partial(post, _PODS, _pod), range(few, many))
+    await _rate(partial(_post, session, _PODS, _pod), range(few, many))
     took, others = await _beside_another_client(session, partial(_read, session, _PODS), rounds=rounds)
     results.append(at_most(f"list of {many} pods as JSON", took, "ms", 250))
     results.append(at_most("another client meanwhile, p99", others, "ms", 100))
@@ -214,6 +249,13 @@ async def _rate(write: Callable[[int], Awaitable[object]], numbers: range) -> fl
 
     await asyncio.gather(*(writer() for _ in range(_WRITERS)))
     return len(numbers) / (_CLOCK.monotonic() - begin)
+
+
+async def _post(
+    session: aiohttp.ClientSession, path: str, make: Callable[[int], dict[str, Any]], number: int
+) -> None:
+    async with session.post(path, json=make(number)) as response:
+        await response.read()
 
 
 async def _read(session: aiohttp.ClientSession, path: str) -> None:

@@ -6,6 +6,8 @@ machine changes over time.
 
 from __future__ import annotations
 
+import asyncio
+import itertools
 import os
 import sys
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
@@ -17,16 +19,18 @@ from typing import Any
 
 import grpc
 
+from benchmarks.counts import costs_per_write, countable_processes
 from benchmarks.etcd.members import temporary_etcd
 from benchmarks.load import LoadOutcome, LoadPlan, measure
 from benchmarks.report import Result, at_least_times, at_most_times, median, percentile
 from benchmarks.roles import measure_roles
-from benchmarks.targets import ECHO_METHOD
+from benchmarks.targets import ECHO_METHOD, Writer, close_all, open_writer
 from h9s.client.grpc_transport import open_channel
 from h9s.clock import system_random
 from h9s.concurrency.waiting import wait_until
 from h9s.config import ClientConfig
-from h9s.local.layout import HOST, Layout
+from h9s.local.layout import HOST, REPLICA_IDS, Layout
+from h9s.local.manager import LocalCluster
 from h9s.local.ports import find_base_port
 from h9s.local.temporary import leader_id, temporary_control_plane
 from h9s.programs.processes import start_detached, tail
@@ -64,6 +68,7 @@ class _Target:
 async def run_store(folder: Path, settings: StoreSettings, *, peer: bool) -> list[Result]:
     """Measure h9s, an echo server and, if `peer`, etcd."""
     async with AsyncExitStack() as stack:
+        stack.enter_context(countable_processes(folder))
         cluster = await stack.enter_async_context(temporary_control_plane(folder / _H9S))
         leader = cluster.layout.api_address(await leader_id(cluster))
         follower = next(address for address in cluster.layout.api_addresses if address != leader)
@@ -75,6 +80,7 @@ async def run_store(folder: Path, settings: StoreSettings, *, peer: bool) -> lis
         address = await stack.enter_async_context(echo_server(folder, cluster.layout))
         echo = _Target(replace(plan, target=_ECHO, address=address), _ECHO, address)
         results = await _measure(targets, echo, settings)
+        costs = await _costs(cluster, targets[_H9S], settings)
         roles = await measure_roles(
             cluster.layout,
             leader,
@@ -82,7 +88,7 @@ async def run_store(folder: Path, settings: StoreSettings, *, peer: bool) -> lis
             seconds=2 * settings.rounds * settings.seconds,
             payload_bytes=settings.payload_bytes,
         )
-        return [*results, roles]
+        return [*results, roles, *costs]
 
 
 async def _start_etcd(stack: AsyncExitStack, folder: Path, plan: LoadPlan) -> _Target:
@@ -126,6 +132,35 @@ async def _measure(targets: Mapping[str, _Target], echo: _Target, settings: Stor
         ),
         at_most_times("linearizable read, p50", _p50(read, _H9S), "ms", 2.0, _peer(read), _ETCD),
     ]
+
+
+async def _costs(cluster: LocalCluster, target: _Target, settings: StoreSettings) -> list[Result]:
+    """Count what single and batched writes cost the three replicas together."""
+    plan, numbers, batch = target.plan, itertools.count(), settings.outstanding[0]
+    config = ClientConfig.load(plan.config_file)
+
+    async def load(writer: Writer, outstanding: int, each: int) -> int:
+        async def write() -> None:
+            for _ in range(each):
+                await writer.write(f"counted-{next(numbers)}")
+
+        await asyncio.gather(*(write() for _ in range(outstanding)))
+        return outstanding * each
+
+    results = []
+    for what, client, outstanding, each in (
+        ("one client in sequence", plan.target, 1, 300),
+        (f"{batch} outstanding", target.batching, batch, 30),
+    ):
+        writer = open_writer(client, config, plan.address, plan.payload_bytes)
+        try:
+            # Connecting is not counted.
+            await load(writer, 1, 2)
+            counted = partial(load, writer, outstanding, each)
+            results += await costs_per_write(what, counted, cluster, {"apiservers": REPLICA_IDS})
+        finally:
+            await close_all([writer])
+    return results
 
 
 async def _in_turn(

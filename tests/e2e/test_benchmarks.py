@@ -56,6 +56,7 @@ async def test_the_store_is_measured_and_leaves_nothing_behind(tmp_path: Path):
     assert unary["aim"] == "≥ 0.65 × empty calls"
     assert unary["met"] is (unary["ratio"] >= 0.65)
     assert results["256 outstanding, batching client"]["met"] is None
+    assert results["64 outstanding: Python calls, apiservers"]["value"] > 100
     assert list(tmp_path.iterdir()) == []
     assert [command for command in running_commands() if f"{tmp_path}/bench-" in command] == []
 
@@ -72,6 +73,8 @@ async def test_the_gateway_is_measured_without_a_peer(tmp_path: Path, monkeypatc
     results = {result["name"]: result for result in document["results"]}
     assert results["list of 100 pods as JSON"]["peer"] is None
     assert results["list of 100 pods over gRPC"]["value"] > 0
+    assert results["creates over REST, beside gRPC"]["peer"] == results["creates over gRPC"]["value"]
+    assert results["REST: Python calls, gateway"]["value"] > 100
     assert results["5 idle watches: the gateway's memory"]["met"] is True
     assert list(tmp_path.iterdir()) == []
 
