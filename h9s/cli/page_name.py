@@ -5,13 +5,13 @@ from __future__ import annotations
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.networking_pb2 import Ingress
 from h9s.client import Client
+from h9s.client.settings import save_settings
 from h9s.conventions import page_name
 from h9s.conventions.page_name import NAMESPACE, PAGE_INGRESS, PAGE_SECRET
 from h9s.conventions.sessions import CA_NOTE
 from h9s.errors import ForbiddenError, InvalidError, UsageError
 from h9s.monitoring.certificates import CertificateInfo, date_of
-from h9s.syntax.addresses import is_ip
-from h9s.syntax.names import dns_subdomain_problem
+from h9s.settings.table import Page
 
 _PROGRESS = (
     "it comes if a machine runs with --ingress and --acme-email; "
@@ -21,18 +21,11 @@ _PROGRESS = (
 
 async def set_name(client: Client, name: str) -> str:
     """Returns what to tell the user. Raises UsageError, H9sError."""
-    name = name.lower().removesuffix(".")
-    if dns_subdomain_problem(name) or is_ip(name) or "." not in name:
-        raise UsageError(f"--set-name: {name!r} is not a DNS name such as cluster.example.com")
-    wanted = page_name.ingress_for(name)
-    stored, _ = await client.look_up(Ingress, PAGE_INGRESS, NAMESPACE)
-    if stored is None:
-        await client.create(wanted)
-    else:
-        stored.spec.ClearField("rules")
-        stored.spec.ClearField("tls")
-        stored.spec.MergeFrom(wanted.spec)
-        await client.update(stored)
+    field = Page.fields["name"]
+    name = field.type.parse(name)
+    if problem := field.check(name):
+        raise UsageError(f"--set-name: {problem}")
+    await save_settings(client, Page, Page(name))
     return f"the page is named {name}, which must lead to a server\nit needs a certificate: {_PROGRESS}"
 
 

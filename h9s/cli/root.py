@@ -65,7 +65,7 @@ _SECTIONS: dict[str, dict[str, str]] = {
     },
     "Manage the cluster": {
         "worker": "List the workers; print the command that adds a machine",
-        "cluster": "Show and change the control plane; back up the cluster",
+        "cluster": "Show and change settings and control plane; back up the cluster",
         "cordon": "Keep new pods off a node",
         "drain": "Evict the pods of a node, as their disruption budgets allow",
         "uncordon": "Allow new pods on a node again",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Mapping
 
 from h9s._pb import config_pb2, networking_pb2
 
@@ -26,6 +27,11 @@ ACME_ANNOTATION = "h9s.io/acme"
 ACME_LABEL = "h9s.io/acme"
 _CERT_MANAGER = ("cert-manager.io/issuer", "cert-manager.io/cluster-issuer")
 _CERT_MANAGER_DEFAULT = "kubernetes.io/tls-acme"
+
+
+def is_allowed(labels: Mapping[str, str], *, has_lease: bool) -> bool:
+    """Whether nodes may get certificates, by the labels of h9s-system and whether `ORDER_LEASE` exists."""
+    return labels[ACME_LABEL] == "true" if ACME_LABEL in labels else has_lease
 
 
 def opt_out_of(ingress: networking_pb2.Ingress) -> str:

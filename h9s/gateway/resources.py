@@ -134,6 +134,7 @@ OWN_RESOURCES: tuple[Resource, ...] = (
     Resource(OWN_VERSION, "Diff", "diffs", True, ("list",)),
     Resource(OWN_VERSION, "HistoryPoint", "history", False, ("get", "list")),
     Resource(OWN_VERSION, "Revision", "revisions", True, ("get", "list")),
+    Resource(OWN_VERSION, "SettingGroup", "settinggroups", False, ("list",)),
     Resource(OWN_VERSION, "Submission", "submissions", False, ("create",)),
     Resource(OWN_VERSION, "Undo", "undos", False, ("create",)),
 )

@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 import aiohttp
 
+from h9s.conventions.notifications import url_problem
 from h9s.errors import H9sError, UsageError
 from h9s.notifier.alerts import CERTIFICATE, CLUSTER, Alert
 
@@ -66,15 +67,10 @@ class Webhook:
     def __init__(self, url: str, *, timeout: float = TIMEOUT_SECONDS) -> None:
         """Raises UsageError."""
         self._url = url.strip()
-        try:
-            parts = urlsplit(self._url)
-            self.host = f"{parts.hostname}:{parts.port}" if parts.port else parts.hostname or ""
-        except ValueError as error:
-            raise UsageError("--webhook is no URL: its host or port is invalid") from error
-        if parts.scheme not in ("http", "https") or not parts.hostname:
-            raise UsageError("--webhook must begin with https:// or http://, followed by a host")
-        if "\n" in self._url:
-            raise UsageError("--webhook must be one line, with nothing but the URL")
+        if problem := url_problem(self._url):
+            raise UsageError(f"--webhook {problem}")
+        parts = urlsplit(self._url)
+        self.host = f"{parts.hostname}:{parts.port}" if parts.port else parts.hostname or ""
         self._timeout = timeout
         self._secret = f"{parts.password or ''} {parts.path} {parts.query}"
 

@@ -5,13 +5,15 @@ from __future__ import annotations
 import dataclasses
 import math
 from collections.abc import Callable, Mapping
-from typing import Any, ClassVar, NamedTuple, Self, dataclass_transform
+from typing import Any, ClassVar, Literal, NamedTuple, Self, dataclass_transform
 
 from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.errors import InvalidError
 from h9s.syntax.durations import exact_duration, parse_duration
 
+#: Stands for a credential in all that is shown.
+HIDDEN = "(hidden)"
 _MAX_VALUE_BYTES = 256 * 1024
 
 
@@ -25,19 +27,25 @@ class Type(NamedTuple):
     show: Callable[[Any], Any] = lambda value: value
 
 
-def _in_range(value: float, limit: float) -> float:
-    if not 0 <= value < limit:
-        raise ValueError(value)
-    return value
+def _number(text: str) -> int:
+    if int(text) < 0:
+        raise ValueError(text)
+    return int(text)
+
+
+def _seconds(text: str) -> float:
+    if not math.isfinite(seconds := parse_duration(text)):
+        raise ValueError(text)
+    return round(seconds, 3)
 
 
 TEXT = Type("text")
 HOST = Type("a DNS name", lambda text: text.lower().removesuffix("."))
-NUMBER = Type("a whole number from 0", lambda text: _in_range(int(text), 2**31))
+NUMBER = Type("a whole number from 0", _number)
 FLAG = Type("true or false", lambda text: bool(("false", "true").index(text)), lambda flag: str(flag).lower())
 DURATION = Type(
     "a duration such as 10m",
-    lambda text: _in_range(round(parse_duration(text), 3), math.inf),
+    _seconds,
     lambda seconds: f"{seconds:.3f}".removesuffix(".000") + "s",
     exact_duration,
 )
@@ -76,7 +84,9 @@ class Place(NamedTuple):
     """Where a group is kept: in one object, or without a name in all objects of a kind."""
 
     #: How the values lie in the objects; `places.py` reads and writes each layout.
-    layout: str
+    layout: Literal[
+        "typed", "entries", "dns entries", "page", "acme label", "default class", "class annotations", "files"
+    ]
     kind: Any
     name: str = ""
     namespace: str = ""
@@ -87,9 +97,25 @@ class Place(NamedTuple):
     allows_other_keys: bool = False
     #: An annotation that a change removes.
     resets: str = ""
+    #: If each object has values of its own: the commands that add and remove one.
+    managed_by: str = ""
+
+    @property
+    def is_plural(self) -> bool:
+        """Whether each object has values of its own."""
+        return bool(self.managed_by)
+
+    @property
+    def is_optional(self) -> bool:
+        """Whether the group is off without its object."""
+        return self.layout in ("entries", "dns entries", "page")
 
     def __str__(self) -> str:
-        return f"{self.kind.__name__} {self.namespace}{'/' * bool(self.namespace)}{self.name}".rstrip()
+        if self.layout == "files":
+            return "files on each server, which its apiserver.yaml names"
+        if not self.name:
+            return f"{self.kind.__name__} objects"
+        return f"{self.kind.__name__} {self.namespace}{'/' * bool(self.namespace)}{self.name}"
 
 
 @dataclass_transform(frozen_default=True)
@@ -98,11 +124,13 @@ class Group:
 
     section: ClassVar[str]
     place: ClassVar[Place]
-    #: The other way to set them.
+    #: The other way to set them, if any.
     command: ClassVar[str]
+    #: What a user is told after a change.
+    note: ClassVar[str] = ""
     fields: ClassVar[dict[str, Field]]
 
-    def __init_subclass__(cls, *, section: str, place: Place, command: str) -> None:
+    def __init_subclass__(cls, *, section: str, place: Place, command: str = "") -> None:
         cls.section, cls.place, cls.command, cls.fields = section, place, command, {}
         for attribute, field in list(vars(cls).items()):
             if isinstance(field, Field):

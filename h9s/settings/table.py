@@ -1,13 +1,16 @@
 """Every setting of the whole cluster, with its type, its default, its check and the place where it is kept.
 
 `howbectl cluster settings`, the options of the commands, the reference and the web page follow from this
-table. A new setting belongs into the object ClusterSettings. The other places are older, and stay so that
+table. A new setting belongs in the object ClusterSettings. The other places are older, and stay so that
 no setting is kept twice.
 """
 
 from __future__ import annotations
 
+from typing import Any
+
 from h9s._pb.cluster_backups_pb2 import BackupTarget
+from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.core_pb2 import Namespace
 from h9s._pb.network_pb2 import ClusterNetwork
@@ -50,7 +53,10 @@ class Network(
 
 
 class BackupTargets(
-    Group, section="backupTargets", place=Place("typed", BackupTarget), command="howbectl backup target"
+    Group,
+    section="backupTargets",
+    place=Place("typed", BackupTarget, managed_by="`howbectl backup target add` or `rm`"),
+    command="howbectl backup target set",
 ):
     """Where backups go, and when. Each target's password and keys are in a Secret."""
 
@@ -127,6 +133,8 @@ class Notifications(
 ):
     """The messages that the servers send when something is unwell."""
 
+    note = "The webhook was not tried: `howbectl notify --test` does that."
+
     url: str = setting(
         TEXT,
         None,
@@ -135,7 +143,12 @@ class Notifications(
         credential=True,
         check=notifications.url_problem,
     )
-    after: float = setting(DURATION, 120.0, "How long a workload may be unwell.")
+    after: float = setting(
+        DURATION,
+        120.0,
+        "How long a workload may be unwell.",
+        check=lambda seconds: "must not be negative" if seconds < 0 else "",
+    )
     cluster: str = setting(TEXT, "h9s", "What messages call the cluster.", name="name")
 
 
@@ -153,7 +166,9 @@ class Rebalancing(
         "How long a machine must have been back.",
         check=lambda seconds: "" if 1 <= seconds <= 366 * DAY else "must be from 1s to a year",
     )
-    max_moves: int = setting(NUMBER, 0, "The most pods that move each time, or 0 for as many as help.")
+    max_moves: int = setting(
+        NUMBER, 0, "The most pods that move each time. By default, as many move as help."
+    )
     single_replicas: bool = setting(FLAG, False, "Also move workloads with one replica.")
     with_volumes: bool = setting(
         FLAG,
@@ -226,7 +241,12 @@ class Storage(
 class ReplicatedClasses(
     Group,
     section="replicatedClasses",
-    place=Place("class annotations", StorageClass, allows_other_keys=True),
+    place=Place(
+        "class annotations",
+        StorageClass,
+        managed_by="`howbectl apply` or `howbectl delete storageclass`",
+        allows_other_keys=True,
+    ),
     command="howbectl annotate storageclass",
 ):
     """How each StorageClass of replicated volumes repairs their copies."""
@@ -259,6 +279,39 @@ class Ingresses(
     """Which controller serves an Ingress."""
 
     default_class: str = setting(TEXT, "", "The IngressClass of those that name none; '' leaves them to h9s.")
+
+
+class MachineDefaults(
+    Group,
+    section="machineDefaults",
+    place=Place("typed", ClusterSettings, "cluster", path="spec.machine_defaults"),
+    command="howbectl edit clustersettings cluster",
+):
+    """What a machine gets when it joins or is restored. Existing machines keep their own settings."""
+
+    note = "Only machines that join or are restored from now on get the new machineDefaults."
+
+    vip: str = setting(TEXT, "", "An IPv4 address that one healthy server holds.")
+    ingress: bool = setting(FLAG, False, "Whether a new server runs the Ingress.")
+    ingress_classes: tuple[str, ...] = setting(LIST, (), "Classes that the Ingress serves beside howbe.")
+    trusted_proxies: tuple[str, ...] = setting(LIST, (), "Addresses or ranges of proxies in front of it.")
+    max_header_size: str = setting(TEXT, "", "Its limit for all headers of a request, from 16k to 512k.")
+    access_log: bool = setting(FLAG, True, "Whether it logs requests.")
+    acme_email: str = setting(TEXT, "", "With this contact, it gets certificates from an ACME authority.")
+    acme_server: str = setting(TEXT, "", "The URL of the authority's directory, instead of Let's Encrypt.")
+    acme_ca: str = setting(TEXT, "", "The CA certificates to trust for that URL (PEM).")
+
+
+def _key_file(meaning: str) -> Any:
+    return setting(TEXT, None, meaning, credential=True, fixed="replace the file on each server")
+
+
+class Keys(Group, section="keys", place=Place("files", None)):
+    """The cluster's own credentials. A server gets them when it joins."""
+
+    join_tokens: str = _key_file("The tokens with which servers and workers join.")
+    secret_keys: str = _key_file("The keys that encrypt Secrets.")
+    ca_key: str = _key_file("The key of the certificate authority.")
 
 
 #: All groups by their sections, in the order of this file.

@@ -65,11 +65,11 @@ def _format(whole: int) -> str:
 
 
 def exact_duration(seconds: float) -> str:
-    """Format a duration that is not negative so that `parse_duration` reads it back, to the millisecond."""
-    hours, rest = divmod(round(seconds, 3), HOUR)
+    """Format a duration so that `parse_duration` reads it back, to the millisecond."""
+    hours, rest = divmod(round(abs(seconds), 3), HOUR)
     minutes, rest = divmod(rest, MINUTE)
     parts = (f"{hours:.0f}h", f"{minutes:.0f}m", f"{round(rest, 3):g}s")
-    return "".join(part for part in parts if part[:-1] != "0") or "0s"
+    return "-" * (seconds < 0) + ("".join(part for part in parts if part[:-1] != "0") or "0s")
 
 
 def parse_duration(text: str) -> float:

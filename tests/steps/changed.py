@@ -90,7 +90,7 @@ AREAS_OF: Mapping[str, str] = {
     "h9s/restic": "backups restore",
     "h9s/scheduler": "properties sim controllers soak-clusters",
     "h9s/server_names.py": "api machines",
-    "h9s/settings": "sim api access ingress web",
+    "h9s/settings": "sim api access controllers ingress web",
     "h9s/stacks": "api controllers compose images web hosts five-stacks",
     "h9s/store": f"properties sim store api formats {_SOAK}",
     "h9s/syntax": "properties api fuzzing",

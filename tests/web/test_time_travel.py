@@ -187,7 +187,7 @@ def test_a_user_of_one_namespace_brings_back_a_deleted_object(open_page, api, na
     page.goto("#/history?at=1")  # The user's namespace did not exist yet.
     expect(entries(page).first).to_contain_text("Deleted ConfigMap settings")
     page.get_by_role("button", name="Back to now").click()
-    page.get_by_role("link", name="settings").first.click()
+    page.get_by_role("link", name="settings", exact=True).first.click()
     expect(page.get_by_role("heading", level=1)).to_have_text("settings")
     page.get_by_role("button", name="Undo revision").click()
     restore(page, "Create again: ConfigMap settings")

@@ -103,6 +103,10 @@ or empty and still have `continue`.
 The user needs `get` on `history`, and sees the kinds that they may `list`. With `name`, `get` on that object
 is enough.
 """,
+    "settinggroups": """\
+What `howbectl cluster settings` shows, for the web page: `kubectl get settinggroups`. Each section is read
+with the user's rights on [its source](settings.md#settings-of-the-cluster).
+""",
     "submissions": """\
 Reads a text of manifests as `howbectl apply --server-side` does, and writes all of its objects in one
 transaction, or none. In the mode `Apply`, the text may be a Compose file, whose objects can also get the verb

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import tomllib
 from collections.abc import Iterator
@@ -10,6 +11,9 @@ from google.protobuf.descriptor import Descriptor
 
 from h9s._pb.apiserver_pb2 import ApiserverConfiguration
 from h9s._pb.machine_pb2 import MachineConfiguration
+from h9s.settings.document import MACHINES, MACHINES_ABOUT, MACHINES_STEP, shown
+from h9s.settings.schema import Field
+from h9s.settings.table import GROUPS
 from tools.reference.markdown import document, plain, table
 from tools.reference.programs import command_in, sections
 from tools.reference.sources import ROOT, commented
@@ -17,10 +21,17 @@ from tools.reference.sources import ROOT, commented
 _HEAD = """\
 # Settings
 
-Most clusters need only the [settings of a machine](#settings-of-a-machine), from which `h9s server` and `h9s
-agent` derive the rest. The configuration of an apiserver and the options of the daemons are for those who
+Most clusters need only the [settings of the cluster](#settings-of-the-cluster) and those
+[of a machine](#settings-of-a-machine), from which `h9s server` and `h9s agent` derive the rest. The
+configuration of an apiserver and the options of the daemons are for those who
 [start the processes themselves](../installing.md).
 
+## Settings of the cluster
+
+These are the sections that [`howbectl cluster settings`](../operating.md#the-clusters-settings) shows and
+changes. To see or change a section, you need the same rights on its source.
+"""
+_MACHINE = """\
 ## Settings of a machine
 
 The file is `/etc/h9s/config.yaml`, and every setting is optional. The [options](commands.md#h9s-server) of
@@ -168,6 +179,8 @@ def page() -> str:
     variables = (("`" + "`, `".join(names) + "`", reader, meaning) for names, reader, meaning in VARIABLES)
     return document(
         _HEAD,
+        *_cluster_settings(),
+        _MACHINE,
         table(("setting", "type", "meaning"), _settings(MachineConfiguration.DESCRIPTOR)),
         _RESERVES,
         _ACCESS_LOG,
@@ -181,6 +194,24 @@ def page() -> str:
         _AUDIT,
         *_daemons(),
     )
+
+
+def _cluster_settings() -> Iterator[str]:
+    for section, group in GROUPS.items():
+        yield f"### {section}"
+        off = " It is off until you set it." * group.place.is_optional
+        command = group.command and f" You can also use `{group.command}`."
+        yield f"{group.__doc__}{off} Source: {group.place}.{command}"
+        rows = (_row(field, "NAME." * group.place.is_plural) for field in group.fields.values())
+        yield table(("setting", "type", "default", "meaning"), rows)
+    yield f"### {MACHINES}"
+    yield f"{MACHINES_ABOUT} This section is read-only: {MACHINES_STEP}. The two files are described below."
+
+
+def _row(field: Field, prefix: str) -> tuple[str, ...]:
+    default = "required" if field.default is None else f"`{json.dumps(shown(field, field.default))}`"
+    notes = " Credentials are never shown." * field.credential + (field.fixed and f" Fixed: {field.fixed}.")
+    return f"`{prefix}{field.name}`", field.type.name, default, plain(field.meaning) + notes
 
 
 def _daemons() -> Iterator[str]:

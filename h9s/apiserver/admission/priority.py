@@ -14,7 +14,7 @@ from h9s._pb import batch_pb2, core_pb2, meta_pb2
 from h9s._pb.pod_classes_pb2 import PriorityClass
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.manifests.unsupported_fields import IgnoredField
-from h9s.api.priorities import NEVER, PREEMPT_LOWER, PRIORITY_LEVEL, SYSTEM_CLASSES
+from h9s.api.priorities import NEVER, PREEMPT_LOWER, PRIORITY_LEVEL, SYSTEM_CLASSES, default_class
 from h9s.apiserver.commit.object_metadata import NAMESPACE
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.conventions.confinement import is_confined
@@ -124,10 +124,7 @@ def _grant(spec: core_pb2.PodSpec, namespace: str, keys: ReadWriteSet) -> _Grant
 def _default_class(keys: ReadWriteSet, *, but: str = "") -> PriorityClass:
     """An empty one if there is none."""
     classes = (PriorityClass.FromString(value) for _, value in keys.scan_unguarded(_CLASS, ""))
-    defaults = (
-        one for one in classes if one.global_default and one.metadata.name not in (but, *SYSTEM_CLASSES)
-    )
-    return min(defaults, key=lambda one: (one.value, one.metadata.name), default=PriorityClass())
+    return default_class(one for one in classes if one.metadata.name != but)
 
 
 def _is_confined(namespace: str, keys: ReadWriteSet) -> bool:

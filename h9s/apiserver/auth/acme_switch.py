@@ -13,6 +13,6 @@ def is_acme_on(view: View) -> bool:
     """A cluster that got certificates before the label existed has the Lease, which no node can create while
     ACME is off."""
     found = view.get(object_key(kind_of(core_pb2.Namespace), "", acme.NAMESPACE))
-    label = core_pb2.Namespace.FromString(found.value if found else b"").metadata.labels.get(acme.ACME_LABEL)
+    labels = core_pb2.Namespace.FromString(found.value if found else b"").metadata.labels
     lease = view.get(object_key(kind_of(coordination_pb2.Lease), acme.NAMESPACE, acme.ORDER_LEASE))
-    return label == "true" or (label is None and lease is not None)
+    return acme.is_allowed(labels, has_lease=lease is not None)

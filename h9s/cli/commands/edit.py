@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import os
-import tempfile
-
-import click
+from functools import partial
 
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests.codec import load_manifests, to_yaml
+from h9s.cli.editor import edit_until_accepted, without_comments
 from h9s.cli.errors import CommandError
 from h9s.cli.options import command, pass_session, show_managed_fields_option, targets_argument
 from h9s.cli.printers.objects import as_shown, object_name, print_reports
@@ -17,9 +15,7 @@ from h9s.cli.resources.targets import parse_named_targets
 from h9s.cli.resources.write import replace_objects
 from h9s.cli.session import Session
 from h9s.client.served_objects import get_object
-from h9s.errors import ConflictError, H9sError, InvalidError, UsageError
-
-_HEAD = "# Lines that begin with '#' are ignored; an empty file cancels the edit.\n"
+from h9s.errors import InvalidError, UsageError
 
 
 @command("edit")
@@ -40,27 +36,9 @@ def edit_command(session: Session, targets: tuple[str, ...]) -> None:
         raise UsageError("edit takes one object at a time")
     (target,) = wanted
     before = session.run(lambda client: get_object(client, target.kind, target.name, session.namespace))
-    text, refusal = to_yaml(as_shown(before)), ""
-    while True:
-        remark = "".join(f"# {line}\n" for line in refusal.splitlines())
-        edited = click.edit(_HEAD + remark + text, extension=".yaml", editor=os.environ.get("KUBE_EDITOR"))
-        content = _without_comments(edited or "")
-        if not content or content == _without_comments(text):
-            name = object_name(before)
-            if refusal:
-                raise CommandError(
-                    f"{name} was not changed: {refusal}\nWhat you wrote is in {_save_text(text)}"
-                )
-            raise CommandError(f"edit cancelled: {name} was not changed")
-        text = content
-        try:
-            after = _write(session, before, text)
-        except (ConflictError, InvalidError) as error:
-            refusal = error.message
-        except H9sError as error:
-            raise CommandError(f"{error.message}\nWhat you wrote is in {_save_text(text)}") from error
-        else:
-            break
+    after = edit_until_accepted(
+        to_yaml(as_shown(before)), partial(_write, session, before), name=object_name(before)
+    )
     before.metadata.resource_version = after.metadata.resource_version
     if after == before:
         raise CommandError(
@@ -69,20 +47,9 @@ def edit_command(session: Session, targets: tuple[str, ...]) -> None:
     print_reports([(after, "edited")])
 
 
-def _save_text(text: str) -> str:
-    """Save the text to a new file and return its path."""
-    with tempfile.NamedTemporaryFile("w", prefix="howbectl-edit-", suffix=".yaml", delete=False) as file:
-        file.write(text)
-    return file.name
-
-
-def _without_comments(text: str) -> str:
-    return "".join(line for line in text.splitlines(keepends=True) if not line.startswith("#"))
-
-
 def _write(session: Session, before: ApiObject, text: str) -> ApiObject:
     """Write the edited object. Raises InvalidError, ConflictError and other errors of the cluster."""
-    found = load_manifests(text, custom=[session.kinds.of(before)])
+    found = load_manifests(without_comments(text), custom=[session.kinds.of(before)])
     if len(found) != 1 or identity_of(found[0]) != identity_of(before):
         raise InvalidError(
             f"this must remain {object_name(before)} in namespace {before.metadata.namespace!r}"

@@ -13,6 +13,7 @@ from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.options import group, pass_session
 from h9s.cli.printers.tables import align, printable
 from h9s.cli.session import Session
+from h9s.cli.setting_options import setting_option
 from h9s.client import operations
 from h9s.conventions.oidc import NAMESPACE, SECRET_NAME
 from h9s.errors import InvalidError, RefusedError, UsageError
@@ -23,7 +24,8 @@ if TYPE_CHECKING:
     from h9s.client.client import Client
 
 _NONE = "the cluster has no OpenID Connect provider: `howbectl oidc set` names one"
-_file = partial(click.option, type=click.File("rb"), metavar="FILE")
+_option = partial(setting_option, Oidc, keeps=True)
+_file = partial(_option, type=click.File("rb"), metavar="FILE")
 
 
 @group("oidc")
@@ -32,22 +34,20 @@ def oidc_command() -> None:
 
 
 @oidc_command.command("set")
-@click.option("--issuer", metavar="URL", help="The provider, exactly as its tokens name it.")
-@click.option("--client-id", metavar="ID", help="The cluster's name at the provider.")
-@_file(
-    "--client-secret-file",
-    "client_secret",
-    help="The client's secret, if it has one; - reads standard input.",
-)
-@_file("--ca", help="Who signs the provider's certificate; at first the authorities of the servers.")
-@click.option("--username-claim", metavar="CLAIM", help="The claim with the name; at first email.")
-@click.option("--username-prefix", metavar="WORD:", help="What names begin with; at first oidc:.")
-@click.option("--groups-claim", metavar="CLAIM", help="The claim with the groups, or ''; at first groups.")
-@click.option("--groups-prefix", metavar="WORD:", help="What groups begin with, or ''; at first oidc:.")
-@click.option("--scopes", metavar="SCOPE,...", help="Instead of email, profile, groups and offline_access.")
+@_option("issuer", metavar="URL")
+@_option("clientId", metavar="ID")
+@_file("clientSecret", "--client-secret-file", "client_secret")
+@_file("ca")
+@_option("usernameClaim", metavar="CLAIM")
+@_option("usernamePrefix", metavar="WORD:")
+@_option("groupsClaim", metavar="CLAIM")
+@_option("groupsPrefix", metavar="WORD:")
+@_option("scopes", metavar="SCOPE,...")
 @pass_session
 def _set(session: Session, /, **options: str | IO[bytes] | None) -> None:
     """Set or change the provider, after trying it. A change ends the sessions of its users in the web page.
+
+    For a FILE, - reads standard input.
 
     \b
     howbectl oidc set --issuer https://id.example.com --client-id h9s --client-secret-file secret.txt

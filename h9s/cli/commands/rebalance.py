@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from h9s._pb.config_pb2 import ConfigMap
 from h9s._pb.core_pb2 import Namespace, Pod
 from h9s.api import pods
 from h9s.api.priorities import PRIORITY_LEVEL
@@ -19,9 +18,9 @@ from h9s.cli.resources.commits import commit
 from h9s.cli.resources.read import watch_object
 from h9s.cli.resources.waiting import first, waiting_for
 from h9s.cli.session import Session
-from h9s.client import operations
-from h9s.client.served_objects import find_object, get_object
-from h9s.client.updates import read_merge_write, write_operation
+from h9s.cli.setting_options import setting_option
+from h9s.client.served_objects import get_object
+from h9s.client.updates import write_operation
 from h9s.concurrency.bounded import gather_bounded
 from h9s.conventions import rebalancing
 from h9s.errors import ConflictError, NotFoundError, UsageError
@@ -35,14 +34,9 @@ if TYPE_CHECKING:
 
 @command("rebalance")
 @click.option("--dry-run", is_flag=True, help="Only say which pods would move.")
-@click.option("--max-moves", type=click.IntRange(min=1), metavar="N", help="Default: as many as help.")
-@click.option("--single-replicas", is_flag=True, help="Also move workloads with one replica.")
-@click.option(
-    "--with-volumes",
-    is_flag=True,
-    help="Also move pods with shared claims, hostPaths (their files stay behind), and emptyDirs or ephemeral"
-    " volumes (their files are deleted).",
-)
+@setting_option(Rebalancing, "maxMoves", type=click.IntRange(min=1))
+@setting_option(Rebalancing, "singleReplicas")
+@setting_option(Rebalancing, "withVolumes")
 @click.option(
     "--auto",
     metavar="DURATION|off",
@@ -94,21 +88,15 @@ def _seconds(text: str) -> float:
         seconds = parse_duration(text)
     except ValueError:
         seconds = 0.0
-    if not 1 <= seconds <= 366 * 86400:
+    if Rebalancing.fields["after"].check(seconds):
         raise UsageError(f"--auto takes off, or a duration from 1s to a year such as 10m; not {text!r}")
     return seconds
 
 
 async def _save(client: Client, setting: Rebalancing | None) -> None:
-    async def write(current: ConfigMap | None) -> None:
-        if setting is not None:
-            await commit(client, [write_operation(setting.as_object(), exists=current is not None)])
-        elif current is not None:
-            await commit(client, [operations.delete(current)])
+    from h9s.client.settings import save_settings
 
-    await read_merge_write(
-        client, partial(find_object, client, ConfigMap, rebalancing.NAME, rebalancing.NAMESPACE), write
-    )
+    await save_settings(client, Rebalancing, setting)
     if setting is None:
         click.echo("the cluster does not rebalance by itself")
     else:

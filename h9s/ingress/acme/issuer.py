@@ -21,10 +21,10 @@ from h9s.client.informer import Informer
 from h9s.client.object_watches import ObjectWatches
 from h9s.concurrency.time_limit import is_set_within
 from h9s.conventions.acme import ACME_LABEL, DNS_SECRET, NAMESPACE, ORDER_LEASE
+from h9s.conventions.acme_dns import DnsSettings, settings_in
 from h9s.errors import ForbiddenError, H9sError
 from h9s.ingress.acme.authority import Connect
 from h9s.ingress.acme.dns01.prover import Prover, removal_time
-from h9s.ingress.acme.dns01.settings import DnsSettings, settings_in
 from h9s.ingress.acme.dns01.zones import OpenZones
 from h9s.ingress.acme.orders import Orders
 from h9s.ingress.acme.renewals import Renewals

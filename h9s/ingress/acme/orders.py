@@ -19,6 +19,7 @@ from h9s._pb.acme_pb2 import AcmeOrder, AcmeState, AcmeUse
 from h9s.client import Client
 from h9s.client.events import EventRecorder, EventSeverity
 from h9s.concurrency.time_limit import time_limit
+from h9s.conventions.acme_dns import DnsSettings
 from h9s.errors import ForbiddenError, H9sError
 from h9s.ingress import metrics
 from h9s.ingress.acme.authority import (
@@ -31,7 +32,6 @@ from h9s.ingress.acme.authority import (
     Order,
     Session,
 )
-from h9s.ingress.acme.dns01.settings import DnsSettings
 from h9s.ingress.acme.renewals import Renewals
 from h9s.ingress.acme.schedule import DELAYED, ERROR_BACKOFF, next_step
 from h9s.ingress.acme.state import StateStore, count_failure

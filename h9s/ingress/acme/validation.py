@@ -8,10 +8,10 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
 from h9s.client import Client
+from h9s.conventions.acme_dns import DnsSettings
 from h9s.ingress.acme import challenges
 from h9s.ingress.acme.authority import DNS_01, HTTP_01, PENDING, AuthorityError, Authorization, Session
 from h9s.ingress.acme.dns01.prover import Prover
-from h9s.ingress.acme.dns01.settings import DnsSettings
 from h9s.ingress.acme.wanted import Wanted
 from h9s.ingress.change_tracker import ChangeTracker
 from h9s.ingress.rules import Key

@@ -23,13 +23,16 @@ from h9s.apiserver.oidc import http
 from h9s.apiserver.rpc.providers import MAX_STEPS_OF_A_NETWORK
 from h9s.cli.errors import CommandError
 from h9s.cli.login.gateways import Gateways
+from h9s.cli.resources.settings import apply_settings
 from h9s.cli.root import howbectl
 from h9s.cli.session import Session
 from h9s.client import Client
+from h9s.client.settings import read_settings
 from h9s.config import ClientConfig
 from h9s.conventions.oidc import NAMESPACE, OIDC_LEVEL, PROVIDER_PATH, SECRET_NAME
 from h9s.errors import ForbiddenError, InvalidError, RefusedError, UnauthenticatedError, UnsupportedError
 from h9s.gateway.tls import _server_context
+from h9s.settings.document import as_yaml
 from h9s.settings.table import Oidc
 from tests.id_tokens import Issuer
 from tests.integration.apiserver.serving import CA, CLOCK, PATIENT
@@ -264,6 +267,20 @@ async def test_a_providers_user_can_change_the_setting(client, browser, provider
     assert (await browser.get(CONFIG_MAPS, **bearer(session))).status == 401
     assert await asyncio.to_thread(run, "oidc", "show") == 0
     assert capsys.readouterr().out.count("corp:<email>") == 2
+
+
+async def test_a_document_of_settings_changes_the_provider_only_after_a_trial(client, browser, provider):
+    await allow(client, "oidc:shop", "*", "*", kind="Group")
+    session = await page_session(browser, provider)
+    printed = as_yaml(await read_settings(client))
+    await apply_settings(client, printed)
+    with pytest.raises(InvalidError, match=r"oidc: .*certificate"):
+        await apply_settings(client, "oidc: {ca: null}")
+    assert (await browser.get(CONFIG_MAPS, **bearer(session))).status == 200
+    await apply_settings(client, printed.replace("usernamePrefix: 'oidc:'", "usernamePrefix: 'corp:'"))
+    assert (await browser.get(CONFIG_MAPS, **bearer(session))).status == 401
+    stored = await client.get(Secret, SECRET_NAME, NAMESPACE)
+    assert Oidc.of(stored) == replace(provider.setting, username_prefix="corp:")
 
 
 async def test_sign_ins_are_audited_without_tokens(browser, provider, login, tmp_path):

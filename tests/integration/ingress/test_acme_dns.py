@@ -11,10 +11,9 @@ from aiohttp import web
 from h9s._pb import config_pb2, networking_pb2
 from h9s.api.manifests import codec
 from h9s.conventions.acme import NAMESPACE
-from h9s.ingress.acme.dns01.lexicon_call import options_of
-from h9s.ingress.acme.dns01.settings import Server, settings_in
+from h9s.conventions.acme_dns import DnsError, Server, options_of, settings_in
 from h9s.ingress.acme.dns01.zone_client import ZoneClient
-from h9s.ingress.acme.dns01.zones import DnsError, Record
+from h9s.ingress.acme.dns01.zones import Record
 from h9s.ingress.acme.permission import allow_acme
 from h9s.ingress.acme.state import secret_name, state_in
 from tests.integration.apiserver.serving import serving

@@ -20,6 +20,8 @@ FOR_EVERY_USER = {
     *("replicas.h9s.io", "failovers.h9s.io", "history.h9s.io"),
     # It has only objects that the user may list and watch: see test_changes.py.
     "changes.h9s.io",
+    # It has only sections whose sources the user may read: see tests/web/test_settings.py.
+    "settinggroups.h9s.io",
     "selfsubjectreviews.authentication.k8s.io",
     "selfsubjectaccessreviews.authorization.k8s.io",
     "selfsubjectrulesreviews.authorization.k8s.io",

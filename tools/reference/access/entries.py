@@ -120,6 +120,8 @@ _OWN_PERMISSIONS: dict[str, tuple[Attributes, ...]] = {
     "nodeusages": (Attributes("list", METRICS_GROUP, "nodes"),),
     "podusages": (Attributes("list", METRICS_GROUP, "pods"),),
     "history": (),
+    # A section whose source the user may not read has only that problem.
+    "settinggroups": (),
     # Each kind also needs `list`; without that, its changes are left out.
     **dict.fromkeys(("diffs", "revisions"), (Attributes("get", "h9s.io", "history"),)),
     # For a Deployment, if the permissions are for all namespaces.

@@ -18,29 +18,25 @@ from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.options import group, pass_session
 from h9s.cli.printers.tables import align, printable
 from h9s.cli.session import Session
+from h9s.cli.setting_options import setting_option
 from h9s.client import operations
 from h9s.client.updates import read_merge_write, write_operation
 from h9s.errors import UsageError
 from h9s.programs.command_line import combined
 from h9s.restic.credentials import ask_for_missing, credential_options, read_files
+from h9s.settings.table import BackupTargets
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
-_number = partial(click.option, type=click.IntRange(0, 1_000_000), metavar="N")
+_option = partial(setting_option, BackupTargets, keeps=True)
 _settings = combined(
     credential_options,
-    click.option("--schedule", metavar="CRON", help="When backups are made, or never; at first '0 3 * * *'."),
-    click.option("--time-zone", metavar="ZONE", help="Of the schedule, such as Europe/Berlin; at first UTC."),
-    _number("--keep-daily", help="For how many days the last scheduled backup stays; at first 7."),
-    _number("--keep-weekly", help="The same for weeks; at first 4."),
-    _number("--keep-monthly", help="The same for months; at first 6."),
-    _number("--trial-days", help="The days between trial restores, or 0 for none; at first 7."),
-    click.option(
-        "--upload-limit", metavar="SIZE", help="Bytes a second for each machine, such as 5Mi, or 0."
-    ),
-    _number("--freeze-seconds", help="For how long pods may be frozen; at first 30."),
-    _number("--timeout-seconds", help="For how long the target may hang or be locked; at first 120."),
+    _option("schedule", metavar="CRON"),
+    _option("timeZone", metavar="ZONE"),
+    *map(_option, ("keepDaily", "keepWeekly", "keepMonthly", "trialDays")),
+    _option("uploadLimit", metavar="SIZE"),
+    *map(_option, ("freezeSeconds", "timeoutSeconds")),
 )
 
 

@@ -9,10 +9,12 @@ from click.core import ParameterSource
 
 from h9s._pb import core_pb2
 from h9s.cli.errors import print_warning
-from h9s.cli.options import DURATION, command, pass_session
+from h9s.cli.options import command, pass_session
 from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
+from h9s.cli.setting_options import setting_option
 from h9s.errors import ForbiddenError, UsageError
+from h9s.settings.table import Notifications
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -33,8 +35,8 @@ if TYPE_CHECKING:
     metavar="FILE",
     help="Read the URL from this file, or with - from standard input.",
 )
-@click.option("--after", type=DURATION, default="2m", help="How long a workload may be unwell; default 2m.")
-@click.option("--name", default="h9s", metavar="NAME", help="What messages call the cluster; default h9s.")
+@setting_option(Notifications, "after")
+@setting_option(Notifications, "name", "--name", metavar="NAME")
 @click.option("--test", "is_test", is_flag=True, help="Send one message, and end.")
 @click.option("--save", is_flag=True, help="Let the cluster's servers send the messages, and end.")
 @click.option("--show", is_flag=True, help="Show the saved setting, and which servers follow it.")
@@ -69,7 +71,6 @@ def notify_command(
     from h9s.client.election import NAMESPACE
     from h9s.notifier.notifier import notifier_for
     from h9s.notifier.webhook import Webhook, message
-    from h9s.settings.table import Notifications
 
     namespace = session.explicit_namespace or ""
     _check_options(click.get_current_context(), namespace)

@@ -23,6 +23,7 @@ kinds:
   SelfSubjectAccessReview: Asks whether the caller may do one thing.
   SelfSubjectReview: Asks who the caller is.
   SelfSubjectRulesReview: Asks what the caller may do in a namespace.
+  SettingGroup: A section of the cluster's settings as they are in force, without credentials.
   SubjectAccessReview: Asks whether a user may do one thing.
   Submission: A request to check a text of manifests, and to write all of its objects or none.
   TokenRequest: Asks for a token of a ServiceAccount.

@@ -97,6 +97,20 @@ FieldChange:
   after: [apiextensions.k8s.io/v1.JSON, "The later value, if the field has one."]
   truncated: [bool, "A value is only the first 4,096 characters of its text."]
 
+SettingGroup:
+  metadata: [meta.ObjectMeta, "The name is that of the section, such as network."]
+  description: [string, "What the section is about."]
+  source: [string, "Where it is kept."]
+  problem: [string, "Why it is not shown: the user may not read its source, or that is not valid."]
+  settings: ["[]SettingValue", "Its settings. There are none if it is off, or has a problem."]
+
+SettingValue:
+  name: [string, "Its path in the section."]
+  value: [string, "A text as it is, any other value as JSON, and (hidden) for a credential."]
+  description: [string, "What it means."]
+  default: [bool, "Whether the value is the default."]
+  fixed: [bool, "Whether applying a document can never change it."]
+
 Submission:
   metadata: [meta.ObjectMeta, "It needs no name."]
   spec: [SubmissionSpec, "The manifests, and how to write them."]

@@ -10,47 +10,25 @@ import json
 import os
 import signal
 import sys
-from argparse import ArgumentParser
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 import requests
 
 # Lexicon's public client would guess the zone, from a list that it downloads.
-from lexicon._private.discovery import find_providers, load_provider_module
+from lexicon._private.discovery import load_provider_module
 from lexicon.config import ConfigResolver
 from lexicon.exceptions import AuthenticationError
 
-from h9s.ingress.acme.dns01.settings import SECRET
-from h9s.ingress.acme.dns01.zones import DnsError
-from h9s.syntax.suggestions import suggestion
+from h9s.conventions.acme_dns import SECRET, DnsError, options_of
 
-#: `auto` runs nslookup, `localzone` changes files of whichever machine orders, and for `ddns` see `rfc2136`.
-_EXCLUDED = ("auto", "ddns", "localzone")
 _CHECK_ACCESS = f"check the credentials in {SECRET}, and that they may change this zone"
-
-
-def options_of(provider: str) -> dict[str, Any]:
-    """The entries that a provider takes, with their defaults. Raises DnsError."""
-    installed = {name: is_there for name, is_there in find_providers().items() if name not in _EXCLUDED}
-    if provider not in installed:
-        hint = suggestion(provider, ["rfc2136", *installed])
-        # Tenants read this, and what resembles no provider may be a credential in the wrong entry.
-        named = f"provider {provider!r}" if hint else "entry provider"
-        raise DnsError(f"{SECRET}: its {named} is neither rfc2136 nor a provider of Lexicon{hint}")
-    if not installed[provider]:
-        raise DnsError(f"{provider} needs more packages beside h9s: pip install 'dns-lexicon[{provider}]'")
-    parser = ArgumentParser()
-    load_provider_module(provider).Provider.configure_parser(parser)
-    return {action.dest: action.default for action in parser._actions if action.dest != "help"}
 
 
 def _change(
     provider: str, options: Mapping[str, str], ttl: int, zone: str, records: Sequence[list[str]], remove: bool
 ) -> None:
-    known = options_of(provider)
-    if unknown := sorted(options.keys() - known.keys()):
-        raise DnsError(f"{SECRET}: {provider} takes {', '.join(known)}, but not {unknown[0][:60]}")
+    known = options_of(provider, options)
     for name, text in options.items():
         known[name] = text.lower() == "true" if isinstance(known[name], bool) else text
     config = {"provider_name": provider, "domain": zone, "ttl": ttl or None, provider: known}

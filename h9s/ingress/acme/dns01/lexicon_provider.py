@@ -10,8 +10,8 @@ import json
 import sys
 from collections.abc import Sequence
 
-from h9s.ingress.acme.dns01.settings import DnsSettings
-from h9s.ingress.acme.dns01.zones import DnsError, Record
+from h9s.conventions.acme_dns import DnsError, DnsSettings
+from h9s.ingress.acme.dns01.zones import Record
 from h9s.programs.runner import run_program
 
 _SECONDS, _SECONDS_FOR_RECORD = 60, 5

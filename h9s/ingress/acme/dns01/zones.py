@@ -5,11 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple, Protocol, TypeAlias
 
-from h9s.ingress.acme.dns01.settings import DnsSettings, Server
-
-
-class DnsError(Exception):
-    """The message is fit for an event: it has no credentials."""
+from h9s.conventions.acme_dns import DnsSettings, Server
 
 
 class Record(NamedTuple):

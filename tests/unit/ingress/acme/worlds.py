@@ -18,6 +18,7 @@ from h9s.client import Client
 from h9s.client.events import EventRecorder
 from h9s.clock import LoopClock
 from h9s.config import ClientConfig
+from h9s.conventions.acme_dns import DnsError, Server
 from h9s.ingress.acme.authority import (
     DNS_01,
     HTTP_01,
@@ -29,8 +30,7 @@ from h9s.ingress.acme.authority import (
     Window,
 )
 from h9s.ingress.acme.challenges import PATH
-from h9s.ingress.acme.dns01.settings import Server
-from h9s.ingress.acme.dns01.zones import DnsError, Record
+from h9s.ingress.acme.dns01.zones import Record
 from h9s.ingress.acme.issuer import Issuer
 from h9s.ingress.acme.settings import AcmeSettings
 from h9s.ingress.acme.tls_secrets import certificate_id

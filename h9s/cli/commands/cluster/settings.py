@@ -1,0 +1,97 @@
+"""`howbectl cluster settings`. The other `cluster` commands load this module too, so it imports late."""
+
+from __future__ import annotations
+
+import json
+
+import click
+
+from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.options import group, output_option, pass_session
+from h9s.cli.session import Session
+from h9s.errors import UsageError
+
+_dry_run = click.option(
+    "--dry-run", is_flag=True, help="Only check the document, and show what would change."
+)
+
+
+@group("settings", invoke_without_command=True)
+@output_option("yaml", "json")
+@pass_session
+def settings_command(session: Session, output: str | None) -> None:
+    """Show all settings of the cluster, or change them.
+
+    The output is one YAML document without credentials. Its comments say where each section is kept.
+
+    \b
+    howbectl cluster settings > settings.yaml
+    howbectl cluster settings apply -f settings.yaml --dry-run
+    howbectl cluster settings edit
+    """
+    from h9s.api.manifests import yaml_text
+
+    if click.get_current_context().invoked_subcommand is None:
+        text = _document(session)
+        click.echo(
+            json.dumps(next(yaml_text.documents(text)), indent=4) if output == "json" else text.rstrip()
+        )
+    elif output:
+        raise UsageError("-o is only for showing the settings")
+
+
+@settings_command.command("apply")
+@click.option(
+    "-f",
+    "--filename",
+    "filenames",
+    multiple=True,
+    required=True,
+    metavar="FILE",
+    help="The document, or - for standard input.",
+)
+@_dry_run
+@pass_session
+def _apply(session: Session, filenames: tuple[str, ...], dry_run: bool) -> None:
+    """Apply a document of settings: all of its changes, or none.
+
+    What it leaves out stays as it is. null resets a setting, or turns a section off. If it has a `version`,
+    it is refused when the settings have changed since it was printed.
+
+    \b
+    echo 'rebalancing: {after: 10m}' | howbectl cluster settings apply -f -
+    """
+    from h9s.cli.resources.files import read_manifest_files
+    from h9s.cli.resources.settings import apply_settings
+
+    (source, text), *others = read_manifest_files(filenames, recursive=False)
+    if others:
+        raise CommandError("the settings are one document: name one file")
+    session.run(lambda client: apply_settings(client, text, source=source, dry_run=dry_run))
+
+
+@settings_command.command("edit")
+@_dry_run
+@pass_session
+def _edit(session: Session, dry_run: bool) -> None:
+    """Edit the settings in the editor of $KUBE_EDITOR, $VISUAL or $EDITOR.
+
+    If the document has a mistake, the editor opens again and shows it.
+    """
+    from h9s.cli.editor import edit_until_accepted
+    from h9s.cli.resources.settings import apply_settings
+
+    def write(text: str) -> None:
+        session.run(lambda client: apply_settings(client, text, dry_run=dry_run))
+
+    edit_until_accepted(_document(session), write, name="the cluster")
+
+
+def _document(session: Session) -> str:
+    from h9s.client.settings import read_settings
+    from h9s.settings.document import as_yaml
+
+    found = session.run(read_settings)
+    for section, problem in found.problems.items():
+        print_warning(f"{section} is not shown: {problem}")
+    return as_yaml(found)

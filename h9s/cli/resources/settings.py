@@ -1,0 +1,66 @@
+"""Applies a document of settings in one transaction, and prints what has changed."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import click
+
+from h9s.api.manifests import yaml_text
+from h9s.api.objects import from_any
+from h9s.cli.errors import print_warning
+from h9s.cli.printers.tables import printable
+from h9s.cli.resources.commits import commit
+from h9s.client.client import Client
+from h9s.client.settings import read_settings, writes_between
+from h9s.client.updates import read_merge_write
+from h9s.errors import FieldError, InvalidError, RefusedError
+from h9s.settings.changes import Changes, path_in_document, refusal
+from h9s.settings.document import InForce
+from h9s.settings.table import Oidc
+
+#: In characters. It leaves room for a CA certificate on each of some hundred machines.
+_MAX_LENGTH = 2 << 20
+
+
+async def apply_settings(client: Client, text: str, *, source: str = "", dry_run: bool = False) -> None:
+    """Apply all of the document or nothing. Raises InvalidError for its mistakes, and other H9sErrors."""
+    if len(text) > _MAX_LENGTH:
+        raise InvalidError(f"a document of settings may have at most {_MAX_LENGTH >> 20} MiB")
+    parsed = yaml_text.documents(text, source=source, max_alias_bytes=_MAX_LENGTH)
+    documents = [each for each in parsed if each is not None]
+    if len(documents) != 1:
+        raise InvalidError(f"expected one YAML document with settings, found {len(documents)}")
+
+    async def write(found: InForce) -> Changes:
+        changes = Changes(documents[0], found)
+        for values in changes.groups:
+            if isinstance(values, Oidc):
+                changes.warnings += await _try_provider(client, values)
+        writes = list(writes_between(found.objects, changes.objects))
+        try:
+            if writes:
+                await commit(client, writes, dry_run=dry_run)
+        except InvalidError as error:
+            if error.operation is None or not error.field_errors:
+                raise
+            refused = from_any(writes[error.operation].object)
+            raise refusal(
+                FieldError(path_in_document(refused, each.path), each.message) for each in error.field_errors
+            ) from error
+        return changes
+
+    changes = await read_merge_write(client, partial(read_settings, client), write)
+    for warning in changes.warnings:
+        print_warning(warning)
+    for line in (*changes.lines, *(values.note for values in changes.groups if values.note)):
+        click.echo(printable(line))
+    click.echo(f"settings {'configured' if changes.lines else 'unchanged'}{' (dry run)' * dry_run}")
+
+
+async def _try_provider(client: Client, values: Oidc) -> list[str]:
+    """Return the warnings of the trial that `howbectl oidc set` makes too."""
+    try:
+        return list((await client.sessions.try_provider(values.data())).warnings)
+    except (InvalidError, RefusedError) as error:
+        raise refusal([FieldError(values.section, error.message)]) from error

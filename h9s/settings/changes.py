@@ -1,0 +1,242 @@
+"""Checks an edited document against the settings in force, and finds the objects that must change."""
+
+from __future__ import annotations
+
+import copy
+import json
+import re
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from h9s.api.manifests.source_positions import MarkedDict
+from h9s.errors import FieldError, InvalidError, RefusedError
+from h9s.settings import document, places
+from h9s.settings.document import MACHINES, VERSION, InForce, shown
+from h9s.settings.schema import FLAG, HIDDEN, LIST, MAPPING, Field, Group
+from h9s.settings.table import GROUPS
+from h9s.syntax.suggestions import suggestion
+
+_MAX_ERRORS = 20
+
+
+class Changes:
+    """What applying a document would do. No line, warning or error quotes a credential."""
+
+    def __init__(self, given: Any, found: InForce) -> None:
+        """Raises InvalidError with all mistakes, or RefusedError if the document is out of date."""
+        #: The objects of `InForce` as they should become.
+        self.objects = dict(zip(found.objects, copy.deepcopy(list(found.objects.values())), strict=True))
+        #: The new values of the groups that change and are not turned off.
+        self.groups: list[Group] = []
+        #: One line for each change.
+        self.lines: list[str] = []
+        self.warnings: list[str] = []
+        self._found = found
+        self._errors: list[FieldError] = []
+        if not isinstance(given, dict):
+            raise InvalidError("expected a mapping of sections, as `howbectl cluster settings` prints it")
+        for name in given:
+            with self._at(name):
+                if name == MACHINES:
+                    self._require_same_machines(given[name])
+                elif name != VERSION:
+                    _require_known(name, (*GROUPS, MACHINES, VERSION), "section")
+                    self._change_section(GROUPS[name], _value(given, name))
+        if (self.lines or self._errors) and given.get(VERSION, found.version) != found.version:
+            raise RefusedError(
+                "the settings have changed since this document was printed, so nothing was applied. Print"
+                f" them again, or remove the line `{VERSION}` to apply it anyway:"
+                + "".join(f"\n  {line}" for line in (*self.lines, *self._errors))
+            )
+        if self._errors:
+            raise refusal(self._errors)
+        if VERSION in given:
+            self._warn_of_deleted_lines(given)
+
+    @contextmanager
+    def _at(self, path: str) -> Iterator[None]:
+        """Record an InvalidError of the block under this path, and go on."""
+        try:
+            yield
+        except InvalidError as error:
+            self._errors.append(FieldError(path[:300], error.message))
+            if len(self._errors) >= _MAX_ERRORS:
+                raise refusal(self._errors[:_MAX_ERRORS]) from None
+
+    def _require_same_machines(self, given: Any) -> None:
+        current = document.machine_values(self._found)
+        for path, value in document.leaves(given or {}, (MACHINES,)):
+            if path not in current or current[path] != value:
+                name = ".".join(path[1:])[:300] or "this"
+                raise InvalidError(
+                    f"{name} is not what the machine reports, and cannot be set here:"
+                    f" {document.MACHINES_STEP}. To apply the rest, leave this section out"
+                )
+
+    def _change_section(self, group: type[Group], given: Any) -> None:
+        place, section = group.place, group.section
+        if place not in self.objects:
+            raise InvalidError(f"{self._found.problems[section]}. To apply the rest, leave this section out")
+        current = self._found.values.get(section, {})
+        if given is None and place.is_optional:
+            if current or section in self._found.problems:
+                self.objects[place].clear()
+                self.lines.append(f"{section}: turned off")
+        elif not place.is_plural:
+            self._change_values(group, _mapping(given, or_null=place.is_optional), current.get(""))
+        else:
+            for name in _mapping(given):
+                with self._at(f"{section}.{name}"):
+                    if name not in current or given[name] is None:
+                        hint = "" if name in current else suggestion(name, current)
+                        raise InvalidError(f"cannot be added or removed here: use {place.managed_by}{hint}")
+                    self._change_values(group, _mapping(given[name]), current[name], name)
+
+    def _change_values(
+        self, group: type[Group], given: dict[str, Any], old: Group | None, name: str = ""
+    ) -> None:
+        path, errors = f"{group.section}.{name}".rstrip("."), len(self._errors)
+        before, values = old or group(), {}
+        for key in given:
+            with self._at(f"{path}.{key}"):
+                _require_known(key, group.fields, "setting")
+        for field in group.fields.values():
+            with self._at(f"{path}.{field.name}"):
+                values[field.attribute] = _new_value(field, given, before)
+        if len(self._errors) > errors or (new := group(**values)) == old:
+            return
+        changed = [field for field in group.fields.values() if new[field] != before[field]]
+        places.write(new, changed, self.objects[group.place], name)
+        self.groups.append(new)
+        for field in changed:
+            was, now = (_brief(shown(field, each[field])) for each in (before, new))
+            self.lines.append(f"{path}.{field.name}: " + ("replaced" if was == now else f"{was} -> {now}"))
+
+    def _warn_of_deleted_lines(self, given: dict[str, Any]) -> None:
+        """Whoever deletes lines from the printed document may expect that to remove the settings."""
+        missing = [
+            _first_missing(given, path)
+            for section in document.sections(self._found)
+            for row in section.rows
+            if not (row.is_default or row.is_fixed or section.name == MACHINES)
+            for path, _ in document.leaves(row.value, row.path)
+        ]
+        if names := ", ".join(dict.fromkeys(filter(None, missing))):
+            self.warnings.append(f"what you left out stays as it is: {names}. To reset a setting, write null")
+
+
+def refusal(errors: Iterable[FieldError]) -> InvalidError:
+    """Return the error for a document with these mistakes."""
+    return InvalidError("the settings were refused:" + "".join(f"\n  {error}" for error in errors))
+
+
+def path_in_document(stored: Any, path: str) -> str:
+    """Translate the path of an object's field, as the apiserver's errors have it."""
+    for section, group in GROUPS.items():
+        place = group.place
+        for field in group.fields.values() if place.kind is type(stored) else ():
+            if found := re.search(rf"[.\[]{re.escape(field.key)}(?:\]|(\[\d+\]))?$", path):
+                name = f".{stored.metadata.name}" * place.is_plural
+                return f"{section}{name}.{field.name}{found[1] or ''}"
+    return f"{type(stored).__name__} {stored.metadata.name}: {path}"
+
+
+def _first_missing(given: Any, path: tuple[str, ...]) -> str:
+    for depth, key in enumerate(path, 1):
+        if key not in given:
+            return ".".join(path[:depth])
+        if (given := given[key]) is None:
+            break
+    return ""
+
+
+def _new_value(field: Field, given: dict[str, Any], before: Group) -> Any:
+    """Return the value that the document asks for. Raises InvalidError."""
+    old = kept = before[field]
+    written = _value(given, field.name) if field.name in given else shown(field, old)
+    if field.sent_to in given and old and given[field.sent_to] != getattr(before, field.sent_to):
+        if written == shown(field, old):
+            raise InvalidError(
+                f"the credentials do not go to another {field.sent_to}: write the new ones, or null"
+            )
+        kept = field.default
+    if written is None:
+        value = field.default
+    elif field.type is MAPPING:
+        value = _merged_options(_mapping(written), dict(kept))
+    elif type(written) is type(shown(field, old)) and written == shown(field, old):
+        value = old
+    else:
+        value = _parsed(field, given)
+    if value != old and field.fixed:
+        raise InvalidError(f"cannot be changed: {field.fixed}")
+    if value is None:
+        raise InvalidError("is required")
+    if value == "" and field.default and before.place.layout == "typed":
+        raise InvalidError(f"cannot be empty: write null for the default, {field.default}")
+    if value != old and (problem := field.check(value)):
+        raise InvalidError(problem)
+    return value
+
+
+def _parsed(field: Field, given: dict[str, Any]) -> Any:
+    written = given[field.name]
+    if field.type is LIST:
+        if not isinstance(written, list) or not all(map(_is_word, written)):
+            raise InvalidError("must be a list of texts without spaces, such as [a, b]")
+        return tuple(written)
+    try:
+        return field.type.parse(str(written).lower() if field.type is FLAG else _text(given, field.name))
+    except ValueError:
+        raise InvalidError(f"must be {field.type.name}") from None
+
+
+def _is_word(value: Any) -> bool:
+    return isinstance(value, str) and value.isprintable() and value.split() == [value]
+
+
+def _merged_options(given: dict[str, Any], options: dict[str, str]) -> tuple[tuple[str, str], ...]:
+    for key in given:
+        name = key.replace("-", "_")
+        if _value(given, key) is None:
+            options.pop(name, None)
+        elif given[key] != HIDDEN or name not in options:
+            options[name] = _text(given, key)
+    return tuple(sorted(options.items()))
+
+
+def _value(given: dict[str, Any], key: str) -> Any:
+    # YAML reads nothing as null, but a script's empty variable or a file that was cut must remove nothing.
+    if given[key] is None and isinstance(given, MarkedDict) and not given.marks[key].text:
+        raise InvalidError("has no value: write one, or null to reset it")
+    return given[key]
+
+
+def _text(given: dict[str, Any], key: str) -> str:
+    """Return a scalar as it was written, so that `007` and `no` stay what they show."""
+    if isinstance(given[key], dict | list):
+        raise InvalidError("must be a single value")
+    text = (given.marks[key].text if isinstance(given, MarkedDict) else str(given[key])).strip()
+    if text in (HIDDEN, document.REQUIRED):
+        raise InvalidError(f"the cluster has no value to keep: write one instead of {text}")
+    if text.encode(errors="replace").decode() != text:
+        raise InvalidError("must be valid Unicode")
+    return text
+
+
+def _mapping(given: Any, *, or_null: bool = False) -> dict[str, Any]:
+    if not isinstance(given, dict):
+        raise InvalidError("must be a mapping" + ", or null to turn it off" * or_null)
+    return given
+
+
+def _require_known(name: str, known: Collection[str], what: str) -> None:
+    if name not in known:
+        raise InvalidError(f"unknown {what}" + (suggestion(name, known) or f"; there are {', '.join(known)}"))
+
+
+def _brief(value: Any) -> str:
+    is_plain = isinstance(value, str) and value.isprintable()
+    text: str = value if is_plain and value else json.dumps(value)
+    return text if len(text) <= 200 else f"{text[:60]}..."
