@@ -112,11 +112,15 @@ KEEPALIVE_OPTIONS = (
     # For every ping; the default is a minute.
     ("grpc.http2.ping_timeout_ms", 2800),
     ("grpc.http2.max_pings_without_data", 0),
+    # Each daemon has connections to all replicas, and most of them carry no call that a ping could save.
+    ("grpc.keepalive_permit_without_calls", 0),
+    # Clients close those after half an hour, so this ends only the connections of lost machines.
+    ("grpc.max_connection_idle_ms", 3_600_000),
 )
-_OPTIONS = (
-    *(option for option in SERVER_OPTIONS if option[0] != "grpc.max_receive_message_length"),
-    ("grpc.max_receive_message_length", _MAX_REQUEST_BYTES),
-    *KEEPALIVE_OPTIONS,
+_OPTIONS = tuple(
+    dict(
+        [*SERVER_OPTIONS, ("grpc.max_receive_message_length", _MAX_REQUEST_BYTES), *KEEPALIVE_OPTIONS]
+    ).items()
 )
 #: How long calls may continue when the server stops. Watches never end by themselves.
 _STOP_GRACE_SECONDS = 0.2

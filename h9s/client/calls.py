@@ -19,6 +19,7 @@ from google.protobuf.message import Message
 
 from h9s._pb import api_pb2
 from h9s.api.kinds import is_unknown_kind
+from h9s.client.lookout import RARE_BOOKMARKS_MS, Lookout
 from h9s.client.retry import Backoff, RetryPolicy, is_retriable
 from h9s.client.servers import Servers
 from h9s.client.transport import (
@@ -134,6 +135,8 @@ class Calls:
         self.observer = observer or _metrics_of(name)
         #: That of the client's configuration.
         self.generation: int | None = None
+        #: By server.
+        self.lookouts: dict[str, Lookout] = {}
         #: How long the last answer took, by the path of its method.
         self._answer_seconds: dict[str, float] = {}
         self._longer_liveness, self._longer_liveness_until = policy.liveness, -math.inf
@@ -316,7 +319,7 @@ class Calls:
 
 
 async def watch(
-    calls: Calls, request: api_pb2.WatchRequest, *, confirm: bool = False
+    calls: Calls, request: api_pb2.WatchRequest, *, confirm: bool = False, rare_bookmarks: bool = False
 ) -> AsyncGenerator[api_pb2.WatchResponse, None]:
     """Every response after `request.after_revision` (which must be set) once and in order, including
     bookmarks that advance the revision.
@@ -328,7 +331,7 @@ async def watch(
     state), and errors that a retry would not fix.
 
     `confirm`: the first response is returned even if it does not advance the revision, and until then
-    FutureRevisionError is raised at once.
+    FutureRevisionError is raised at once. `rare_bookmarks`: see `h9s.client.lookout`.
     """
     position = request.after_revision
     backoff = calls.backoff()
@@ -345,12 +348,16 @@ async def watch(
         if streams > 1:
             calls.observer.reconnected(WATCH.name)
         request.after_revision = position
+        lookout = calls.lookouts.get(server) if rare_bookmarks else None
+        if rare_bookmarks:
+            request.min_bookmark_interval_ms = RARE_BOOKMARKS_MS if lookout else 0
+            calls.lookouts.setdefault(server, Lookout())
         # The first response comes at once, however rare bookmarks are.
         wait, has_begun = calls.liveness(), False
         try:
             async with aclosing(calls.transport.stream(server, WATCH, request)) as stream:
                 while True:
-                    async with time_limit(wait):
+                    async with lookout.time_limit(wait) if lookout and has_begun else time_limit(wait):
                         response = await anext(stream, None)
                     wait, has_begun = calls.liveness() + request.min_bookmark_interval_ms / 1000, True
                     if response is None:
@@ -364,6 +371,10 @@ async def watch(
         except TimeoutError:
             if not has_begun:
                 calls.record_silent_start(wait)
+            elif lookout and lookout.has_ended:
+                # If the server is at fault, the lookout has recorded that.
+                last_success = calls.clock.monotonic()
+                continue
             error: H9sError = TimeoutExpiredError(f"{server}: the watch was silent for too long")
         except H9sError as raised:
             # During an upgrade, an old replica cannot send the objects of a kind that a newer leader stores.
@@ -373,6 +384,9 @@ async def watch(
             if confirm and isinstance(raised, FutureRevisionError):
                 raise
             error = raised
+        finally:
+            if rare_bookmarks and not lookout:
+                calls.lookouts.pop(server).end()
         now = calls.clock.monotonic()
         if now - last_success > calls.policy.deadline + request.min_bookmark_interval_ms / 1000:
             if isinstance(error, FutureRevisionError):

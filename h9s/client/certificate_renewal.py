@@ -80,9 +80,10 @@ class CertificateRenewal:
     def _reload_file(self) -> None:
         """Use the file if somebody else has changed it."""
         try:
-            found = load_checked(self._path)
-            if found == self._stored:
+            # Checking the key takes far longer than reading the file.
+            if replace(ClientConfig.load(self._path), generation=self._stored.generation) == self._stored:
                 return
+            found = load_checked(self._path)
             self._stored = found
             if found.certificate and _identity(found) == _identity(self._client.config):
                 self._use(found)

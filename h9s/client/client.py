@@ -219,12 +219,14 @@ class Client:
         after_revision: int | None = None,
         previous: bool = False,
         metadata_only: bool = False,
+        rare_bookmarks: bool = False,
     ) -> AsyncGenerator[WatchBatch[M], None]:
         """Changes after a revision (default: after now), for as long as the caller iterates.
 
         Each change comes once, in order; the changes of one transaction come in one batch. A batch without
         events is a bookmark. Raises CompactedError: list again. Close the generator (`contextlib.aclosing`)
-        to stop.
+        to stop. `rare_bookmarks`: they may be half a minute apart, which saves processor time. It is for
+        callers that take each batch at once.
         """
         key = ops.key_of(cls, name, namespace)
         if after_revision is None:
@@ -248,7 +250,7 @@ class Client:
             previous=previous,
             metadata_only=metadata_only,
         )
-        async with aclosing(watch(self._calls, request)) as responses:
+        async with aclosing(watch(self._calls, request, rare_bookmarks=rare_bookmarks)) as responses:
             async for response in responses:
                 yield decode_batch(cls, response)
 

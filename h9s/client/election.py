@@ -248,7 +248,7 @@ class LeaderElection:
     async def _keep_renewing(self) -> NoReturn:
         while True:
             # Renewals that reach the leader together cost it and all disks only one write.
-            pause = until_beat(self._timings.renew_interval, wall=self._clock.wall())
+            pause = until_beat(self._timings.renew_interval, now=self._clock.wall())
             due = self._clock.monotonic() + pause
             await asyncio.sleep(pause)
             # Renewals are also late if this process itself is busy.

@@ -68,6 +68,10 @@ CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
 )
 
+#: For the daemons of a cluster, which hold watches open all day. Each ping wakes both sides. They still leave
+#: a lost server before its node counts as lost or a Lease expires, and single calls have their own limits.
+_DAEMON_OPTIONS: tuple[tuple[str, Any], ...] = (("grpc.keepalive_time_ms", 2000),)
+
 #: For howbelets, of which there may be thousands. Their pings show both sides that the other one is alive: a
 #: server of h9s pings only clients that are silent for longer than this.
 PATIENT_OPTIONS: tuple[tuple[str, Any], ...] = (
@@ -183,7 +187,8 @@ class GrpcTransport:
         self._clock = clock
         self._draining = DrainingChannels()
         self._target_name = target_name
-        self._options = dict(CHANNEL_OPTIONS) | dict(changed_options)
+        usual = CHANNEL_OPTIONS if config.generation is None else CHANNEL_OPTIONS + _DAEMON_OPTIONS
+        self._options = dict(usual) | dict(changed_options)
         self._channels: dict[str, grpc.aio.Channel] = {}
         #: For servers that were slow to connect to: the limit in milliseconds, and when it may grow again.
         self._connect_limits: dict[str, tuple[int, float]] = {}

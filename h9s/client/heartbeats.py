@@ -11,6 +11,7 @@ from h9s._pb import api_pb2
 from h9s.client.calls import Calls
 from h9s.client.retry import is_retriable
 from h9s.client.transport import HEARTBEAT_STREAM, Duplex
+from h9s.concurrency.periods import until_beat
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import H9sError, TimeoutExpiredError, UnavailableError
@@ -69,7 +70,7 @@ class HeartbeatStreams:
             end = asyncio.create_task(stream.read())
             due = clock.monotonic() + interval
             while is_healthy():
-                await asyncio.wait({end}, timeout=_CHECK_SECONDS)
+                await asyncio.wait({end}, timeout=until_beat(_CHECK_SECONDS, now=clock.monotonic()))
                 if end.done():
                     end.result()
                     raise UnavailableError(f"{server} ended the heartbeats")

@@ -206,10 +206,12 @@ class Informer(Collection[M]):
         field_selector: str = "",
         metadata_only: bool = False,
         resync_seconds: float = 0.0,
+        rare_bookmarks: bool = True,
         retry: RetryPolicy = DEFAULT_POLICY,
     ) -> None:
         """`resync_seconds`: how often to call the handlers for every object although nothing has changed; 0:
-        never. `retry`: the waits between attempts while the apiservers are unavailable."""
+        never. `retry`: the waits between attempts while the apiservers are unavailable. `rare_bookmarks`:
+        while its objects do not change, `revision` may lag by half a minute."""
         super().__init__(cls)
         #: Set after the first list.
         self.synced = asyncio.Event()
@@ -220,6 +222,7 @@ class Informer(Collection[M]):
         self._label_selector = label_selector
         self._field_selector = field_selector
         self._metadata_only = metadata_only
+        self._rare_bookmarks = rare_bookmarks
         self._resync_seconds = resync_seconds
         self._backoff = Backoff(retry, client.rng)
         labels = (client.name, kind_of(cls).kind)
@@ -286,6 +289,7 @@ class Informer(Collection[M]):
             label_selector=self._label_selector,
             field_selector=self._field_selector,
             after_revision=self.revision,
+            rare_bookmarks=self._rare_bookmarks,
             metadata_only=self._metadata_only,
         )
         async with aclosing(changes):

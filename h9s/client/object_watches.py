@@ -154,7 +154,9 @@ class ObjectWatches:
         backoff.reset()
 
     async def _watch(self, key: _Key, watched: _WatchedObject, backoff: Backoff) -> NoReturn:
-        changes = self._client.watch(key.cls, key.namespace, name=key.name, after_revision=watched.revision)
+        changes = self._client.watch(
+            key.cls, key.namespace, name=key.name, after_revision=watched.revision, rare_bookmarks=True
+        )
         async with aclosing(changes):
             async for batch in changes:
                 for event in batch.events if batch.revision > watched.revision else ():

@@ -13,12 +13,13 @@ from h9s.client import transport as methods
 from h9s.client.calls import Calls
 from h9s.client.retry import is_retriable, run_group
 from h9s.client.transport import Duplex
+from h9s.concurrency.periods import until_beat
 from h9s.concurrency.time_limit import is_set_within
 from h9s.errors import H9sError, TimeoutExpiredError, UnavailableError, UnsupportedError
 
 #: How often a proxy repeats its report although nothing has changed, in seconds: howbelets wait only for
 #: proxies that report.
-REPORT_SECONDS = 0.5
+REPORT_SECONDS = 1.0
 #: A call that lasted so long, in seconds, had reached the leader.
 _CONNECTED_SECONDS = 0.2
 
@@ -143,7 +144,7 @@ class ProxyReporter:
             except UnavailableError:
                 # The call has ended; reading from it raises the reason.
                 return
-            await is_set_within(self._changed, REPORT_SECONDS)
+            await is_set_within(self._changed, until_beat(REPORT_SECONDS, now=self._calls.clock.wall()))
 
 
 async def _await_end(stream: _Stream, server: str) -> NoReturn:

@@ -23,7 +23,7 @@ def until_next(period: float, *, now: float) -> float:
     return period * (math.floor(now / period + 0.5) + 1) - now
 
 
-def until_beat(period: float, *, wall: float) -> float:
-    """The seconds until the wall clock shows a multiple of `period`, as it then does on all machines. That
-    is never noticeably more than a period, however the clock is set. Pure."""
-    return period - (wall + _EARLY_SECONDS) % period + _EARLY_SECONDS
+def until_beat(period: float, *, now: float) -> float:
+    """Like `until_next`, for what must not be late: it is never noticeably more than a period. By the wall
+    clock, these moments are the same on all machines. Pure."""
+    return period - (now + _EARLY_SECONDS) % period + _EARLY_SECONDS

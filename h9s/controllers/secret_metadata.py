@@ -26,7 +26,8 @@ class SecretMetadata:
     """Empty until all apiservers are of a version that can leave out the content."""
 
     def __init__(self, client: Client) -> None:
-        self.informer = Informer(client, Secret, metadata_only=True)
+        # The garbage collector waits until this has reached the revision of other objects.
+        self.informer = Informer(client, Secret, metadata_only=True, rare_bookmarks=False)
         self._client = client
         self._is_supported = False
 

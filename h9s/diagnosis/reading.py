@@ -47,7 +47,10 @@ class Reader:
         now: float = 0.0,
         asks_scheduler: bool = True,
         run: Callable[[Callable[[], Any]], Awaitable[Any]] = _directly,
+        kept: dict[Query, Sequence[ApiObject]] | None = None,
     ) -> None:
+        """`kept`: lists that are known to be current. Those that are read are added to it."""
+        self._kept = kept
         self._client, self._revision, self._run = client, revision, run
         self._snapshot = Snapshot(now or client.clock.wall(), asks_scheduler=asks_scheduler)
         #: The lists that are forbidden or damaged. Verdicts do without them.
@@ -143,6 +146,9 @@ class Reader:
         return merged
 
     async def _list(self, query: Query) -> Sequence[ApiObject]:
+        if self._kept and query in self._kept:
+            self._snapshot.lists[query] = True
+            return self._kept[query]
         objects = []
         try:
             listing = await self._client.list(
@@ -156,6 +162,8 @@ class Reader:
                 metadata_only=query.cls in (Secret, ConfigMap) and not query.fields,
             )
             objects = listing.items
+            if self._kept is not None:
+                self._kept[query] = objects
         except (ForbiddenError, DamagedError) as error:
             self.refusals[query] = error
         except InvalidError as error:

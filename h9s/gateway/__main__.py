@@ -16,9 +16,9 @@ from h9s import __version__
 from h9s.client import Client
 from h9s.client.certificate_renewal import CertificateRenewal
 from h9s.client.configuration import load_checked
-from h9s.client.grpc_transport import GrpcTransport
+from h9s.client.grpc_transport import CHANNEL_OPTIONS, GrpcTransport
 from h9s.clock import SystemClock, system_random
-from h9s.concurrency.periods import sleep_until_next
+from h9s.concurrency.periods import until_beat
 from h9s.config import ClientConfig
 from h9s.conventions.gateways import ANNOUNCE_SECONDS
 from h9s.errors import H9sError, UnavailableError, UsageError
@@ -40,8 +40,8 @@ _EVERY_ADDRESS = ("0.0.0.0", "::")
 _TIMEOUT_SECONDS = 3.0
 _STOP_SECONDS = 0.5
 #: The gateway's watches have rare bookmarks, so pings must show that an apiserver is frozen or its machine
-#: lost. By default gRPC waits a minute for their answers.
-_CHANNEL_OPTIONS = (("grpc.http2.ping_timeout_ms", 2500),)
+#: lost. By default gRPC waits a minute for their answers. Users wait here, so it pings as often as they do.
+_CHANNEL_OPTIONS = (*CHANNEL_OPTIONS, ("grpc.http2.ping_timeout_ms", 2500))
 
 
 @dataclass(frozen=True)
@@ -153,7 +153,7 @@ async def _announce(client: Client, address: str, watchers: EndpointWatchers) ->
                 if error.reason != last_failure:
                     logger.warning("cannot announce this gateway, trying again: %s", error.message)
                 last_failure = error.reason
-            await sleep_until_next(ANNOUNCE_SECONDS)
+            await asyncio.sleep(until_beat(ANNOUNCE_SECONDS, now=client.clock.wall()))
     finally:
         try:
             await client.announce_gateway(address, stopping=True, timeout=_STOP_SECONDS)

@@ -267,6 +267,8 @@ INTERVAL_SECONDS = 0.01
 #: more often than all its work does. Such a loop's next long turn is missed if it ends between two looks.
 _CALM_INTERVAL_SECONDS = 0.25
 _CALM_SECONDS = 1.0
+#: The same for a loop that has had little to do for much longer.
+_IDLE_INTERVAL_SECONDS, _IDLE_SECONDS = 1.0, 20.0
 #: The share of a processor from which a loop has more than little to do.
 _BUSY_SHARE = 0.1
 
@@ -306,4 +308,5 @@ async def measure_turns(
         if now - busy_at < _CALM_SECONDS:
             interval = INTERVAL_SECONDS
         else:
-            interval = until_next(_CALM_INTERVAL_SECONDS, now=asyncio.get_running_loop().time())
+            period = _CALM_INTERVAL_SECONDS if now - busy_at < _IDLE_SECONDS else _IDLE_INTERVAL_SECONDS
+            interval = until_next(period, now=asyncio.get_running_loop().time())

@@ -84,7 +84,9 @@ class Follower:
         from h9s.settings.table import Notifications
 
         on_sent = partial(logger.info, "sent: %r")
-        notifier = notifier_for(self._client, Notifications.of(secret), on_sent=on_sent, warn=logger.warning)
+        notifier = notifier_for(
+            self._client, Notifications.of(secret), on_sent=on_sent, warn=logger.warning, on_server=True
+        )
         async with asyncio.TaskGroup() as group:
             group.create_task(notifier.run(), name=NOTIFIER)
             group.create_task(

@@ -157,6 +157,7 @@ def notifier_for(
     *,
     on_sent: Callable[[str], None],
     warn: Callable[[str], None],
+    on_server: bool = False,
 ) -> Notifier:
     """Those with the same URL and namespace share their ConfigMap. Raises UsageError for a bad URL."""
     webhook = Webhook(setting.url)
@@ -173,7 +174,7 @@ def notifier_for(
         state=config_pb2.ConfigMap(metadata=metadata),
         cluster=setting.cluster,
         after=setting.after,
-        observe=Observer(client, namespace=namespace, warn=warn).observe,
+        observe=Observer(client, namespace=namespace, warn=warn, on_server=on_server).observe,
         send=send,
         warn=warn,
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from functools import partial
 
@@ -17,18 +18,27 @@ from h9s.diagnosis.rules import WORKLOAD_KINDS, listed_objects, top_level
 from h9s.diagnosis.storage import BACK_UP, of_waiting_volumes
 from h9s.diagnosis.verdict import Subject, subject_of
 from h9s.notifier.alerts import CERTIFICATE, Observation
+from h9s.notifier.kept_lists import KeptLists
 from h9s.presentation.backup_status import ages
 
 _KINDS = (*WORKLOAD_KINDS, "Secret", "Node", "PersistentVolumeClaim", "BackupTarget")
 #: How long one replica may take to list the certificates that it knows, in seconds.
 _REPLICA_SECONDS = 1.0
+#: How often they are asked while no certificate is near its end.
+_CERTIFICATES_SECONDS = 120.0
 
 
 class Observer:
     """Looks at one namespace, or at the whole cluster if `namespace` is empty."""
 
-    def __init__(self, client: Client, *, namespace: str, warn: Callable[[str], None]) -> None:
+    def __init__(
+        self, client: Client, *, namespace: str, warn: Callable[[str], None], on_server: bool = False
+    ) -> None:
+        """`on_server`: the client may read the history, which tells what it need not read again."""
         self._client = client
+        self._kept = KeptLists(client) if on_server else None
+        self._certificates: Certificates | None = None
+        self._certificates_due = 0.0
         self._namespace = namespace
         self._warn = warn
         self._unreadable: set[str] = set()
@@ -37,6 +47,9 @@ class Observer:
         """The present problems. Raises what a list of workloads raises; other kinds may be forbidden."""
         client, now = self._client, self._client.clock.wall()
         reader = Reader(client, asks_scheduler=not self._namespace)
+        if self._kept:
+            # On a server, judging thousands of pods must not hold up the Leases of the same process.
+            reader = Reader(client, kept=await self._kept.current(), run=asyncio.to_thread)
         objects = await reader.ask(partial(listed_objects, kinds=_KINDS), self._namespace)
         judged = top_level(objects)
         problems = zip(judged, await reader.ask_each(problem_of, judged), strict=True)
@@ -48,12 +61,19 @@ class Observer:
                 found |= _backup_problems(target, now)
         existing, kinds = set(map(subject_of, objects)), set(_KINDS)
         if not self._namespace:
-            certificates = await read_certificates(client, client.servers, timeout=_REPLICA_SECONDS)
+            certificates = await self._read_certificates(now)
             if certificates is not None:
                 found |= certificate_problems(certificates, now=now)
                 existing |= {Subject(CERTIFICATE, "", each.holder) for each in certificates.everything}
                 kinds.add(CERTIFICATE)
         return Observation(found, existing, kinds - self._unreadable)
+
+    async def _read_certificates(self, now: float) -> Certificates | None:
+        client, known = self._client, self._certificates
+        if known is None or known.ending(now) or client.clock.monotonic() >= self._certificates_due:
+            self._certificates = await read_certificates(client, client.servers, timeout=_REPLICA_SECONDS)
+            self._certificates_due = client.clock.monotonic() + _CERTIFICATES_SECONDS
+        return self._certificates
 
     def _note_refusals(self, reader: Reader) -> None:
         refused = {kind_of(query.cls): error for query, error in reader.refusals.items()}

@@ -61,7 +61,7 @@ class HistorySettings:
     interval: float = 1.0
     #: The archive waits for this much, or until something is older than `batch_max_age`.
     batch_min_bytes: int = 1 << 20
-    batch_max_age: float = 60.0
+    batch_max_age: float = 300.0
 
 
 @dataclass(frozen=True, kw_only=True)

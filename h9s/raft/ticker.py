@@ -9,6 +9,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 
+from h9s.concurrency.periods import until_beat
 from h9s.raft.core import RaftCore
 from h9s.raft.environment import Environment
 
@@ -48,8 +49,12 @@ class Ticker:
     def start(self) -> None:
         """Tick at every deadline from now on."""
         now = self._core.monotonic()
+        longest = self._core.settings.idle_heartbeat_interval
+        if not self._core.is_leader:
+            # The other timers of this process wake it then anyway.
+            longest = until_beat(longest, now=now)
         # A timer may fire a little too early; then this sets it again.
-        wait = max(min(self._core.next_deadline() - now, self._core.settings.idle_heartbeat_interval), 0.001)
+        wait = max(min(self._core.next_deadline() - now, longest), 0.001)
         self._expected = now + wait
         if self._timer is not None:
             self._timer.cancel()

@@ -259,7 +259,7 @@ class VirtualAddresses:
         """Write Leases. Raises TimeoutExpiredError when the addresses of this machine expire."""
         started = self._clock.monotonic()
         # Renewals that reach the leader together cost it and all disks only one write.
-        pause = until_beat(_RENEW_SECONDS, wall=self._clock.wall())
+        pause = until_beat(_RENEW_SECONDS, now=self._clock.wall())
         limit = self._renewed_at + HOLD_SECONDS - started if self._held else HOLD_SECONDS
         response = await self._client.commit(operations, timeout=max(limit, 0.0))
         now = self._clock.monotonic()

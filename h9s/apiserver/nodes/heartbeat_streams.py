@@ -16,6 +16,7 @@ from h9s.apiserver.errors import not_found
 from h9s.apiserver.nodes.node_monitor import NodeMonitor
 from h9s.client.transport import REPORT_HEARTBEATS, Transport
 from h9s.clock import Clock
+from h9s.concurrency.periods import until_beat
 from h9s.concurrency.tasks import abandon
 from h9s.concurrency.time_limit import is_set_within, time_limit
 from h9s.errors import H9sError, TimeoutExpiredError, UnavailableError, UnsupportedError
@@ -95,7 +96,8 @@ class HeartbeatStreams:
         while True:
             self._changed.clear()
             await self._report()
-            if not await is_set_within(self._changed, self._grace_period / _REPORTS_PER_GRACE_PERIOD):
+            pause = until_beat(self._grace_period / _REPORTS_PER_GRACE_PERIOD, now=self._clock.wall())
+            if not await is_set_within(self._changed, pause):
                 continue
             await asyncio.sleep(_BATCH_SECONDS)
 

@@ -24,6 +24,7 @@ from h9s.apiserver.commit.object_metadata import NODE
 from h9s.apiserver.errors import not_found, require_leading
 from h9s.apiserver.nodes.node_health import NodeHealth, ProbeResult, ReadyCondition
 from h9s.clock import Clock, now_timestamp
+from h9s.concurrency.periods import until_beat
 from h9s.concurrency.time_limit import is_set_within
 from h9s.conventions import heartbeats
 from h9s.errors import ConflictError, H9sError, NotLeaderError
@@ -130,7 +131,7 @@ class NodeMonitor:
         try:
             while True:
                 await self.check()
-                await is_set_within(self._wake, self._interval)
+                await is_set_within(self._wake, until_beat(self._interval, now=self._clock.monotonic()))
                 self._wake.clear()
         finally:
             for probe in self._probes:

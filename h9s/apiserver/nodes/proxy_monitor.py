@@ -17,16 +17,17 @@ from h9s.apiserver.errors import not_leader, require_leading
 from h9s.apiserver.nodes.endpoint_withdrawals import EndpointWithdrawals
 from h9s.apiserver.nodes.other_proxies import OtherProxies
 from h9s.clock import Clock
+from h9s.concurrency.periods import until_beat
 from h9s.concurrency.time_limit import is_set_within
 from h9s.errors import CompactedError
 from h9s.store.protocol import Leadership, Store
 
-#: How long a proxy is active after its last report: several report intervals.
-SILENCE_SECONDS = 2.0
+#: How long a proxy is active after its last report. The next one may be 1.5 s late.
+SILENCE_SECONDS = 2.5
 
 _PREFIX = collection_prefix(kind_of(services_pb2.EndpointSlice))
 _READ_REVISIONS = 500
-_IDLE_SECONDS = 0.2
+_IDLE_SECONDS = 0.25
 
 
 class ProxyMonitor:
@@ -66,7 +67,7 @@ class ProxyMonitor:
         if self._waiting:
             return
         self._has_waiter.clear()
-        await is_set_within(self._has_waiter, _IDLE_SECONDS)
+        await is_set_within(self._has_waiter, until_beat(_IDLE_SECONDS, now=self._clock.monotonic()))
 
     def require_leader(self) -> None:
         """Raise NotLeaderError unless this replica is the leader."""

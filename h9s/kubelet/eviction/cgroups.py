@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import logging
 import mmap
+import os
 from pathlib import Path
 
 logger = logging.getLogger(__name__)
@@ -14,6 +15,7 @@ MOUNT = Path("/sys/fs/cgroup")
 PODS = "h9spods"
 #: How the cgroup of one pod begins.
 ONE_POD = "h9spod_"
+_LONGEST_FILE = 16 << 10
 
 
 class Cgroup:
@@ -107,9 +109,19 @@ def remove_pods_cgroup(mount: Path = MOUNT) -> None:
             logger.warning("the cgroup of pods stays until the machine restarts: %s", error)
 
 
+def read_small(file: Path) -> bytes:
+    """The content of a short file of the kernel, with a third of the system calls of `Path.read_bytes`. A
+    dozen of them are read every second. Raises OSError."""
+    descriptor = os.open(file, os.O_RDONLY)
+    try:
+        return os.read(descriptor, _LONGEST_FILE)
+    finally:
+        os.close(descriptor)
+
+
 def _read(file: Path) -> str:
     try:
-        return file.read_bytes().decode("ascii").strip()
+        return read_small(file).decode("ascii").strip()
     except OSError:
         return ""
 

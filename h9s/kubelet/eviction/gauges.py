@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from h9s.kubelet.eviction.cgroups import MOUNT, Cgroup, PodsCgroup
+from h9s.kubelet.eviction.cgroups import MOUNT, Cgroup, PodsCgroup, read_small
 from h9s.kubelet.eviction.decisions import Level, Reading
 from h9s.kubelet.eviction.policy import MI, EvictionPolicy, Signal
 from h9s.kubelet.runtime import RuntimeInfo
@@ -61,7 +61,7 @@ class Gauges:
 
     def _memory(self) -> Level:
         capacity = self._info.memory_bytes
-        available = int(self._meminfo.read_bytes().partition(b"MemAvailable:")[2].split(None, 1)[0]) * 1024
+        available = int(read_small(self._meminfo).partition(b"MemAvailable:")[2].split(None, 1)[0]) * 1024
         if (limit := self._machine.memory_limit()) is not None and limit < capacity:
             capacity, available = limit, min(available, limit - (self._machine.memory_used() or 0))
         if self._pods is not None:
@@ -70,9 +70,9 @@ class Gauges:
         return self._level(Signal.MEMORY, capacity, available)
 
     def _pids(self, memory_bytes: int) -> Level:
-        capacity = min(int(file.read_bytes()) for file in self._pid_limits)
+        capacity = min(int(read_small(file)) for file in self._pid_limits)
         # The fourth word is "running/all".
-        available = capacity - int(self._loadavg.read_bytes().split()[3].partition(b"/")[2])
+        available = capacity - int(read_small(self._loadavg).split()[3].partition(b"/")[2])
         if (limit := self._machine.pid_limit()) is not None:
             capacity, available = (
                 min(capacity, limit),

@@ -16,6 +16,7 @@ from h9s._pb import core_pb2, meta_pb2
 from h9s.api import pods
 from h9s.api.components import DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE
 from h9s.api.objects import controller_of
+from h9s.concurrency.periods import until_beat
 from h9s.concurrency.time_limit import is_set_within, time_limit
 from h9s.errors import H9sError
 from h9s.files.checkpoint import json_checkpoint
@@ -191,7 +192,7 @@ class EvictionManager:
                 event.set()
             seconds = decisions.pause(before, self.reading, self._clock.monotonic() - at)
             before, at = self.reading, self._clock.monotonic()
-            await asyncio.sleep(seconds)
+            await asyncio.sleep(until_beat(seconds, now=at))
 
     async def _until(self, condition: str, holds: Callable[[], object], seconds: float | None) -> None:
         with suppress(TimeoutError):

@@ -13,6 +13,7 @@ from typing import NoReturn
 
 from h9s._pb import meta_pb2
 from h9s.api.components import RUNTIME_READY, RUNTIME_UNAVAILABLE
+from h9s.concurrency.periods import sleep_until_next
 from h9s.concurrency.time_limit import time_limit
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.pods.pod_worker import PodWorker
@@ -73,7 +74,7 @@ class EngineWatch:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._ping(engine))
             while True:
-                await asyncio.sleep(1.0)
+                await sleep_until_next(1.0)
                 self._silence += 1
                 self._announce()
                 tending = {uid: task for uid, task in tending.items() if not task.done()}
@@ -97,7 +98,7 @@ class EngineWatch:
                 self.ping_problem = ""
                 if not self.list_problem:
                     self._silence = 0
-            await asyncio.sleep(_PING_SECONDS)
+            await sleep_until_next(_PING_SECONDS)
 
     def _announce(self) -> None:
         problem, context = self._problem, self._context

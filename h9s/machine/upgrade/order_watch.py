@@ -81,7 +81,7 @@ class OrderWatch:
 
     async def _watch(self) -> NoReturn:
         changes = self._client.watch(
-            config_pb2.ConfigMap, NAMESPACE, name=UPGRADE, after_revision=self._revision
+            config_pb2.ConfigMap, NAMESPACE, name=UPGRADE, after_revision=self._revision, rare_bookmarks=True
         )
         async with aclosing(changes):
             async for batch in changes:

@@ -66,6 +66,8 @@ class HistoryArchiver:
         self._is_running = False
         self._is_failing = False
         self._retry_at = 0.0
+        #: What the archive was last pruned and measured for.
+        self._pruned_for: tuple[object, ...] = ()
         #: What a newly opened archive has beyond this revision is archived again.
         self._cut_at: int | None = None
         self.archive = self._open()
@@ -148,7 +150,7 @@ class HistoryArchiver:
                 self._cut_at = None
             await self._archive_pending(archive)
             await self._release(self._settings.recent_max_bytes, up_to=archive.last_revision)
-            await self._run_off_loop(lambda: self._prune(archive))
+            await self._prune_if_due(archive)
             self._is_failing = False
         except ArchiveDamagedError as error:
             log.warning("the history archive is damaged: %s", error)
@@ -199,6 +201,15 @@ class HistoryArchiver:
                 return
             await asyncio.sleep(0)
 
+    async def _prune_if_due(self, archive: HistoryArchive) -> None:
+        """It reads much of the archive, and each new horizon costs a log entry. So time alone makes it due
+        only rarely."""
+        step = self._clock.monotonic() // (self._settings.max_age / _STEPS)
+        state = (archive, archive.last_revision, self._history.compact_revision, step)
+        if state != self._pruned_for:
+            await self._run_off_loop(partial(self._prune, archive))
+            self._pruned_for = state
+
     def _prune(self, archive: HistoryArchive) -> None:
         archive.prune(self._history.compact_revision)
         first = -1
@@ -210,8 +221,10 @@ class HistoryArchiver:
 
     def _measure(self, archive: HistoryArchive) -> None:
         self.archive_bytes = archive.size_bytes
+        # In steps: otherwise each compaction would find a later horizon, and cause the next one.
+        now, age = wall_ms(self._clock), int(self._settings.max_age * 1000)
         try:
-            found = archive.revision_at(wall_ms(self._clock) - int(self._settings.max_age * 1000))
+            found = archive.revision_at(now - now % max(age // _STEPS, 1) - age)
         except HistoryNotHeldError as error:
             raise ArchiveDamagedError(error.message) from error
         self._archived_horizon = found if found > archive.first_revision else 0

@@ -18,6 +18,7 @@ from h9s.concurrency.tasks import cancel_and_wait
 from h9s.config import ClientConfig
 from h9s.conventions.notifications import NAME, NAMESPACE
 from h9s.notifier.follower import Follower
+from h9s.notifier.observer import Observer
 from h9s.settings import table
 from tests.waiting import until
 
@@ -76,6 +77,32 @@ async def test_a_server_follows_the_setting_and_outlives_a_bad_one(config, run, 
     logged = caplog.text
     assert "write it again with" in logged
     assert "credential" not in logged + said
+
+
+async def test_a_server_lists_the_cluster_again_only_after_a_change_that_is_no_lease(config, monkeypatch):
+    async with Client(ClientConfig.load(config), clock=SystemClock(), rng=random.Random()) as client:
+        observer, listed, real = (
+            Observer(client, namespace="", warn=pytest.fail, on_server=True),
+            [],
+            client.list,
+        )
+
+        async def counted(cls, *arguments, **options):
+            listed.append(cls)
+            return await real(cls, *arguments, **options)
+
+        async def lists_nothing():
+            listed.clear()
+            await client.create(Lease(metadata=ObjectMeta(generate_name="lock-", namespace="default")))
+            await observer.observe()
+            return not listed
+
+        monkeypatch.setattr(client, "list", counted)
+        # The apiserver may still be creating its own objects.
+        await until(lists_nothing)
+        await client.create(BackupTarget(metadata=ObjectMeta(name="new"), spec=BackupTargetSpec(url="/b")))
+        for _ in range(2):
+            assert ("BackupTarget", "", "new") in (await observer.observe()).existing
 
 
 @pytest.mark.slow

@@ -3,6 +3,7 @@
 import asyncio
 import random
 from contextlib import asynccontextmanager
+from typing import Any, cast
 
 import pytest
 
@@ -42,7 +43,9 @@ class Leader(Cluster):
 
     def client(self):
         config = ClientConfig(("10.0.0.1:7400",), b"", b"", b"")
-        return Client(config, clock=self.clock, rng=random.Random(len(self.tasks)), transport=self)
+        return Client(
+            config, clock=self.clock, rng=random.Random(len(self.tasks)), transport=cast("Any", self)
+        )
 
     def start(self, work):
         self.tasks.append(asyncio.create_task(work))
@@ -54,7 +57,9 @@ class Leader(Cluster):
         return task
 
     def leases(self):
-        return [Lease.FromString(each.value) for each in self.store.view() if "/Lease/" in each.key]
+        return [
+            Lease.FromString(each.value) for each in self.store.view().scan("/coordination.k8s.io/Lease/")
+        ]
 
     def running(self):
         """As `howbectl cluster status` of every version judges it."""
@@ -177,13 +182,14 @@ async def test_renewals_that_share_a_revision_keep_their_own_rights_conflicts_an
             return request
 
         last = renewal(c, "last")
-        first, rival, forbidden, joined = await asyncio.gather(
+        answers: Any = await asyncio.gather(
             leader.send(renewal(a, "first"), caller=SCHEDULER),
             leader.send(renewal(a, "rival"), caller=SCHEDULER),
             leader.send(renewal(b, "n1"), caller=NODE_1),
             leader.send(last, caller=ADMIN),
             return_exceptions=True,
         )
+        first, rival, forbidden, joined = answers
         assert (type(rival), type(forbidden)) == (ConflictError, ForbiddenError)
         assert first.revision == joined.revision == leader.store.revision
         assert [each.spec.holder_identity for each in leader.leases()] == ["first", "", "last"]

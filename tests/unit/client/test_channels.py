@@ -4,7 +4,9 @@ from unittest.mock import Mock
 
 import grpc.aio
 
-from h9s.client.grpc_transport import open_channel
+from h9s.client.election import CONTROL_LOOP_TIMINGS as TIMINGS
+from h9s.client.grpc_transport import GrpcTransport, open_channel
+from h9s.client.transport import COMMIT_STREAM
 from h9s.config import ClientConfig
 
 
@@ -14,3 +16,15 @@ def test_a_channel_reconnects_soon_however_long_its_server_was_away(monkeypatch)
     open_channel("a:1", ClientConfig(servers=("a:1",), ca=b"ca", certificate=b"", key=b""))
     options = dict(secure_channel.call_args.kwargs["options"])
     assert options["grpc.initial_reconnect_backoff_ms"] <= options["grpc.max_reconnect_backoff_ms"] <= 500
+
+
+async def test_a_daemon_pings_less_than_a_user_but_leaves_a_lost_server_before_a_lease_expires(monkeypatch):
+    secure_channel, seconds = Mock(), {}
+    monkeypatch.setattr(grpc.aio, "secure_channel", secure_channel)
+    for name, generation in (("user", None), ("daemon", 0)):
+        GrpcTransport(ClientConfig(("a:1",), b"ca", b"", b"", generation=generation)).duplex(
+            "a:1", COMMIT_STREAM
+        )
+        options = dict(secure_channel.call_args.kwargs["options"])
+        seconds[name] = (options["grpc.keepalive_time_ms"] + options["grpc.keepalive_timeout_ms"]) / 1000
+    assert seconds["user"] < seconds["daemon"] < TIMINGS.renew_deadline - TIMINGS.renew_interval

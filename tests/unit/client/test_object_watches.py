@@ -29,7 +29,7 @@ class BreakingClient:
         return config_pb2.ConfigMap(metadata=metadata), 1
 
     async def watch(
-        self, cls: type[Any], namespace: str, *, name: str, after_revision: int
+        self, cls: type[Any], namespace: str, *, name: str, after_revision: int, rare_bookmarks: bool
     ) -> AsyncGenerator[WatchBatch[Any], None]:
         self.watches_began.append(asyncio.get_running_loop().time())
         yield WatchBatch(after_revision + 1, ())

@@ -289,6 +289,6 @@ def test_only_neighbours_in_one_entry_with_different_keys_share_a_revision(level
     assert [record.author for record in records] == authors
     revisions = [record.revision for record in records for _ in record.changes]
     assert [outcome.revision for outcome in outcomes] == revisions
-    assert [change.current.mod_revision for record in records for change in record.changes] == revisions
+    assert [change.revision for record in records for change in record.changes] == revisions
     machine.history.release(machine.revision)
     assert machine.history.size_bytes == 0

@@ -307,3 +307,23 @@ async def test_an_archive_is_bounded_even_if_the_leader_forgets_nothing():
     assert world.archiver.first_revision > world.machine.history.compact_revision == 0
     with pytest.raises(HistoryNotHeldError):
         world.archiver.history_view.view(1, ALL_KEYS)
+
+
+async def test_at_rest_the_archive_is_rarely_searched_and_the_horizon_rarely_moves(monkeypatch):
+    world, searches, horizons = World(max_age=6400.0, batch_min_bytes=1 << 20), [], set()
+    search = world.files.revision_at
+
+    def counted(time_ms):
+        searches.append(time_ms)
+        return search(time_ms)
+
+    monkeypatch.setattr(world.files, "revision_at", counted)
+    for _ in range(1480):
+        world.clock.now += 5
+        world.write(1)
+        await world.archiver.run()
+        horizons.add(horizon := world.archiver.horizon())
+        world.machine.history.compact(horizon)
+    assert 180 <= max(horizons) <= 200
+    assert len(horizons) <= 22
+    assert len(searches) < 150
