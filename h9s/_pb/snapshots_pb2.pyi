@@ -209,6 +209,7 @@ class ClaimRestoreSpec(_message.Message):
     MOVE_FIELD_NUMBER: _builtins.int
     STORAGE_CLASS_NAME_FIELD_NUMBER: _builtins.int
     BACKUP_RESTORE_UID_FIELD_NUMBER: _builtins.int
+    MODE_FIELD_NUMBER: _builtins.int
     snapshot_name: _builtins.str
     """The source: exactly one of these two, unless it is a move."""
     source_claim_name: _builtins.str
@@ -223,6 +224,10 @@ class ClaimRestoreSpec(_message.Message):
     storage_class_name: _builtins.str
     backup_restore_uid: _builtins.str
     """The source is a backup: the uid of the BackupRestore that has made this object and its status.backup."""
+    mode: _builtins.str
+    """FromSnapshot, FromClaim, FromBackup or Move. It must agree with the fields above, and defaults to what they say.
+    It is empty in objects that an earlier version has stored.
+    """
     def __init__(
         self,
         *,
@@ -234,10 +239,11 @@ class ClaimRestoreSpec(_message.Message):
         move: _builtins.bool = ...,
         storage_class_name: _builtins.str = ...,
         backup_restore_uid: _builtins.str = ...,
+        mode: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_restore_uid", b"backup_restore_uid", "claim_name", b"claim_name", "create_only", b"create_only", "move", b"move", "node_name", b"node_name", "snapshot_name", b"snapshot_name", "source_claim_name", b"source_claim_name", "storage_class_name", b"storage_class_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_restore_uid", b"backup_restore_uid", "claim_name", b"claim_name", "create_only", b"create_only", "mode", b"mode", "move", b"move", "node_name", b"node_name", "snapshot_name", b"snapshot_name", "source_claim_name", b"source_claim_name", "storage_class_name", b"storage_class_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,34 +1,71 @@
 """ClaimSnapshots and ClaimRestores: their phases, and what controllers, howbelets and howbectl agree on.
 
-A controller checks a new object and names the node that has to act. That node's howbelet does the work, and
-moves the phase on. Each of these writes fails if the object has changed.
-
-A restore passes these phases. Those in brackets are only for a new volume that is replicated.
-
-    into the local volume that the claim has   Unpacking, Replacing
-    into a new volume, also from a backup      (Preparing), Unpacking, Binding, (Stopping, Binding)
-    a move that copies the files               (Measuring), Preparing, Stopping, Reading, Unpacking, Binding
-    a move of a replicated volume's primary    Switching
+In each phase it is the turn of one program: a howbelet (`_NODE_TURNS`), or else the controller. Only that
+program moves the phase on, along `TRANSITIONS`, but the controller can fail an order at any time. Each of
+these writes fails if the object has changed. docs/architecture.md lists who writes which field.
 """
 
 from __future__ import annotations
 
 import copy
-from typing import TypeAlias, TypeVar
+from operator import attrgetter
+from typing import NamedTuple, TypeAlias, TypeVar
 
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api.revisions import REVISION_GAP
+from h9s.errors import RefusedError
 
 PENDING, FAILED = "", "Failed"
 TAKING, COPYING, READY = "Taking", "Copying", "Ready"
 UNPACKING, REPLACING, BINDING, SUCCEEDED = "Unpacking", "Replacing", "Binding", "Succeeded"
-SNAPSHOT_PHASES = (PENDING, TAKING, COPYING, READY, FAILED)
 MEASURING, PREPARING, STOPPING = "Measuring", "Preparing", "Stopping"
 READING, SWITCHING = "Reading", "Switching"
-RESTORE_PHASES = (
-    *(PENDING, MEASURING, PREPARING, STOPPING, READING, SWITCHING),
-    *(UNPACKING, REPLACING, BINDING, SUCCEEDED, FAILED),
-)
+FROM_SNAPSHOT, FROM_CLAIM, FROM_BACKUP, MOVE = "FromSnapshot", "FromClaim", "FromBackup", "Move"
+
+Transitions: TypeAlias = dict[str, tuple[str, ...]]
+_SNAPSHOT: Transitions = {PENDING: (TAKING,), TAKING: (READY, COPYING), COPYING: (READY,)}
+_INTO_NEW_VOLUME: Transitions = {
+    PENDING: (UNPACKING, PREPARING),  # Only a replicated volume has to be prepared.
+    PREPARING: (UNPACKING,),
+    UNPACKING: (BINDING,),
+    BINDING: (SUCCEEDED, STOPPING),  # Pods that would keep the old volume are stopped first.
+    STOPPING: (BINDING,),
+}
+#: A local volume that stays on its node has its content replaced instead.
+_INTO_ANY_VOLUME: Transitions = {**_INTO_NEW_VOLUME, UNPACKING: (BINDING, REPLACING), REPLACING: (SUCCEEDED,)}
+#: For each mode of a restore, the phases that can follow each phase, the usual one first. Failed always can.
+TRANSITIONS: dict[str, Transitions] = {
+    FROM_SNAPSHOT: _INTO_ANY_VOLUME,
+    FROM_CLAIM: _INTO_ANY_VOLUME,
+    FROM_BACKUP: _INTO_NEW_VOLUME,
+    MOVE: {
+        PENDING: (PREPARING, MEASURING, SWITCHING, SUCCEEDED),
+        MEASURING: (PREPARING,),  # A local volume that becomes replicated needs a size.
+        PREPARING: (STOPPING,),
+        STOPPING: (READING,),
+        READING: (UNPACKING,),
+        UNPACKING: (BINDING,),
+        BINDING: (SUCCEEDED,),
+        SWITCHING: (SUCCEEDED,),  # A replicated volume that keeps its class only changes its primary.
+    },
+}
+
+
+class _Turn(NamedTuple):
+    #: The field that names the node.
+    node: str
+    #: The fields of the status that it writes, besides the phase and the message.
+    results: tuple[str, ...] = ()
+
+
+_NODE_TURNS = {
+    TAKING: _Turn("status.node_name", ("size_bytes", "sha256", "frozen_milliseconds", "files")),
+    COPYING: _Turn("spec.node_name"),
+    MEASURING: _Turn("status.old_node_name", ("replicated_bytes",)),
+    STOPPING: _Turn("status.old_node_name"),
+    UNPACKING: _Turn("status.node_name", ("inode",)),
+    REPLACING: _Turn("status.node_name", ("inode",)),
+}
 
 #: On a Node whose howbelet takes and restores snapshots. Earlier versions do not.
 NODE_SUPPORT = "h9s.io/volume-snapshots"
@@ -41,6 +78,23 @@ UNBOUND_SINCE = "h9s.io/unbound-since"
 
 Order: TypeAlias = ClaimSnapshot | ClaimRestore
 S = TypeVar("S", ClaimSnapshot, ClaimRestore)
+_AnyOrder = TypeVar("_AnyOrder", bound=Order)
+
+
+def mode_of(restore: ClaimRestore) -> str:
+    """The only valid value of `spec.mode`. Use this instead of the field, which an apiserver of an earlier
+    version neither sets nor checks."""
+    spec = restore.spec
+    if spec.backup_restore_uid:
+        return FROM_BACKUP
+    if spec.move:
+        return MOVE
+    return FROM_CLAIM if spec.source_claim_name else FROM_SNAPSHOT
+
+
+def transitions_of(obj: Order) -> Transitions:
+    """The table that this snapshot or restore follows."""
+    return TRANSITIONS[mode_of(obj)] if isinstance(obj, ClaimRestore) else _SNAPSHOT
 
 
 def is_over(obj: Order) -> bool:
@@ -53,17 +107,25 @@ def is_under_way(obj: Order) -> bool:
     return not (obj.status.phase == PENDING or is_over(obj) or obj.metadata.HasField("deletion_timestamp"))
 
 
-def is_from_backup(obj: Order, revision: int) -> bool:
+def predates_cluster_restore(obj: Order, revision: int) -> bool:
     """Whether it is unfinished, and was last written before a backup of the cluster was restored. It may
     have been carried out long ago, and must not be again. `revision`: the cluster's."""
     return not is_over(obj) and revision - int(obj.metadata.resource_version or revision) >= REVISION_GAP
 
 
-def with_phase(obj: S, phase: str, message: str = "") -> S:
+def with_phase(obj: _AnyOrder, phase: str, message: str = "") -> _AnyOrder:
     """A copy in this phase."""
     changed = copy.deepcopy(obj)
     changed.status.phase, changed.status.message = phase, message
     return changed
+
+
+def advanced(obj: S, phase: str = "") -> S:
+    """A copy in this phase, or in the usual next one. Raises RefusedError if the table has no such step."""
+    following: tuple[str, ...] = transitions_of(obj).get(obj.status.phase, ())
+    if not following or phase not in ("", *following):
+        raise RefusedError(f"phase {obj.status.phase or 'Pending'} does not lead to {phase or 'another one'}")
+    return with_phase(obj, phase or following[0])
 
 
 def outlasts_nodes(restore: ClaimRestore) -> bool:
@@ -73,12 +135,15 @@ def outlasts_nodes(restore: ClaimRestore) -> bool:
 
 
 def acting_node(obj: Order) -> str:
-    """The node whose turn it is; "" if it is no node's."""
-    if obj.status.phase == COPYING:
-        return obj.spec.node_name
-    if isinstance(obj, ClaimRestore) and obj.status.phase in (MEASURING, STOPPING):
-        return obj.status.old_node_name
-    return obj.status.node_name if obj.status.phase in (TAKING, UNPACKING, REPLACING) else ""
+    """The node whose turn it is; "" if it is no node's, or if the order is being deleted."""
+    turn = _NODE_TURNS.get(obj.status.phase)
+    return attrgetter(turn.node)(obj) if turn and is_under_way(obj) else ""
+
+
+def node_fields(obj: Order) -> tuple[str, ...]:
+    """The fields of the status that the acting node may write in this phase."""
+    turn = _NODE_TURNS.get(obj.status.phase)
+    return ("phase", "message", *turn.results) if turn else ()
 
 
 def nodes_of(snapshot: ClaimSnapshot) -> list[str]:

@@ -31,7 +31,7 @@ from h9s._pb.meta_pb2 import OwnerReference
 from h9s._pb.network_pb2 import Allocation
 from h9s._pb.networking_pb2 import NetworkPolicy
 from h9s._pb.services_pb2 import Endpoints, Service
-from h9s._pb.snapshots_pb2 import ClaimRestore
+from h9s._pb.snapshots_pb2 import BackedUpClaim, ClaimRestore
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api import backups, host_folders, snapshots, storage
 from h9s.api.backups import GATE
@@ -48,6 +48,7 @@ from h9s.client.client import Client
 from h9s.client.images import name_images
 from h9s.client.updates import read_merge_write
 from h9s.concurrency.bounded import gather_bounded
+from h9s.concurrency.time_limit import time_limit
 from h9s.conventions.gateways import API_NAMESPACE, API_SERVICE
 from h9s.errors import (
     AdmissionError,
@@ -61,7 +62,7 @@ from h9s.errors import (
 
 logger = logging.getLogger(__name__)
 
-_NODES_SECONDS = 600.0
+_NODES_SECONDS, _REPORT_SECONDS = 600.0, 20.0
 _FIRST_POLL_SECONDS, _POLL_SECONDS = 0.02, 1.0
 #: A transaction has room for twice as much.
 _COMMIT_OBJECTS, _COMMIT_BYTES = 200, 700_000
@@ -229,7 +230,7 @@ class Restoration:
             for digest, images in plan.images.items():
                 await self._load(digest, images)
             await self._deliver([each for each in deliveries if not each.order])
-        await self._allow(orders, "may_stop", lambda order: order.status.backup.stopped)
+        await self._stop_pods(orders)
         # A sound volume must not give way to one on a lost node, unless others have done so already.
         for cause in () if is_begun else await self._on_lost_nodes(deliveries):
             raise RefusedError(cause)
@@ -237,12 +238,10 @@ class Restoration:
         await self._try_writes(plan, [])
         await self._note(has_changed=True)
         # Before the objects: a StatefulSet would make itself an empty claim.
-        await self._allow([each for each in orders if each.spec.create_only], "may_bind", snapshots.is_over)
+        await self._bind([each for each in orders if each.spec.create_only])
         for commit in _commits(plan.writes):
             await self._client.commit(commit)
-        await self._allow(
-            [each for each in orders if not each.spec.create_only], "may_bind", snapshots.is_over
-        )
+        await self._bind([each for each in orders if not each.spec.create_only])
         self._steps += [f"warning: {cause}" for cause in await self._on_lost_nodes(deliveries)]
 
     async def _on_lost_nodes(self, deliveries: Sequence[Delivery]) -> list[str]:
@@ -304,8 +303,8 @@ class Restoration:
         async def restore_claims(group: Sequence[Delivery]) -> None:
             await self._deliver([each for each in group if each.order])
             orders = [each.order for each in group if each.order]
-            await self._allow(orders, "may_stop", lambda order: order.status.backup.stopped)
-            await self._allow(orders, "may_bind", snapshots.is_over)
+            await self._stop_pods(orders)
+            await self._bind(orders)
 
         async def restore_on(node: str) -> None:
             for group in plan.groups:
@@ -403,6 +402,7 @@ class Restoration:
             elif news.bytes_done:
                 self._bytes_done[key] = min(news.bytes_done, part.size_bytes)
 
+        send = partial(download, self._target, self._backup, delivery.node, job, on_news)
         if order is not None:
             if not order.metadata.uid:
                 await self._client.commit([operations.create(order), operations.update_status(order)])
@@ -410,14 +410,25 @@ class Restoration:
                 order, lambda it: it.status.phase not in (snapshots.PENDING, snapshots.PREPARING)
             )
             job.restore_uid = order.metadata.uid
-        if order is None or order.status.phase == snapshots.UNPACKING:
-            await download(self._target, self._backup, delivery.node, job, on_news)
-        if order is not None:
-            await self._until(order, lambda it: it.status.phase != snapshots.UNPACKING)
+            await self._unpack(order, send)
         else:
+            await send()
             await self._note(has_changed=True)
             await read_merge_write(self._client, partial(self._ties_to_move, delivery), self._move_ties)
         self._bytes_done[key] = part.size_bytes
+
+    async def _unpack(self, order: ClaimRestore, send: Callable[[], Awaitable[None]]) -> None:
+        """A howbelet that dies before it has reported a download waits for another one when it is back."""
+        while order.status.phase == snapshots.UNPACKING:
+            try:
+                await send()
+            except RefusedError:
+                # The node takes no download if it was only late with the report of an earlier one.
+                if (await self._until(order, lambda _: True)).status.phase == snapshots.UNPACKING:
+                    raise
+            with suppress(TimeoutError):
+                async with time_limit(_REPORT_SECONDS):
+                    order = await self._until(order, lambda it: it.status.phase != snapshots.UNPACKING)
 
     async def _ties_to_move(self, delivery: Delivery) -> list[PersistentVolumeClaim]:
         """The claims of host folders, changed to name the node that has their files now."""
@@ -438,8 +449,14 @@ class Restoration:
         await download_anywhere(self._target, self._backup, BackupJobRequest.Download(part=part))
         await name_images(self._client, [image.spec for image in images])
 
+    async def _stop_pods(self, orders: Sequence[ClaimRestore]) -> None:
+        await self._allow(orders, BackedUpClaim(may_stop=True), lambda order: order.status.backup.stopped)
+
+    async def _bind(self, orders: Sequence[ClaimRestore]) -> None:
+        await self._allow(orders, BackedUpClaim(may_bind=True), snapshots.is_over)
+
     async def _allow(
-        self, orders: Sequence[ClaimRestore], step: str, is_done: Callable[[ClaimRestore], bool]
+        self, orders: Sequence[ClaimRestore], step: BackedUpClaim, is_done: Callable[[ClaimRestore], bool]
     ) -> None:
         """Let all of them take the step at one revision, and wait until they have."""
 
@@ -448,7 +465,7 @@ class Restoration:
 
         async def write(current: list[ClaimRestore]) -> None:
             for order in current:
-                setattr(order.status.backup, step, True)
+                order.status.backup.MergeFrom(step)
             await self._client.commit([operations.update_status(order) for order in current])
 
         if orders:
@@ -463,6 +480,7 @@ class Restoration:
             current, _ = await self._client.look_up(ClaimRestore, metadata.name, metadata.namespace)
             if (
                 current is None
+                or current.metadata.HasField("deletion_timestamp")
                 or current.status.phase == snapshots.FAILED
                 or not current.status.HasField("backup")
             ):

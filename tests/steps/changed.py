@@ -36,7 +36,7 @@ AREAS_OF: Mapping[str, str] = {
     "h9s/apiserver/commit": f"properties sim store api access formats controllers kubernetes {_SOAK}",
     "h9s/apiserver/data": "store api formats upgrade restore",
     "h9s/apiserver/nodes": "sim api controllers network machines power-cut",
-    "h9s/backups": "properties backups hosts restore volume-moves qemu",
+    "h9s/backups": "properties sim restore-faults backups hosts restore volume-moves qemu",
     "h9s/cel": "properties api fuzzing",
     "h9s/cli": "properties controllers local",
     "h9s/cli/commands": "controllers local compose backups long-waits volume-operations volume-moves",
@@ -52,7 +52,9 @@ AREAS_OF: Mapping[str, str] = {
     "h9s/controllers/endpoint_slice": "properties controllers network",
     "h9s/controllers/image_pins.py": "sim images",
     "h9s/controllers/replication": f"properties sim controllers soak-seeds {_VOLUMES}",
-    "h9s/controllers/storage": "properties controllers backups power-cut volume-operations volume-moves",
+    "h9s/controllers/storage": (
+        "properties sim controllers backups power-cut restore-faults volume-operations volume-moves"
+    ),
     "h9s/conventions": "properties sim controllers nodes compose backups power-cut",
     "h9s/conventions/volume_records.py": f"sim controllers soak-seeds {_VOLUMES}",
     "h9s/diagnosis": "properties sim controllers ingress web",
@@ -72,7 +74,7 @@ AREAS_OF: Mapping[str, str] = {
     "h9s/kubelet/network": "properties network machines firewalls guests",
     "h9s/kubelet/replication": f"sim soak-seeds {_VOLUMES}",
     "h9s/kubelet/stats": "nodes hosts guests",
-    "h9s/kubelet/volume_snapshots": "backups long-waits volume-moves",
+    "h9s/kubelet/volume_snapshots": "sim restore-faults backups long-waits volume-moves",
     "h9s/kubelet/volumes": "properties nodes compose backups qemu",
     "h9s/local": "local upgrade",
     "h9s/machine": f"local long-waits {_INSTALLED}",

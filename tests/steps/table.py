@@ -71,7 +71,14 @@ BASIC = (
     Step(
         "sim-sample",
         "a tenth of the simulated seeds, and whole clusters on a virtual clock",
-        (_spread("sim", without="sim/test_plans_come_true.py sim/test_image_pins.py", H9S_SIM_SEEDS="30"),),
+        (
+            _spread(
+                "sim",
+                without="sim/test_plans_come_true.py sim/test_image_pins.py"
+                " sim/restores/test_interruptions.py sim/restores/test_upgrades.py",
+                H9S_SIM_SEEDS="30",
+            ),
+        ),
     ),
     Step(
         "cluster",
@@ -311,6 +318,11 @@ SLOW_AREAS = (
         "a whole installation through a power cut and a reboot of each machine",
         (_volumes("five_stacks"),),
         (*_GUESTS, "registry"),
+    ),
+    Step(
+        "restore-faults",
+        "each simulated fault at each step of restores and moves",
+        (_spread("sim/restores/test_interruptions.py"),),
     ),
     Step("volume-many", "a dozen volumes at once", (_volumes("many"),), _GUESTS),
     Step("volume-chaos", "PostgreSQL under twenty faults in a row", (_volumes("random_faults"),), _GUESTS),

@@ -290,11 +290,12 @@ def simulate(
     servers: Sequence[str] = ("server",),
     seed: int = 0,
     settings: manager.Settings | None = None,
+    new_cluster: Callable[..., SimCluster] = SimCluster,
 ) -> T:
     """Run `story` on a new cluster whose nodes are ready. Raises AssertionError if an invariant breaks."""
 
     async def main() -> T:
-        cluster = SimCluster(
+        cluster = new_cluster(
             nodes, servers, seed=seed, folder=Path(folder), settings=settings or manager.Settings()
         )
         crashes = _Crashes(cluster.fail)

@@ -17,7 +17,7 @@ from h9s._pb.apps_pb2 import Deployment, StatefulSet
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.meta_pb2 import Condition
 from h9s._pb.policy_pb2 import PodDisruptionBudget
-from h9s._pb.volumes_pb2 import PersistentVolume
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.kinds import M
 from h9s.api.objects import decode, parse_key
 from h9s.conventions.rebalancing import MOVE
@@ -218,7 +218,12 @@ class Invariants:
         claims = {(pod.metadata.namespace, each.persistent_volume_claim.claim_name) for each in spec.volumes}
         for volume in self.objects(PersistentVolume):
             claim, home = volume.spec.claim_ref, volume.metadata.labels.get("kubernetes.io/hostname", name)
-            if (claim.namespace, claim.name) in claims and home != name:
+            terms = volume.spec.node_affinity.required.node_selector_terms
+            copies = [each for term in terms for field in term.match_fields for each in field.values]
+            # A claim that was moved has left its old volume, which may still exist.
+            stored = self._stored[PersistentVolumeClaim].get((claim.namespace, claim.name))
+            is_left = stored is not None and stored.spec.volume_name not in ("", volume.metadata.name)
+            if (claim.namespace, claim.name) in claims and name not in (home, *copies) and not is_left:
                 yield f"its volume is on {home}"
 
     def _workloads(self, namespace: str) -> list[Deployment | StatefulSet]:

@@ -70,7 +70,7 @@ async def run_howbelet(node: NodeSpec, client: Client, runtime: SimRuntime, fold
         address="127.0.0.1",
         port=1,
         worker=WorkerSettings(host_ip="127.0.0.1"),
-        local_path_directory=str(folder / "volumes"),
+        local_path_directory=str(folder / "local-path"),
         node_labels=node.labels,
         node_taints=node.taints,
         mounts=False,

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
-from h9s.api import rules
+from h9s.api import rules, snapshots
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
-from h9s.api.snapshots import RESTORE_PHASES, SNAPSHOT_PHASES
 
 
 @rules.spec
@@ -16,15 +15,22 @@ def snapshot_errors(snapshot: ClaimSnapshot) -> FieldErrors:
     return errors + check.subdomain("spec.nodeName", spec.node_name)
 
 
+@rules.defaults
+def restore_defaults(restore: ClaimRestore) -> None:
+    """A move keeps its flag, which is all that earlier versions read."""
+    restore.spec.move |= restore.spec.mode == snapshots.MOVE
+    restore.spec.mode = restore.spec.mode or snapshots.mode_of(restore)
+
+
 @rules.spec
 def restore_errors(restore: ClaimRestore) -> FieldErrors:
-    spec = restore.spec
+    spec, mode = restore.spec, snapshots.mode_of(restore)
     errors = check.reference("spec.claimName", spec.claim_name)
     errors += check.subdomain("spec.storageClassName", spec.storage_class_name)
-    if spec.backup_restore_uid:
+    if mode == snapshots.FROM_BACKUP:
         if spec.snapshot_name or spec.source_claim_name or spec.move:
             errors += check.error("spec.backupRestoreUid", "excludes any other source")
-    elif spec.move:
+    elif mode == snapshots.MOVE:
         if spec.snapshot_name or spec.source_claim_name or spec.create_only:
             errors += check.error("spec", "a move has none of snapshotName, sourceClaimName and createOnly")
         if not (spec.node_name or spec.storage_class_name):
@@ -33,6 +39,9 @@ def restore_errors(restore: ClaimRestore) -> FieldErrors:
         errors += check.error("spec.storageClassName", "is only for a move")
     elif bool(spec.snapshot_name) == bool(spec.source_claim_name):
         errors += check.error("spec", "must have exactly one of snapshotName and sourceClaimName")
+    errors += check.enum("spec.mode", spec.mode, ("", *snapshots.TRANSITIONS))
+    if not errors and spec.mode not in ("", mode):
+        errors += check.error("spec.mode", f"is {spec.mode}, but the other fields are those of {mode}")
     errors += check.subdomain("spec.snapshotName", spec.snapshot_name)
     errors += check.subdomain("spec.sourceClaimName", spec.source_claim_name)
     return errors + check.subdomain("spec.nodeName", spec.node_name)
@@ -40,11 +49,12 @@ def restore_errors(restore: ClaimRestore) -> FieldErrors:
 
 @rules.status
 def status_errors(obj: ClaimSnapshot | ClaimRestore) -> FieldErrors:
-    phases = SNAPSHOT_PHASES if isinstance(obj, ClaimSnapshot) else RESTORE_PHASES
+    done = snapshots.READY if isinstance(obj, ClaimSnapshot) else snapshots.SUCCEEDED
+    phases = (*snapshots.transitions_of(obj), done, snapshots.FAILED)
     return check.enum("status.phase", obj.status.phase, phases)
 
 
 @rules.update
 def update_errors(new: ClaimSnapshot | ClaimRestore, old: ClaimSnapshot | ClaimRestore) -> FieldErrors:
-    """The spec is immutable."""
-    return check.unchanged(new.spec, old.spec, "spec")
+    """The spec is immutable. A mode follows from the rest of it, and is added to an object that has none."""
+    return [each for each in check.unchanged(new.spec, old.spec, "spec") if each.path != "spec.mode"]

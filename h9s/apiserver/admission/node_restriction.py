@@ -49,11 +49,9 @@ def restrict_snapshot_reports(caller: Identity, new: ApiObject | None, old: ApiO
     rest tells other nodes which volume to write, and which archive to trust."""
     if not isinstance(new, snapshots.Order) or not isinstance(old, snapshots.Order):
         return
-    results = {"phase", "message", "inode"}
-    if old.status.phase == snapshots.TAKING:
-        results |= {"size_bytes", "sha256", "frozen_milliseconds", "files"}
-    if old.status.phase == snapshots.MEASURING:
-        results |= {"replicated_bytes"}
+    results, phase = snapshots.node_fields(old), old.status.phase
+    if new.status.phase not in (phase, snapshots.FAILED, *snapshots.transitions_of(old).get(phase, ())):
+        raise ForbiddenError(f"node {caller.name!r} may not go from phase {phase!r} to {new.status.phase!r}")
     for field in old.status.DESCRIPTOR.fields:
         if field.name not in results and getattr(new.status, field.name) != getattr(old.status, field.name):
             raise ForbiddenError(f"node {caller.name!r} may not change status.{field.json_name}")

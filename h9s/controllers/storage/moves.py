@@ -16,7 +16,7 @@ from h9s.api.objects import controller_of
 from h9s.client import operations
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
 from h9s.controllers.storage import adoptions, new_volumes
-from h9s.controllers.storage.new_volumes import RestoreState
+from h9s.controllers.storage.new_volumes import RestoreState, advance
 from h9s.errors import RefusedError
 from h9s.placement import filters, volume_matching
 from h9s.placement.node import observed_node
@@ -29,7 +29,7 @@ def start(state: RestoreState) -> Decision:
     around, spec = state.around, state.restore.spec
     current = around.volume_node(spec.claim_name)
     assert around.claim is not None
-    started = snapshots.with_phase(state.restore, snapshots.PREPARING)
+    started = copy.deepcopy(state.restore)
     status = started.status
     status.node_name, status.old_node_name = spec.node_name or current, current
     status.volume_name = status.old_volume_name = around.claim.spec.volume_name
@@ -40,8 +40,7 @@ def start(state: RestoreState) -> Decision:
         adoptions.require_adoptable(state.folder_claim, state.workloads)
         keeps_class = not spec.storage_class_name
     if keeps_class and status.node_name == current:
-        done = snapshots.with_phase(started, snapshots.SUCCEEDED, "it is there already: nothing was moved")
-        return Decision((operations.update_status(done),))
+        return advance(started, snapshots.SUCCEEDED, message="it is there already: nothing was moved")
     for name in (current, status.node_name):
         around.require_nodes(name)
         if replication.is_outdated(around.nodes[name]):
@@ -50,7 +49,7 @@ def start(state: RestoreState) -> Decision:
         return _start_switch(state, around.record)
     if not keeps_class:
         _require_built_in(state, spec.storage_class_name)
-    require_pods_can_follow(state, status.node_name)
+    _require_pods_can_follow(state, status.node_name)
     status.volume_name = snapshots.new_volume_name(started)
     status.replicated_bytes = new_volumes.size_for(state, 0)
     if not status.replicated_bytes:
@@ -58,8 +57,26 @@ def start(state: RestoreState) -> Decision:
         if not volume_matching.allows_node(new_volumes.new_class(state), status.node_name, labels):
             raise RefusedError(f"the class's allowedTopologies exclude node {status.node_name!r}")
     elif around.record is None:
-        status.phase = snapshots.MEASURING
-    return Decision((operations.update_status(started),))
+        return advance(started, snapshots.MEASURING)
+    return advance(started)
+
+
+def stop_pods(state: RestoreState, node: str) -> Decision:
+    """Close the old volume, now that the new one can be written on `node`."""
+    _require_pods_can_follow(state, node)
+    closing = new_volumes.close_old_volume(state, node_name=node)
+    if (claim := state.folder_claim) is None:
+        return closing
+    adoptions.require_adoptable(claim, state.workloads)
+    return Decision((*closing.operations, *adoptions.without_earlier_pods(claim, state.pods)))
+
+
+def bind(state: RestoreState, node: str) -> Decision:
+    """End the move, unless workloads that could not follow have appeared while the files were copied."""
+    if state.folder_claim is not None:
+        adoptions.require_adoptable(state.folder_claim, state.workloads)
+    _require_pods_can_follow(state, node)
+    return new_volumes.bind(state, node)
 
 
 def _require_built_in(state: RestoreState, name: str) -> None:
@@ -70,7 +87,7 @@ def _require_built_in(state: RestoreState, name: str) -> None:
         raise RefusedError(f"class {name!r} makes neither local nor replicated volumes")
 
 
-def require_pods_can_follow(state: RestoreState, node: str, claims: set[str] | None = None) -> None:
+def _require_pods_can_follow(state: RestoreState, node: str, claims: set[str] | None = None) -> None:
     """The pods of the claims that move, by default the restore's, are on the node or get successors there."""
     claims = claims or {state.restore.spec.claim_name}
     for pod in state.pods:
@@ -109,8 +126,7 @@ def _start_switch(state: RestoreState, record: ReplicatedVolume) -> Decision:
     asked = copy.deepcopy(record)
     asked.spec.node_name = restore.status.node_name
     asked.metadata.annotations[snapshots.SWITCHED_BY] = restore.metadata.uid
-    switching = snapshots.with_phase(restore, snapshots.SWITCHING)
-    return Decision((operations.update(asked), operations.update_status(switching)))
+    return Decision((operations.update(asked), *advance(restore, snapshots.SWITCHING).operations))
 
 
 def follow_switch(state: RestoreState) -> Decision:
@@ -122,7 +138,7 @@ def follow_switch(state: RestoreState) -> Decision:
     there = replication.copy_on(record, node)
     if record.spec.node_name or there is None or not there.report.mounted:
         return NOTHING_TO_DO
-    return Decision((operations.update_status(snapshots.with_phase(state.restore, snapshots.SUCCEEDED)),))
+    return advance(state.restore)
 
 
 def _require_switchable(state: RestoreState, group: list[ReplicatedVolume]) -> None:
@@ -131,7 +147,7 @@ def _require_switchable(state: RestoreState, group: list[ReplicatedVolume]) -> N
         raise RefusedError(f"node {node!r} is cordoned")
     for each in group:
         new_volumes.require_room(state, each, node)
-    require_pods_can_follow(state, node, {each.spec.claim_name for each in group})
+    _require_pods_can_follow(state, node, {each.spec.claim_name for each in group})
 
 
 def _group_of(state: RestoreState, record: ReplicatedVolume) -> list[ReplicatedVolume]:

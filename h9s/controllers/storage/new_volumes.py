@@ -5,10 +5,11 @@ from __future__ import annotations
 import copy
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Any
 
 from h9s._pb import api_pb2, core_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
+from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreStatus, ClaimSnapshot
 from h9s.api import conditions, host_folders, replication, snapshots, storage
 from h9s.api.kinds import ApiObject
 from h9s.client import operations
@@ -44,6 +45,11 @@ class RestoreState:
     workloads: Sequence[ApiObject] = ()
 
     @property
+    def mode(self) -> str:
+        """The restore's mode."""
+        return snapshots.mode_of(self.restore)
+
+    @property
     def folder_claim(self) -> volumes_pb2.PersistentVolumeClaim | None:
         """The restore's claim, if that stands for a folder of a machine."""
         claim = self.around.claim
@@ -55,12 +61,19 @@ class RestoreState:
         return self.records.get(snapshots.new_volume_name(self.restore))
 
 
+def advance(restore: ClaimRestore, phase: str = "", **status: Any) -> Decision:
+    """Go to this phase, or to the usual next one, and set these fields of the status."""
+    changed = snapshots.advanced(restore, phase)
+    changed.status.MergeFrom(ClaimRestoreStatus(**status))
+    return Decision((operations.update_status(changed),))
+
+
 def claim_to_bind(state: RestoreState) -> volumes_pb2.PersistentVolumeClaim:
     """The claim as it is with the new volume."""
     restore, snapshot, old = state.restore, state.snapshot, state.around.claim
     if old is not None:
         claim, moved = copy.deepcopy(old), restore.spec.storage_class_name or storage.moved_class(old)
-    elif restore.spec.backup_restore_uid:
+    elif state.mode == snapshots.FROM_BACKUP:
         claim, moved = copy.deepcopy(restore.status.backup.claim), restore.spec.storage_class_name
     else:
         assert snapshot is not None
@@ -166,22 +179,21 @@ def prepared_node(state: RestoreState) -> str:
     return own.node_name if own.report.mounted and not record.status.successor else ""
 
 
-def close_old_volume(state: RestoreState, restore: ClaimRestore) -> Decision:
+def close_old_volume(state: RestoreState, **status: Any) -> Decision:
     """Let no container start on the claim's volume, and have its node stop those that run."""
-    stopping = snapshots.with_phase(restore, snapshots.STOPPING)
-    stopping.status.old_node_name = state.around.volume_node(restore.spec.claim_name)
-    volume = copy.deepcopy(state.around.volume)
+    restore, volume = state.restore, copy.deepcopy(state.around.volume)
+    node = state.around.volume_node(restore.spec.claim_name)
     assert volume is not None
-    stopping.status.old_volume_name = volume.metadata.name
     volume.metadata.annotations[snapshots.CLOSED_BY] = restore.metadata.uid
-    return Decision((operations.update(volume), operations.update_status(stopping)))
+    status.update(old_node_name=node, old_volume_name=volume.metadata.name)
+    return Decision((operations.update(volume), *advance(restore, snapshots.STOPPING, **status).operations))
 
 
 def bind(state: RestoreState, node_name: str) -> Decision:
     """Create the volume, and the claim or its move. The volume that a claim leaves is reclaimed as any."""
     around, claim, node = state.around, claim_to_bind(state), state.around.nodes[node_name]
     name, old, left = claim.spec.volume_name, around.claim, around.volume
-    done = snapshots.with_phase(state.restore, snapshots.SUCCEEDED)
+    done = snapshots.advanced(state.restore, snapshots.SUCCEEDED)
     done.status.node_name = node_name
     further: list[api_pb2.Operation] = []
     if (record := copy.deepcopy(state.new_record)) is None:
@@ -191,7 +203,7 @@ def bind(state: RestoreState, node_name: str) -> Decision:
         volume = replicated.new_volume(name, claim, new_class(state), node)
         record.metadata.annotations.pop(snapshots.UNBOUND_SINCE, "")
         further.append(operations.update(record))
-        remark = _limit_size(claim, record) if done.spec.move and around.record is None else ""
+        remark = _limit_size(claim, record) if state.mode == snapshots.MOVE and around.record is None else ""
         done.status.message = "; ".join(filter(None, (record.status.message, remark)))
     if (tie := state.folder_claim) is not None:
         folder, home = host_folders.folder_of(tie), host_folders.node_of(tie)

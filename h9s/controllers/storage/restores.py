@@ -7,7 +7,7 @@ claim ever has a part of the content.
 from __future__ import annotations
 
 import copy
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import ClassVar
 
@@ -15,15 +15,16 @@ from h9s._pb import api_pb2, meta_pb2, volumes_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api import host_folders, pods, snapshots, storage
 from h9s.api.objects import is_controlled_by, new_controller_ref
+from h9s.api.snapshots import BINDING, FROM_BACKUP, FROM_CLAIM, FROM_SNAPSHOT, MOVE, PENDING, PREPARING
 from h9s.api.stacks import STACK_LABEL
 from h9s.client import operations
 from h9s.client.informer import Key
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch, watch_own
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
-from h9s.controllers.storage import adoptions, moves, new_volumes
+from h9s.controllers.storage import moves, new_volumes
 from h9s.controllers.storage.changes import LOST
-from h9s.controllers.storage.new_volumes import RestoreState
+from h9s.controllers.storage.new_volumes import RestoreState, advance
 from h9s.controllers.storage.snapshots import Surroundings, failure, unfinished
 from h9s.errors import RefusedError
 
@@ -39,12 +40,10 @@ def decide(state: RestoreState) -> Decision:
     try:
         state.around.require_current(restore)
         _require_no_rival(state)
-        if restore.status.phase != snapshots.PENDING:
-            decision = _follow(state)
-        elif restore.spec.backup_restore_uid:
-            decision = _start_from_backup(state)
-        else:
-            decision = moves.start(state) if restore.spec.move else _start(state)
+        if restore.status.phase != PENDING:
+            _require_still_possible(state)
+        step = STEPS[state.mode].get(restore.status.phase)
+        decision = step(state) if step else NOTHING_TO_DO
     except RefusedError as error:
         return failure(restore, error.message)
     return replace(decision, if_refused=lambda error: failure(restore, error.message))
@@ -54,11 +53,11 @@ def _require_no_rival(state: RestoreState) -> None:
     """Two restores into a local volume take turns on its node. Any others would undo each other's work."""
     restore = state.restore
     for rival in state.rivals:
-        is_exclusive = rival.spec.move or rival.status.replicated_bytes
-        has_backup = rival.spec.backup_restore_uid or restore.spec.backup_restore_uid
-        if restore.spec.move or ((is_exclusive or has_backup) and restore.status.phase == snapshots.PENDING):
+        modes = {state.mode, mode := snapshots.mode_of(rival)}
+        take_turns = modes <= {FROM_SNAPSHOT, FROM_CLAIM} and not rival.status.replicated_bytes
+        if state.mode == MOVE or (restore.status.phase == PENDING and not take_turns):
             raise RefusedError(
-                f"claim {restore.spec.claim_name!r} is being {'moved' if rival.spec.move else 'restored'}: "
+                f"claim {restore.spec.claim_name!r} is being {'moved' if mode == MOVE else 'restored'}: "
                 f"wait for that, or delete claimrestore/{rival.metadata.name}"
             )
 
@@ -88,35 +87,35 @@ def _start(state: RestoreState) -> Decision:
             f"the volume of claim {spec.claim_name!r} cannot be reached: {problem}. "
             f"To move the claim, name another node: --node {source}"
         )
-    started = snapshots.with_phase(restore, snapshots.UNPACKING)
-    status = started.status
-    status.node_name, status.snapshot_uid = node, snapshot.metadata.uid
-    status.volume_name = snapshots.new_volume_name(restore)
     taken = snapshot.status
     needed = taken.replicated_bytes or storage.room_for(taken.size_bytes, taken.files)
-    # A replicated volume is always a new one: the old one may have no room for both contents.
-    if size := new_volumes.size_for(state, needed):
-        status.phase, status.replicated_bytes = snapshots.PREPARING, size
-    if around.claim is not None:
-        status.claim_uid = around.claim.metadata.uid
-        if node == current and not size:
-            status.volume_name = around.claim.spec.volume_name
-    return Decision((operations.update_status(started),))
+    return _begin(state, node, needed, may_replace=node == current)
 
 
 def _start_from_backup(state: RestoreState) -> Decision:
     """Always into a new volume, so that the claim keeps its own until the whole BackupRestore can succeed."""
-    restore, around = state.restore, state.around
+    restore = state.restore
     if not restore.status.HasField("backup"):
         raise RefusedError("only a BackupRestore reads backups: see `howbectl backup restore --help`")
-    around.require_nodes(restore.spec.node_name)
-    started = snapshots.with_phase(restore, snapshots.UNPACKING)
-    status = started.status
-    status.node_name, status.volume_name = restore.spec.node_name, snapshots.new_volume_name(restore)
-    status.claim_uid = "" if around.claim is None else around.claim.metadata.uid
-    if size := new_volumes.size_for(state, status.backup.needed_bytes):
-        status.phase, status.replicated_bytes = snapshots.PREPARING, size
-    return Decision((operations.update_status(started),))
+    state.around.require_nodes(restore.spec.node_name)
+    return _begin(state, restore.spec.node_name, restore.status.backup.needed_bytes, may_replace=False)
+
+
+def _begin(state: RestoreState, node: str, needed_bytes: int, *, may_replace: bool) -> Decision:
+    """A replicated volume is always a new one, because the old one may have no room for both contents."""
+    restore, claim = state.restore, state.around.claim or volumes_pb2.PersistentVolumeClaim()
+    size = new_volumes.size_for(state, needed_bytes)
+    return advance(
+        restore,
+        PREPARING if size else snapshots.UNPACKING,
+        node_name=node,
+        volume_name=claim.spec.volume_name
+        if may_replace and not size
+        else snapshots.new_volume_name(restore),
+        claim_uid=claim.metadata.uid,
+        snapshot_uid=state.snapshot.metadata.uid if state.snapshot else "",
+        replicated_bytes=size,
+    )
 
 
 def _await_snapshot(restore: ClaimRestore, snapshot: ClaimSnapshot | None) -> Decision:
@@ -151,26 +150,22 @@ def _usable_source(snapshot: ClaimSnapshot, around: Surroundings) -> str:
     raise RefusedError(f"snapshot {snapshot.metadata.name!r} cannot be read: {'; '.join(problems.values())}")
 
 
-def _follow(state: RestoreState) -> Decision:
+def _require_still_possible(state: RestoreState) -> None:
     restore, snapshot, around = state.restore, state.snapshot, state.around
     status = restore.status
     if status.phase == snapshots.REPLACING:
         if problem := around.node_problem(status.node_name):
             raise RefusedError(f"{problem}: the volume has either all of its old content or all of the new")
-        return NOTHING_TO_DO
+        return
     if not snapshots.outlasts_nodes(restore) or status.node_name not in around.nodes:
         around.require_nodes(status.node_name)
     if status.snapshot_uid and (snapshot is None or snapshot.metadata.uid != status.snapshot_uid):
         raise RefusedError(f"snapshot {snapshots.snapshot_name_of(restore)!r} was deleted meanwhile")
     _require_same_claim(restore, around.claim)
-    if status.phase == snapshots.SWITCHING:
-        return moves.follow_switch(state)
-    if status.old_node_name:
+    if status.old_node_name and status.phase != snapshots.SWITCHING:
         _require_old_volume_untouched(state)
     if status.phase == snapshots.UNPACKING and snapshot is not None:
         _usable_source(snapshot, around)
-    steps = {snapshots.PREPARING: _prepare, snapshots.READING: _read, snapshots.BINDING: _bind}
-    return steps[status.phase](state) if status.phase in steps else NOTHING_TO_DO
 
 
 def _require_same_claim(restore: ClaimRestore, claim: volumes_pb2.PersistentVolumeClaim | None) -> None:
@@ -197,7 +192,7 @@ def _require_old_volume_untouched(state: RestoreState) -> None:
             raise RefusedError(f"the volume has gone to node {node!r} meanwhile")
     assert around.volume is not None
     is_closed = around.volume.metadata.annotations.get(snapshots.CLOSED_BY) == restore.metadata.uid
-    if not is_closed and restore.status.phase not in (snapshots.MEASURING, snapshots.PREPARING):
+    if not is_closed and restore.status.phase not in (snapshots.MEASURING, PREPARING):
         raise RefusedError("the volume was opened for pods meanwhile")
 
 
@@ -206,16 +201,7 @@ def _prepare(state: RestoreState) -> Decision:
         return new_volumes.create_record(state)
     if not (node := new_volumes.prepared_node(state)):
         return NOTHING_TO_DO
-    prepared = snapshots.with_phase(state.restore, snapshots.UNPACKING)
-    prepared.status.node_name = node
-    if not prepared.spec.move:
-        return Decision((operations.update_status(prepared),))
-    moves.require_pods_can_follow(state, node)
-    closing = new_volumes.close_old_volume(state, prepared)
-    if (claim := state.folder_claim) is None:
-        return closing
-    adoptions.require_adoptable(claim, state.workloads)
-    return Decision((*closing.operations, *adoptions.without_earlier_pods(claim, state.pods)))
+    return moves.stop_pods(state, node) if state.mode == MOVE else advance(state.restore, node_name=node)
 
 
 def _read(state: RestoreState) -> Decision:
@@ -223,34 +209,51 @@ def _read(state: RestoreState) -> Decision:
         return _await_snapshot(state.restore, state.snapshot)
     if not (node := new_volumes.prepared_node(state)):
         return NOTHING_TO_DO
-    unpacking = snapshots.with_phase(state.restore, snapshots.UNPACKING)
-    unpacking.status.node_name, unpacking.status.snapshot_uid = node, state.snapshot.metadata.uid
-    return Decision((operations.update_status(unpacking),))
+    return advance(state.restore, node_name=node, snapshot_uid=state.snapshot.metadata.uid)
 
 
 def _bind(state: RestoreState) -> Decision:
-    restore, around = state.restore, state.around
     if not (node := new_volumes.prepared_node(state)):
         return NOTHING_TO_DO
-    # Pods on the node of the new volume are not deleted, and would run on with the old one.
-    is_in_use = around.record is not None and not around.node_problem(around.record.status.primary)
-    backup = restore.status.backup if restore.spec.backup_restore_uid else None
-    if backup is not None and around.volume is not None:
-        if restore.spec.create_only:
-            raise RefusedError(f"claim {restore.spec.claim_name!r} has got a volume meanwhile")
-        is_in_use = not around.node_problem(around.volume_node(restore.spec.claim_name))
-    if backup is not None and not backup.may_stop:
+    if state.around.record is not None and _must_stop_pods(state, state.around.record.status.primary):
+        return new_volumes.close_old_volume(state)
+    return moves.bind(state, node) if state.mode == MOVE else new_volumes.bind(state, node)
+
+
+def _bind_together(state: RestoreState) -> Decision:
+    """The coordinator says when the claims of a BackupRestore may stop their pods, and when they may bind."""
+    restore, around, backup = state.restore, state.around, state.restore.status.backup
+    if around.volume is not None and restore.spec.create_only:
+        raise RefusedError(f"claim {restore.spec.claim_name!r} has got a volume meanwhile")
+    if not (node := new_volumes.prepared_node(state)) or not backup.may_stop:
         return NOTHING_TO_DO
-    if is_in_use and not restore.status.old_node_name:
-        return new_volumes.close_old_volume(state, restore)
-    if backup is not None and not backup.may_bind:
-        stopped = copy.deepcopy(restore)
-        stopped.status.backup.stopped = True
-        return NOTHING_TO_DO if backup.stopped else Decision((operations.update_status(stopped),))
-    if state.folder_claim is not None:
-        adoptions.require_adoptable(state.folder_claim, state.workloads)
-    moves.require_pods_can_follow(state, node)
-    return new_volumes.bind(state, node)
+    if around.volume is not None and _must_stop_pods(state, around.volume_node(restore.spec.claim_name)):
+        return new_volumes.close_old_volume(state)
+    if backup.may_bind:
+        return new_volumes.bind(state, node)
+    stopped = copy.deepcopy(restore)
+    stopped.status.backup.stopped = True
+    return NOTHING_TO_DO if backup.stopped else Decision((operations.update_status(stopped),))
+
+
+def _must_stop_pods(state: RestoreState, old_node: str) -> bool:
+    """Pods on the node of the new volume are not deleted, and would run on with the old one."""
+    return not (state.restore.status.old_node_name or state.around.node_problem(old_node))
+
+
+#: What the controller does in those phases of `snapshots.TRANSITIONS` in which it is no node's turn.
+STEPS: dict[str, dict[str, Callable[[RestoreState], Decision]]] = {
+    FROM_SNAPSHOT: {PENDING: _start, PREPARING: _prepare, BINDING: _bind},
+    FROM_CLAIM: {PENDING: _start, PREPARING: _prepare, BINDING: _bind},
+    FROM_BACKUP: {PENDING: _start_from_backup, PREPARING: _prepare, BINDING: _bind_together},
+    MOVE: {
+        PENDING: moves.start,
+        PREPARING: _prepare,
+        snapshots.READING: _read,
+        BINDING: _bind,
+        snapshots.SWITCHING: moves.follow_switch,
+    },
+}
 
 
 class RestoreController(Controller[Key]):
@@ -290,7 +293,7 @@ class RestoreController(Controller[Key]):
                 if each is not restore and snapshots.is_under_way(each)
             ],
         )
-        if restore.spec.move:
+        if state.mode == MOVE:
             claims = (each for each in cluster.claims.items() if each.metadata.namespace == namespace)
             volumes = {each.metadata.name: cluster.volumes.get("", each.spec.volume_name) for each in claims}
             owners = (
@@ -307,7 +310,7 @@ class RestoreController(Controller[Key]):
                 pods=list(filter(pods.is_active, cluster.pods_by_namespace.get(namespace))),
                 volumes={name: volume for name, volume in volumes.items() if volume is not None},
             )
-        if restore.spec.move and state.folder_claim is not None:
+        if state.mode == MOVE and state.folder_claim is not None:
             kinds = (cluster.deployments, cluster.stateful_sets, cluster.daemon_sets, cluster.cron_jobs)
             active = filter(pods.is_active, cluster.pods.items())
             tasks = (each for each in cluster.jobs.items() if STACK_LABEL in each.metadata.labels)

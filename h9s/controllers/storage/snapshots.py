@@ -45,7 +45,7 @@ class Surroundings:
 
     def require_current(self, obj: snapshots.Order) -> None:
         """Raises RefusedError if it has come back with a backup."""
-        if snapshots.is_from_backup(obj, self.revision):
+        if snapshots.predates_cluster_restore(obj, self.revision):
             raise RefusedError("it was unfinished when the cluster was restored, and is not done again")
 
     def node_problem(self, name: str) -> str:

@@ -9,11 +9,11 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Protocol
+from typing import Any, Protocol
 
 from h9s._pb import volumes_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
@@ -84,6 +84,14 @@ class Jobs:
         self.deliveries = Deliveries()
         self.pushes = Pushes(context.client, store, users, self.opened)
         self._node_name = context.settings.node_name
+        self._steps: dict[str, Callable[[Any, Path], Awaitable[Order]]] = {
+            snapshots.TAKING: self._take,
+            snapshots.COPYING: self._copy,
+            snapshots.MEASURING: self._measure,
+            snapshots.STOPPING: self._stop,
+            snapshots.UNPACKING: self._restore,
+            snapshots.REPLACING: self._restore,
+        }
 
     async def run(self, order: Order) -> None:
         """Do this node's part, and report how it went, however long the apiservers are unavailable."""
@@ -91,7 +99,9 @@ class Jobs:
         try:
             result = await self._in_work_directory(order)
         except (H9sError, OSError) as error:
-            result = _failed(order, f"node {self._node_name!r}: {_cause(error)}")
+            result = snapshots.with_phase(
+                order, snapshots.FAILED, f"node {self._node_name!r}: {_cause(error)}"
+            )
         what = f"{type(order).__name__} {order.metadata.namespace}/{order.metadata.name}"
         logger.info("%s: %s %s", what, result.status.phase, result.status.message)
         try:
@@ -102,14 +112,7 @@ class Jobs:
     async def _in_work_directory(self, order: Order) -> Order:
         work = await in_thread(self._store.new_work_directory, order.metadata.uid)
         try:
-            if isinstance(order, ClaimRestore):
-                if order.status.phase == snapshots.MEASURING:
-                    return await self._measure(order)
-                step = self._stop if order.status.phase == snapshots.STOPPING else self._restore
-                return await step(order, work)
-            if order.status.phase == snapshots.TAKING:
-                return await self._take(order, work)
-            return await self._copy(order, work)
+            return await self._steps[order.status.phase](order, work)
         finally:
             try:
                 await in_thread(remove_tree, work)
@@ -117,15 +120,17 @@ class Jobs:
                 logger.warning("%s will be removed later: %s", work, error)
 
     async def _report(self, result: Order, order: Order) -> None:
-        """Store the status of `result`. Raises RefusedError if the job of `order` is not wanted any more."""
+        """Store this node's fields of `result`; others may have written theirs meanwhile. Raises RefusedError
+        if the job of `order` is not wanted any more."""
         metadata = order.metadata
         while True:
             try:
                 current: Order = await self._client.get(type(order), metadata.name, metadata.namespace)
                 if job_of(current) != job_of(order) or snapshots.acting_node(current) != self._node_name:
                     raise RefusedError("it was ended meanwhile")
-                result.metadata.CopyFrom(current.metadata)
-                await self._client.update_status(result)
+                for field in snapshots.node_fields(order):
+                    setattr(current.status, field, getattr(result.status, field))
+                await self._client.update_status(current)
                 return
             except H9sError as error:
                 if not (isinstance(error, ConflictError | DiskFullError) or is_retriable(error)):
@@ -143,7 +148,7 @@ class Jobs:
         frozen_seconds = await self._pack(volume, archive, label)
         files = await archives.check_paths(archive)
         is_complete = snapshots.nodes_of(snapshot) == [self._node_name]
-        taken = snapshots.with_phase(snapshot, snapshots.READY if is_complete else snapshots.COPYING)
+        taken = snapshots.advanced(snapshot, snapshots.READY if is_complete else snapshots.COPYING)
         taken.status.frozen_milliseconds, taken.status.files = round(frozen_seconds * 1000), files
         taken.status.size_bytes, taken.status.sha256 = archive.stat().st_size, await archives.sha256(archive)
         await in_thread(self._store.keep, archive, snapshot.metadata.uid)
@@ -170,7 +175,7 @@ class Jobs:
     async def _copy(self, snapshot: ClaimSnapshot, work: Path) -> ClaimSnapshot:
         archive = await self._archive_from(snapshot.status.node_name, snapshot, work)
         await in_thread(self._store.keep, archive, snapshot.metadata.uid)
-        return snapshots.with_phase(snapshot, snapshots.READY)
+        return snapshots.advanced(snapshot)
 
     async def _archive_from(self, node_name: str, snapshot: ClaimSnapshot, work: Path) -> Path:
         """A file with the archive that this or another node has, checked against the snapshot."""
@@ -191,11 +196,11 @@ class Jobs:
         content = work / "content"
         if restore.status.replicated_bytes:
             await self._fill(restore, work)
-            return snapshots.with_phase(restore, snapshots.BINDING)
+            return snapshots.advanced(restore)
         if snapshots.makes_volume(restore):
             await self._make(content, restore, work)
             await in_thread(self._store.add_volume, content, restore.status.volume_name)
-            return snapshots.with_phase(restore, snapshots.BINDING)
+            return snapshots.advanced(restore)
         directory = await self._directory(await self._volume(restore, restore.status.volume_name))
         # Else an earlier howbelet has replaced the content, and pods may have written to it since.
         if _inode(directory) != restore.status.inode:
@@ -207,10 +212,10 @@ class Jobs:
             async with self._users.stopped(claim):
                 restore = await self._announce_replacement(restore, content)
                 await in_thread(self._store.exchange, content, directory)
-        return snapshots.with_phase(restore, snapshots.SUCCEEDED)
+        return snapshots.advanced(restore)
 
     async def _make(self, content: Path, restore: ClaimRestore, work: Path) -> None:
-        if restore.spec.backup_restore_uid:
+        if snapshots.mode_of(restore) == snapshots.FROM_BACKUP:
             await self.deliveries.receive(restore.metadata.uid, content)
         else:
             await archives.unpack(await self._intact_archive(restore, work), content)
@@ -218,7 +223,8 @@ class Jobs:
     async def _fill(self, restore: ClaimRestore, work: Path) -> None:
         """Fill a new replicated volume, in place of what an earlier attempt has left there."""
         name = snapshots.new_volume_name(restore)
-        archive = None if restore.spec.backup_restore_uid else await self._intact_archive(restore, work)
+        is_delivered = snapshots.mode_of(restore) == snapshots.FROM_BACKUP
+        archive = None if is_delivered else await self._intact_archive(restore, work)
         async with self._replicated.mounted(name, seconds=_MOUNT_SECONDS) as directory:
             if (await self._client.look_up(volumes_pb2.PersistentVolume, name))[0] is not None:
                 raise RefusedError(f"volume {name!r} is in use already")
@@ -234,12 +240,12 @@ class Jobs:
                     "the files do not fit into the volume: raise the claim's request"
                 ) from None
 
-    async def _measure(self, restore: ClaimRestore) -> ClaimRestore:
+    async def _measure(self, restore: ClaimRestore, _work: Path) -> ClaimRestore:
         """A local volume may hold any amount, whatever its claim requests."""
         self._users.require_restartable((restore.metadata.namespace, restore.spec.claim_name))
         async with self.opened(await self._volume(restore, restore.status.old_volume_name)) as directory:
             needed = replication.volume_bytes(storage.room_for(*await in_thread(archives.measure, directory)))
-        measured = snapshots.with_phase(restore, snapshots.PREPARING)
+        measured = snapshots.advanced(restore)
         measured.status.replicated_bytes = max(restore.status.replicated_bytes, needed)
         return measured
 
@@ -263,7 +269,7 @@ class Jobs:
         """Stop the pods of a closed volume. They stay stopped, because they have seen that it is closed."""
         uid, name = restore.metadata.uid, restore.status.old_volume_name
         claim = restore.metadata.namespace, restore.spec.claim_name
-        if restore.spec.move:
+        if snapshots.mode_of(restore) == snapshots.MOVE:
             await self._require_room_for_archive(restore, work)
         try:
             while True:
@@ -276,7 +282,7 @@ class Jobs:
         self._users.require_no_transfer(claim)
         async with self._users.stopped(claim):
             self._replicated.release_pods(name)
-        return snapshots.with_phase(restore, snapshots.READING if restore.spec.move else snapshots.BINDING)
+        return snapshots.advanced(restore)
 
     async def _intact_archive(self, restore: ClaimRestore, work: Path) -> Path:
         """The first intact archive: this node's own, or another's."""
@@ -339,12 +345,6 @@ class Jobs:
 
 def _inode(directory: Path) -> str:
     return str(directory.stat().st_ino)
-
-
-def _failed(order: Order, message: str) -> Order:
-    failed = type(order).FromString(order.SerializeToString())
-    failed.status.phase, failed.status.message = snapshots.FAILED, message
-    return failed
 
 
 def _cause(error: H9sError | OSError) -> str:

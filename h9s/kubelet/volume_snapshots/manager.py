@@ -140,4 +140,6 @@ class VolumeSnapshotManager:
 
 
 def _current(informer: Informer[snapshots.S]) -> list[snapshots.S]:
-    return [each for each in informer.items() if not snapshots.is_from_backup(each, informer.revision)]
+    return [
+        each for each in informer.items() if not snapshots.predates_cluster_restore(each, informer.revision)
+    ]

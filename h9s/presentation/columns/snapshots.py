@@ -17,11 +17,12 @@ def size_of(snapshot: ClaimSnapshot) -> str:
 
 def _source(restore: ClaimRestore) -> str:
     spec = restore.spec
-    if spec.backup_restore_uid:
-        return "backup"
-    if spec.move:
-        return f"claim/{spec.claim_name}"
-    return f"snapshot/{spec.snapshot_name}" if spec.snapshot_name else f"claim/{spec.source_claim_name}"
+    return {
+        snapshots.FROM_SNAPSHOT: f"snapshot/{spec.snapshot_name}",
+        snapshots.FROM_CLAIM: f"claim/{spec.source_claim_name}",
+        snapshots.FROM_BACKUP: "backup",
+        snapshots.MOVE: f"claim/{spec.claim_name}",
+    }[snapshots.mode_of(restore)]
 
 
 _CLAIM = Column("Claim", lambda found: found.spec.claim_name)
@@ -45,6 +46,7 @@ COLUMNS: dict[type[Any], tuple[Column, ...]] = {
         _STATUS,
         Column("Node", lambda restore: restore.status.node_name or NONE),
         AGE,
+        Column("Mode", snapshots.mode_of, wide=True),
         _MESSAGE,
     ),
 }

@@ -55,11 +55,20 @@ def test_a_failure_is_one_message_and_leaves_no_object(cluster: FakeCluster, how
 @pytest.mark.parametrize(
     ("line", "spec"),
     [
-        ("restore s", ClaimRestoreSpec(snapshot_name="s", claim_name="data")),
-        ("restore s b --node n3", ClaimRestoreSpec(snapshot_name="s", claim_name="b", node_name="n3")),
-        ("copy snapshot/s b", ClaimRestoreSpec(snapshot_name="s", claim_name="b", create_only=True)),
-        ("move pvc/b --node n3", ClaimRestoreSpec(move=True, claim_name="b", node_name="n3")),
-        ("copy s b", ClaimRestoreSpec(source_claim_name="s", claim_name="b", create_only=True)),
+        ("restore s", ClaimRestoreSpec(mode="FromSnapshot", snapshot_name="s", claim_name="data")),
+        (
+            "restore s b --node n3",
+            ClaimRestoreSpec(mode="FromSnapshot", snapshot_name="s", claim_name="b", node_name="n3"),
+        ),
+        (
+            "copy snapshot/s b",
+            ClaimRestoreSpec(mode="FromSnapshot", snapshot_name="s", claim_name="b", create_only=True),
+        ),
+        ("move pvc/b --node n3", ClaimRestoreSpec(mode="Move", move=True, claim_name="b", node_name="n3")),
+        (
+            "copy s b",
+            ClaimRestoreSpec(mode="FromClaim", source_claim_name="s", claim_name="b", create_only=True),
+        ),
     ],
 )
 def test_restores_and_copies(cluster: FakeCluster, howbectl: Howbectl, line: str, spec: ClaimRestoreSpec):

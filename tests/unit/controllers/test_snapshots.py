@@ -160,8 +160,10 @@ def test_what_was_unfinished_in_a_backup_is_not_done_again():
     snapshot.metadata.resource_version = state.restore.metadata.resource_version = "70"
     assert "is not done again" in why_failed(restores.decide(state))
     assert "is not done again" in why_failed(decide(snapshot, state.around))
-    assert not snapshots.is_from_backup(snapshots.with_phase(snapshot, snapshots.READY), REVISION_GAP + 70)
-    assert not snapshots.is_from_backup(snapshot, REVISION_GAP + 69)
+    assert not snapshots.predates_cluster_restore(
+        snapshots.with_phase(snapshot, snapshots.READY), REVISION_GAP + 70
+    )
+    assert not snapshots.predates_cluster_restore(snapshot, REVISION_GAP + 69)
     assert may_be_restored(earlier=900, now=REVISION_GAP + 70)
     assert may_be_restored(earlier=REVISION_GAP + 900, now=REVISION_GAP + 70)
     assert not may_be_restored(earlier=REVISION_GAP + 70, now=REVISION_GAP + 900)

@@ -129,6 +129,7 @@ fields:
   ClaimRestoreSpec:
     claimName: The claim that gets the content. It is created if it does not exist.
     createOnly: If true, the restore fails if the claim exists.
+    mode: FromSnapshot, FromClaim, FromBackup or Move. By default it follows from the other fields.
     move: If true, the claim keeps its content, and gets it on another node or in a volume of another class.
     nodeName: Where the claim's volume is to be. By default where it is, or on a node that has the snapshot.
     snapshotName: The ClaimSnapshot with the content.

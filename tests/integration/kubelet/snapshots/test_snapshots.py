@@ -343,6 +343,9 @@ async def test_a_node_cannot_redirect_a_restore(world: World, monkeypatch: pytes
     redirected.status.node_name = "n1"
     with pytest.raises(ForbiddenError, match=r"may not change status\.nodeName"):
         await world.n2.client.update_status(redirected)
+    skipped = snapshots.with_phase(await world.client.get(ClaimRestore, name, "default"), "Succeeded")
+    with pytest.raises(ForbiddenError, match="may not go from phase 'Unpacking' to 'Succeeded'"):
+        await world.n2.client.update_status(skipped)
 
 
 async def test_an_archive_that_a_restored_cluster_does_not_know_is_kept(world: World):
