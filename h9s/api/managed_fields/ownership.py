@@ -30,11 +30,18 @@ from h9s.api.managed_fields.managers import (
     Manager,
     owned_paths,
 )
-from h9s.api.managed_fields.paths import Document, Path, Values, applied_paths, is_within, with_parent_fields
+from h9s.api.managed_fields.paths import (
+    LIFECYCLE,
+    Document,
+    Path,
+    Values,
+    applied_paths,
+    is_within,
+    with_parent_fields,
+)
 from h9s.api.managed_fields.server_side_apply import Applier
 from h9s.api.managed_fields.updates import LAST_APPLIER
 from h9s.api.manifests.merge_rules import Shape
-from h9s.api.patch.undo import LIFECYCLE
 from h9s.errors import UsageError
 from h9s.syntax.names import LAST_APPLIED
 

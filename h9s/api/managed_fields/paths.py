@@ -18,6 +18,8 @@ Path: TypeAlias = tuple[str, ...]
 #: The value at each path. For a value with parts, it is its `Shape`.
 Values: TypeAlias = dict[Path, Any]
 
+#: What belongs to one existence of an object, and not to a version of its manifest.
+LIFECYCLE = (("f:status",), ("f:metadata", "f:finalizers"), ("f:metadata", "f:ownerReferences"))
 #: Structs that Kubernetes' objects have even when they are empty.
 _PERMANENT = frozenset({"f:jobTemplate", "f:metadata", "f:spec", "f:status", "f:template"})
 _MAX_DEPTH = 128

@@ -11,10 +11,8 @@ from h9s._pb.extensions_pb2 import CustomObject
 from h9s.api.kinds import ApiObject, Kind, M
 from h9s.api.managed_fields.documents import object_values
 from h9s.api.managed_fields.managers import Entry, read_managers, write_managers
-from h9s.api.managed_fields.paths import is_within
+from h9s.api.managed_fields.paths import LIFECYCLE, is_within
 
-#: What belongs to one existence of an object, and not to a version of its manifest.
-LIFECYCLE = (("f:status",), ("f:metadata", "f:finalizers"), ("f:metadata", "f:ownerReferences"))
 #: Metadata that the server sets, or that belongs to one existence of the object.
 _SERVER_FIELDS = (
     "uid",

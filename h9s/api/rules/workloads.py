@@ -11,8 +11,6 @@ from h9s.api.rules import check, set_missing
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.metadata import label_and_annotation_errors
 from h9s.api.rules.pod_defaults import claim_spec_defaults, pod_spec_defaults
-from h9s.api.rules.pods import pod_spec_errors
-from h9s.api.rules.storage import claim_spec_errors
 from h9s.syntax import int_or_string
 
 STRATEGIES = ("RollingUpdate", "Recreate")
@@ -145,6 +143,8 @@ def stateful_set_errors(stateful_set: apps_pb2.StatefulSet) -> FieldErrors:
     retention = spec.persistent_volume_claim_retention_policy
     for name, value in (("whenDeleted", retention.when_deleted), ("whenScaled", retention.when_scaled)):
         errors += check.enum(f"spec.persistentVolumeClaimRetentionPolicy.{name}", value, _RETENTION)
+    from h9s.api.rules.storage import claim_spec_errors
+
     claims = [claim.metadata.name for claim in spec.volume_claim_templates]
     errors += check.unique("spec.volumeClaimTemplates", "metadata.name", claims)
     for index, claim in enumerate(spec.volume_claim_templates):
@@ -265,6 +265,9 @@ def template_errors(
     template: core_pb2.PodTemplateSpec, path: str, *, claims: Collection[str] = ()
 ) -> FieldErrors:
     """Errors of a pod template."""
+    # Not at the top: `howbectl apply` needs only the defaults of this module.
+    from h9s.api.rules.pods import pod_spec_errors
+
     errors = label_and_annotation_errors(template.metadata, f"{path}.metadata")
     return errors + pod_spec_errors(template.spec, f"{path}.spec", claims=claims)
 

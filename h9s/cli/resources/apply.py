@@ -24,7 +24,6 @@ from h9s.api.managed_fields import ApplyConflictError
 from h9s.api.managed_fields.ownership import ApplyOptions, apply_document, was_applied
 from h9s.api.managed_fields.steps import Action, Step, step_towards
 from h9s.cli.errors import CommandError, print_warning
-from h9s.cli.plans import require_unchanged
 from h9s.cli.printers.objects import object_name
 from h9s.cli.resources.commits import commit_in_batches
 from h9s.cli.resources.manifests import Manifest
@@ -144,6 +143,8 @@ async def plan_apply(
     if prune is not None:
         steps += [Step(Action.PRUNE, message, before=message) for message in await prune(client)]
     if if_revision is not None:
+        from h9s.cli.plans import require_unchanged
+
         await require_unchanged(
             client, [each for each in steps if identity_of(each.message) not in written], if_revision
         )
