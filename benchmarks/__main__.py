@@ -19,7 +19,7 @@ from benchmarks.cli import CliSettings, run_cli
 from benchmarks.failover import FailoverSettings, run_failover
 from benchmarks.gateway import GatewaySettings, run_gateway
 from benchmarks.growth import GrowthSettings, run_growth
-from benchmarks.idle import IdleSettings, run_idle
+from benchmarks.idle import IdleSettings, beside, run_idle
 from benchmarks.machine import describe_machine
 from benchmarks.machines import MachinesSettings, run_machines
 from benchmarks.report import Report, Result, to_json, to_table
@@ -28,6 +28,7 @@ from benchmarks.scale_peer import SETUP as PEER_SETUP
 from benchmarks.services import ServicesSettings, run_services
 from benchmarks.startup import StartupSettings, run_startup
 from benchmarks.store import StoreSettings, run_store
+from benchmarks.versions import measure_version
 from benchmarks.volumes import PARTS, VolumesSettings, run_volumes
 from benchmarks.web import WebSettings, run_web
 from h9s.errors import UsageError
@@ -70,7 +71,7 @@ NAMES = (
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
 @click.argument("benchmark", type=click.Choice(NAMES))
 @click.option("--peer", is_flag=True, help="Also measure the systems that h9s is compared with.")
-@click.option("--beside", metavar="COMMIT", help="idle: also measure this version of h9s.")
+@click.option("--beside", "commit", metavar="COMMIT", help="Also measure this version of h9s.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object instead of a table.")
 @click.option(
     "--seconds",
@@ -135,7 +136,7 @@ NAMES = (
 def main(
     benchmark: str,
     peer: bool,
-    beside: str | None,
+    commit: str | None,
     as_json: bool,
     seconds: float | None,
     rounds: int | None,
@@ -171,7 +172,7 @@ def main(
     try:
         requested: dict[str, Any] = {
             "objects": tuple(sorted(objects)) or None,
-            "beside": beside,
+            "beside": commit,
             "seconds": seconds,
             "rounds": rounds,
             "replicas": replicas or None,
@@ -185,6 +186,10 @@ def main(
             "soak_minutes": soak,
         }
         machine = describe_machine(folder) | (describe_storage(folder) if benchmark == "backup" else {})
+        # `idle` installs the other version in its own laboratory.
+        theirs = (
+            measure_version(commit, [benchmark, *_load_options()]) if commit and benchmark != "idle" else []
+        )
         settings, measurement = _choose(benchmark, folder, peer=peer, requested=requested)
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             results = runner.run(measurement)
@@ -197,8 +202,21 @@ def main(
     shutil.rmtree(folder)
     # These measure their peer whenever that is there.
     peer |= benchmark in ("gateway", "backup") and any(result.peer is not None for result in results)
+    if commit:
+        results = [*results, *beside(commit, results, theirs)]
     report = Report(benchmark, machine, asdict(settings) | {"peer": peer}, results)
     click.echo(to_json(report) if as_json else to_table(report))
+
+
+def _load_options() -> list[str]:
+    """Return the given options that say what to measure, as arguments for another version."""
+    context, arguments = click.get_current_context(), []
+    for option in main.params:
+        if option.name not in ("benchmark", "commit", "peer", "as_json") and (
+            given := context.params[str(option.name)]
+        ):
+            arguments += [f"{option.opts[0]}={each}" for each in (given if option.multiple else [given])]
+    return arguments
 
 
 def _choose(

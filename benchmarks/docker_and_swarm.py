@@ -37,6 +37,8 @@ class Timings:
     start: float
     update: float | None
     delete: float
+    #: For one replica of h9s: `start` with a client that is already connected, as Swarm's is.
+    start_over_api: float | None = None
 
 
 def plain_docker(image: str, count: int, *, at_a_time: int) -> Timings:

@@ -272,6 +272,7 @@ def beside(peer: str, ours: Sequence[Result], theirs: Sequence[Result]) -> list[
             ratio(values[one.name], one.value),
         )
         for one in theirs
+        if one.name in values
     ]
 
 

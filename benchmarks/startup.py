@@ -33,6 +33,7 @@ from cluster.lab.lifecycle import (
     remove_laboratory,
 )
 from h9s._pb import apps_pb2, core_pb2
+from h9s.api.manifests.codec import from_dict
 from h9s.api.pods import is_ready
 from h9s.client.client import Client
 from h9s.client.informer import Informer
@@ -118,6 +119,9 @@ async def _measure(folder: Path, settings: StartupSettings, *, peer: bool) -> li
                 swarmed.append(await asyncio.to_thread(swarm, IMAGE, count))
         docker_alone, in_swarm = (_median(rounds) if rounds else None for rounds in (plain, swarmed))
         results += _results(count, _median(ours), docker_alone, in_swarm)
+        if over_api := [each.start_over_api for each in ours if each.start_over_api]:
+            name, base = "1 replica: API request to Ready", in_swarm.start if in_swarm else None
+            results.append(at_most_times(name, median(over_api), "s", 1, base, "Swarm"))
     return results
 
 
@@ -178,7 +182,15 @@ async def _h9s(folder: Path, count: int, settings: StartupSettings) -> Timings:
         await _delete(client)
         start = await _apply(running.cluster, client, first, "first", count)
         update = await _apply(running.cluster, client, second, "second", count)
-        return Timings(start, update, await _delete(client))
+        delete = await _delete(client)
+        return Timings(start, update, delete, await _create_one(client) if count == 1 else None)
+
+
+async def _create_one(client: Client) -> float:
+    begin = _CLOCK.monotonic()
+    await client.create(from_dict(_deployment(1, "api")))
+    await _await_ready(client, "api", 1)
+    return _CLOCK.monotonic() - begin
 
 
 def _write(folder: Path, count: int, version: str) -> Path:
@@ -200,7 +212,7 @@ def _deployment(replicas: int, version: str) -> dict[str, object]:
     return {
         "apiVersion": "apps/v1",
         "kind": "Deployment",
-        "metadata": {"name": _NAME},
+        "metadata": {"name": _NAME, "namespace": "default"},
         "spec": {
             "replicas": replicas,
             "selector": {"matchLabels": {"app": _NAME}},
@@ -227,7 +239,11 @@ async def _apply(cluster: LocalCluster, client: Client, manifest: Path, version:
     output, _ = await apply.communicate()
     if apply.returncode != 0:
         raise UnavailableError(f"howbectl apply failed: {output.decode()}")
+    await _await_ready(client, version, count)
+    return _CLOCK.monotonic() - begin
 
+
+async def _await_ready(client: Client, version: str, count: int) -> None:
     # Watch instead of polling, which would use processor time of what is measured.
     changed = asyncio.Event()
     pods = Informer(client, core_pb2.Pod, namespace="default", label_selector=f"app={_NAME}")
@@ -249,7 +265,6 @@ async def _apply(cluster: LocalCluster, client: Client, manifest: Path, version:
     finally:
         watching.cancel()
         await asyncio.wait([watching])
-    return _CLOCK.monotonic() - begin
 
 
 async def _delete(client: Client) -> float:

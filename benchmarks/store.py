@@ -29,12 +29,12 @@ from h9s.client.grpc_transport import open_channel
 from h9s.clock import system_random
 from h9s.concurrency.waiting import wait_until
 from h9s.config import ClientConfig
+from h9s.errors import UnavailableError
 from h9s.local.layout import HOST, REPLICA_IDS, Layout
 from h9s.local.manager import LocalCluster
 from h9s.local.ports import find_base_port
 from h9s.local.temporary import leader_id, temporary_control_plane
 from h9s.programs.processes import start_detached, tail
-from h9s.programs.runner import ProcessError
 
 _H9S, _ECHO, _ETCD = "h9s", "echo", "etcd"
 _RATE = "writes/s"
@@ -247,7 +247,7 @@ async def echo_server(folder: Path, layout: Layout) -> AsyncIterator[str]:
 
     def check_alive() -> None:
         if not process.is_alive():
-            raise ProcessError(f"the echo service has died:{os.linesep}{tail(log)}")
+            raise UnavailableError(f"the echo service has died:{os.linesep}{tail(log)}")
 
     try:
         await wait_until(missing, what="the echo service", timeout=15.0, watch=check_alive)
