@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import random
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -95,6 +96,8 @@ async def _serve(settings: Settings, pki: Pki, secret_keys: Sequence[SecretKey],
     if settings.metrics_address:
         serve_metrics(settings.metrics_address, ready=health.check)
     clock, rng = SystemClock(), system_random()
+    # A follower draws an election timeout for each message, which is not worth a system call.
+    raft_rng = random.Random(rng.getrandbits(256))
     journal, incarnation = open_journal(settings, incarnation, clock=clock, rng=rng)
     connections = _connections(settings, loop, incarnation)
     await connections.open()
@@ -126,7 +129,7 @@ async def _serve(settings: Settings, pki: Pki, secret_keys: Sequence[SecretKey],
                         monotonic=clock.monotonic,
                     ),
                 ),
-                Environment(loop=loop, clock=clock, rng=rng, connections=connections, on_fatal=on_fatal),
+                Environment(loop=loop, clock=clock, rng=raft_rng, connections=connections, on_fatal=on_fatal),
                 on_removed=partial(data_dir.mark_removed, settings.data_dir),
                 raft=_raft_settings(settings),
                 settings=StoreSettings(history=settings.history),

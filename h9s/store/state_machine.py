@@ -68,7 +68,7 @@ class StateMachine:
 
         Raises CompactedError, FutureRevisionError. For older ones see `store.history_view`.
         """
-        if revision in (0, self.revision):
+        if not revision or revision == self.revision:
             return KeyspaceView(self._groups, revision=self.revision, orders=self._orders)
         if revision < 0:
             raise CompactedError(f"there is no revision {revision}")

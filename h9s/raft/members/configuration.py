@@ -77,7 +77,10 @@ class Configuration:
 
     def get(self, replica_id: str) -> Member | None:
         """The member with that id."""
-        return next((member for member in self.members if member.id == replica_id), None)
+        for member in self.members:
+            if member.id == replica_id:
+                return member
+        return None
 
     @property
     def voters(self) -> tuple[str, ...]:
