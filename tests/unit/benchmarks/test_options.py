@@ -20,3 +20,9 @@ async def test_an_impossible_backup_is_refused_before_any_is_measured(tmp_path: 
     with pytest.raises(H9sError, match=message):
         await run_backup(tmp_path, BackupSettings(("1MB", case)))
     assert list(tmp_path.iterdir()) == []
+
+
+def test_an_unknown_version_is_refused_before_anything_is_measured(tmp_path: Path):
+    with pytest.raises(UsageError, match="no commit nowhere"):
+        main.main(["store", "--beside=nowhere", f"--data-dir={tmp_path}"], standalone_mode=False)
+    assert list(tmp_path.iterdir()) == []

@@ -252,6 +252,12 @@ def test_loading_a_command_does_not_load(needless: str, but_for: set[str]) -> No
     assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
 
 
+def test_applying_a_workload_loads_neither_validation_nor_plans() -> None:
+    program = "import sys, h9s.cli.commands.apply, h9s.api.rules.workloads; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert not {"h9s.api.rules.pods", "h9s.cli.plans", "jsonpatch"}.intersection(loaded)
+
+
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
 def test_the_completion_script_is_for_this_program(howbectl: Howbectl, shell: str) -> None:
     assert "_HOWBECTL_COMPLETE" in howbectl(f"completion {shell}").stdout
