@@ -134,3 +134,14 @@ def test_what_a_user_may_not_list_counts_but_has_no_name(howbectl, run):
     assert "far: " in howbectl("plan -f f.yaml").stdout
     counted = howbectl(f"{as_nora} plan -f f.yaml").stdout
     assert ("0/1 nodes are available" in counted, "far" in counted) == (True, False)
+
+
+def test_a_stuck_object_is_named_only_to_who_may_list_it(howbectl, run):
+    as_sam = make_user(run, "sam", "--clusterrole=edit")
+    save(workload("unlucky", pod="serviceAccountName: missing"))
+    run("apply -f f.yaml")
+    save(workload("own", namespace="sam"))
+    assert "In this plan, replicaset/unlucky-" in howbectl("plan -f f.yaml").stderr
+    hidden = howbectl(f"{as_sam} plan -f f.yaml -o json").stdout
+    assert ('"stuck": []' in hidden, "unlucky" in hidden) == (True, False)
+    run("delete deployment unlucky")
