@@ -9,11 +9,11 @@ import hashlib
 import re
 from collections.abc import Mapping, Sequence
 
-from h9s.ingress.annotations import VARIABLE, BackendOptions, Cookie
+from h9s.conventions.routing.annotations import VARIABLE, BackendOptions, Cookie
+from h9s.conventions.routing.path_patterns import MATCH_LIMIT, pattern_of
+from h9s.conventions.routing.rules import Match
 from h9s.ingress.htpasswd import PasswordSource, Users
 from h9s.ingress.lua_data import source_name
-from h9s.ingress.path_patterns import MATCH_LIMIT, pattern_of
-from h9s.ingress.rules import Match
 
 #: HAProxy accepts 64 words in a line.
 _RANGES_PER_LINE = 50

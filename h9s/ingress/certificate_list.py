@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
+from h9s.conventions.routing.rules import Key, Rules
 from h9s.ingress.certificates import names_of
-from h9s.ingress.rules import Key, Rules
 
 #: HAProxy rejects a configuration with a line that is too long.
 _HOSTS_PER_LINE = 50

@@ -16,9 +16,9 @@ from cryptography import x509
 
 from h9s._pb import config_pb2
 from h9s.client.object_watches import ObjectReader
+from h9s.conventions.routing.rules import Key
 from h9s.errors import H9sError, InvalidError
 from h9s.ingress import metrics
-from h9s.ingress.rules import Key
 from h9s.pki import UNREADABLE, is_pair
 
 CERTIFICATE, KEY = "tls.crt", "tls.key"

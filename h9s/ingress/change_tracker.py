@@ -15,7 +15,7 @@ from h9s.api.services import service_keys
 from h9s.client import Client
 from h9s.client.informer import Index
 from h9s.client.shared_informers import SharedInformers
-from h9s.ingress.rules import Key
+from h9s.conventions.routing.rules import Key
 
 _CLASSES = (
     networking_pb2.Ingress,

@@ -17,6 +17,7 @@ from h9s.client.object_watches import ObjectWatches
 from h9s.concurrency.time_limit import is_set_within
 from h9s.conventions.acme import opt_out_of
 from h9s.conventions.ingress_classes import announced_classes, why_unserved
+from h9s.conventions.routing.rules import VERIFIED, Problem, Rules, Target, rules_of
 from h9s.ingress import metrics
 from h9s.ingress.acme.challenges import ChallengeResponder
 from h9s.ingress.backends import Address, Backend, ServerSlots, backend_of, slot_commands
@@ -26,7 +27,6 @@ from h9s.ingress.haproxy import HaproxyError
 from h9s.ingress.haproxy_config import Contents, ListenOptions, backend_name, render
 from h9s.ingress.htpasswd import PasswordReader, PasswordSource
 from h9s.ingress.outside_hosts import LookUp, OutsideHosts, look_up, trusted_authorities
-from h9s.ingress.rules import VERIFIED, Problem, Rules, Target, rules_of
 
 logger = logging.getLogger(__name__)
 

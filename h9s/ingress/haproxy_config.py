@@ -13,9 +13,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib.resources import files
 
+from h9s.conventions.routing.annotations import BackendOptions
+from h9s.conventions.routing.rules import VERIFIED, Key, Match, Rules, Target
 from h9s.ingress import access_log, forwarding
 from h9s.ingress.annotation_config import annotation_lines, answer, route_id, with_lua
-from h9s.ingress.annotations import BackendOptions
 from h9s.ingress.backends import Backend, ServerSlots, server_name
 from h9s.ingress.certificate_list import (
     certificate_file,
@@ -27,7 +28,6 @@ from h9s.ingress.certificate_list import (
 from h9s.ingress.htpasswd import PasswordSource, Users
 from h9s.ingress.lua_data import ANY_HOST, render_data, scripted_hosts
 from h9s.ingress.password_server import DIRECTORY_VARIABLE
-from h9s.ingress.rules import VERIFIED, Key, Match, Rules, Target
 from h9s.ingress.settings import DEFAULT_HEADER_BYTES, MAX_ANNOTATED_HEADER_BYTES
 
 MAIN = "haproxy.cfg"

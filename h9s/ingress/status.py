@@ -16,10 +16,10 @@ from h9s._pb import core_pb2, networking_pb2
 from h9s.api import conditions
 from h9s.api.components import INGRESS_CONTROLLER_READY, READY
 from h9s.client import Client
+from h9s.conventions.routing.rules import Key
 from h9s.errors import ConflictError, H9sError, NotFoundError
 from h9s.ingress.change_tracker import ChangeTracker
 from h9s.ingress.controller import Controller
-from h9s.ingress.rules import Key
 
 logger = logging.getLogger(__name__)
 

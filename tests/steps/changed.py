@@ -56,6 +56,7 @@ AREAS_OF: Mapping[str, str] = {
         "properties sim controllers backups power-cut restore-faults volume-operations volume-moves"
     ),
     "h9s/conventions": "properties sim controllers nodes compose backups power-cut",
+    "h9s/conventions/routing": "properties ingress network compose",
     "h9s/conventions/volume_records.py": f"sim controllers soak-seeds {_VOLUMES}",
     "h9s/diagnosis": "properties sim controllers ingress web",
     "h9s/errors.py": "store api controllers",

@@ -13,7 +13,7 @@ _INGRESS_HEAD = """\
 These annotations of ingress-nginx act. Each begins with `nginx.ingress.kubernetes.io/`. The events of an
 Ingress name bad values, and annotations without effect.
 """
-#: Names and their effect. A test compares the names with those that `h9s.ingress.annotations` reads.
+#: Names and their effect. A test compares the names with those that the routing rules read.
 INGRESS = {
     "ssl-redirect": """`"false"`: never redirect to HTTPS, which otherwise happens once the host has a
         certificate.""",

@@ -22,6 +22,7 @@ from h9s.client.object_watches import ObjectWatches
 from h9s.concurrency.time_limit import is_set_within
 from h9s.conventions.acme import ACME_LABEL, DNS_SECRET, NAMESPACE, ORDER_LEASE
 from h9s.conventions.acme_dns import DnsSettings, settings_in
+from h9s.conventions.routing.rules import Key, Problem, served_ingresses
 from h9s.errors import ForbiddenError, H9sError
 from h9s.ingress.acme.authority import Connect
 from h9s.ingress.acme.dns01.prover import Prover, removal_time
@@ -35,7 +36,6 @@ from h9s.ingress.acme.tls_secrets import Stored, stored_in
 from h9s.ingress.acme.validation import Validator
 from h9s.ingress.acme.wanted import Demand, Wanted, demand_of, digest
 from h9s.ingress.change_tracker import ChangeTracker
-from h9s.ingress.rules import Key, Problem, served_ingresses
 
 logger = logging.getLogger(__name__)
 

@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from h9s._pb.acme_pb2 import AcmeFailure, AcmeState
+from h9s.conventions.routing.rules import Problem
 from h9s.ingress.acme.tls_secrets import Stored
 from h9s.ingress.acme.wanted import Wanted, digest
 from h9s.ingress.certificate_list import is_among
-from h9s.ingress.rules import Problem
 from h9s.monitoring.certificates import date_of
 
 MINUTE, HOUR, DAY, WEEK = 60.0, 3600.0, 86_400.0, 604_800.0

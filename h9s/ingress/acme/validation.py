@@ -9,12 +9,12 @@ from functools import partial
 
 from h9s.client import Client
 from h9s.conventions.acme_dns import DnsSettings
+from h9s.conventions.routing.rules import Key
 from h9s.ingress.acme import challenges
 from h9s.ingress.acme.authority import DNS_01, HTTP_01, PENDING, AuthorityError, Authorization, Session
 from h9s.ingress.acme.dns01.prover import Prover
 from h9s.ingress.acme.wanted import Wanted
 from h9s.ingress.change_tracker import ChangeTracker
-from h9s.ingress.rules import Key
 from h9s.ingress.status import addresses_of, is_ready
 
 #: How long to wait for a machine that does not answer challenges. Its howbe-ingress may be gone for good, or

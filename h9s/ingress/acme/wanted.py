@@ -15,7 +15,7 @@ from h9s.conventions.acme import NAMESPACE, wants_certificates
 from h9s.conventions.acme_dns import SECRET, DnsSettings
 from h9s.conventions.confinement import INGRESS_HOSTS, hosts_set_aside, is_confined
 from h9s.conventions.ingress_classes import canary_annotation
-from h9s.ingress.rules import Key, Problem
+from h9s.conventions.routing.rules import Key, Problem
 from h9s.syntax.addresses import is_ip
 
 #: Let's Encrypt's limit for one certificate.

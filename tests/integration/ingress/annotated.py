@@ -14,6 +14,7 @@ from yarl import URL
 
 from h9s import pki
 from h9s.conventions.ingresses import NGINX_PREFIX
+from h9s.conventions.routing.rules import rules_of
 from h9s.ingress.access_log import FILE, PIPE_VARIABLE, AccessLog
 from h9s.ingress.backends import Address, Backend, ServerSlots
 from h9s.ingress.haproxy import Haproxy
@@ -21,7 +22,6 @@ from h9s.ingress.haproxy_config import Contents, ListenOptions, backend_name, re
 from h9s.ingress.htpasswd import PasswordSource
 from h9s.ingress.password_server import DIRECTORY_VARIABLE, PasswordServer
 from h9s.ingress.ports import check_ports
-from h9s.ingress.rules import rules_of
 from tests.integration.ingress.test_haproxy import FALLBACK, PROGRAM
 from tests.integration.ports import free_ports
 from tests.unit.ingress.hashes import HASHES

@@ -11,10 +11,10 @@ import signal
 import pytest
 
 from h9s import pki
+from h9s.conventions.routing.rules import Rules, Target, match_of
 from h9s.ingress.backends import Address, Backend, ServerSlots, slot_commands
 from h9s.ingress.haproxy import Haproxy, HaproxyError, parse_workers, running_haproxies
 from h9s.ingress.haproxy_config import Contents, ListenOptions, backend_name, render
-from h9s.ingress.rules import Rules, Target, match_of
 from tests.integration.ingress.upstreams import Upstream, constant_load, get
 from tests.integration.ports import free_ports
 from tests.waiting import TIMEOUT_SECONDS

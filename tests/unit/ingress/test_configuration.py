@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 
 from h9s import pki
 from h9s.conventions.ingresses import NGINX_PREFIX
+from h9s.conventions.routing.rules import Certificate, Rules, Target, match_of, rules_of
 from h9s.ingress.backends import Address, Backend, ServerSlots
 from h9s.ingress.certificates import names_of
 from h9s.ingress.haproxy_config import (
@@ -20,7 +21,6 @@ from h9s.ingress.haproxy_config import (
     backend_name,
     render,
 )
-from h9s.ingress.rules import Certificate, Rules, Target, match_of, rules_of
 from tests.unit.ingress.objects import ingress, rule, service, services
 
 LISTENING = ListenOptions(80, 443)

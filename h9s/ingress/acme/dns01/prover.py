@@ -14,12 +14,12 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from h9s._pb.acme_pb2 import AcmeRecord, AcmeState
 from h9s.clock import Clock
 from h9s.conventions.acme_dns import SECRET, DnsError, DnsSettings
+from h9s.conventions.routing.rules import Key
 from h9s.ingress.acme.authority import AuthorityError
 from h9s.ingress.acme.dns01.zones import OpenZones, Record, Zones
 from h9s.ingress.acme.schedule import DNS_FAILURE, ERROR_BACKOFF
 from h9s.ingress.acme.state import StateStore, count_failure
 from h9s.ingress.acme.wanted import Wanted, digest
-from h9s.ingress.rules import Key
 
 logger = logging.getLogger(__name__)
 

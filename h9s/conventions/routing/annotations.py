@@ -14,8 +14,8 @@ from urllib.parse import quote
 
 from h9s._pb import networking_pb2
 from h9s.conventions.ingresses import NGINX_PREFIX, auth_secret_of
-from h9s.ingress import auth_annotations
-from h9s.ingress.auth_annotations import ExternalAuth
+from h9s.conventions.routing import auth_annotations
+from h9s.conventions.routing.auth_annotations import ExternalAuth
 from h9s.syntax.ingress_options import parse_ranges, parse_size
 
 T = TypeVar("T")

@@ -16,13 +16,13 @@ from urllib.parse import quote
 
 from h9s._pb import core_pb2, networking_pb2, services_pb2
 from h9s.api.cluster_network import DEFAULT_DOMAIN
-from h9s.client.informer import key_of
+from h9s.api.objects import key_of
 from h9s.conventions.auth_urls import REQUEST_HOST, AuthUrl, allowed_auth_urls, confined_auth_problem
 from h9s.conventions.confinement import CONFINED, is_confined
 from h9s.conventions.ingress_backends import find_port
 from h9s.conventions.ingress_classes import DEFAULT_CLASS, canary_annotation, class_of, our_classes
-from h9s.ingress.annotations import NO_ANNOTATIONS, Annotations, BackendOptions, annotations_of
-from h9s.ingress.path_patterns import PatternError, literal_of, pattern_of
+from h9s.conventions.routing.annotations import NO_ANNOTATIONS, Annotations, BackendOptions, annotations_of
+from h9s.conventions.routing.path_patterns import PatternError, literal_of, pattern_of
 
 #: HAProxy would split a longer line of a map into two; no request line is that long.
 MAX_PATH_LENGTH = 4096
