@@ -7,9 +7,10 @@ no transport: `grpc_code` is the name of a `grpc.StatusCode`.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from types import MappingProxyType
 from typing import ClassVar
 
 
@@ -36,6 +37,8 @@ class H9sError(Exception):
     exit_code: ClassVar[int] = 1
     #: Whether the same call may be tried again (with the same request id).
     retriable: ClassVar[bool] = False
+    #: What the message says, for programs: see `h9s.api.details`.
+    details: Mapping[str, str] = MappingProxyType({})
 
     def __init__(self, message: str, *, operation: int | None = None) -> None:
         super().__init__(message)

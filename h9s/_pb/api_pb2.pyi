@@ -719,6 +719,26 @@ class ErrorDetail(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class DetailsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     REASON_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     LEADER_ADDRESS_FIELD_NUMBER: _builtins.int
@@ -728,6 +748,7 @@ class ErrorDetail(_message.Message):
     RETRY_AFTER_MS_FIELD_NUMBER: _builtins.int
     STATUS_CODE_FIELD_NUMBER: _builtins.int
     STATUS_REASON_FIELD_NUMBER: _builtins.int
+    DETAILS_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     """The name in h9s/errors.py's table: NotFound, Conflict, NotLeader..."""
     message: _builtins.str
@@ -746,6 +767,10 @@ class ErrorDetail(_message.Message):
     def field_errors(self) -> _containers.RepeatedCompositeFieldContainer[Global___FieldError]:
         """Invalid: each fault with the path of its field."""
 
+    @_builtins.property
+    def details(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """What the message says, for programs, such as the name of the quota that refuses an object."""
+
     def __init__(
         self,
         *,
@@ -758,10 +783,11 @@ class ErrorDetail(_message.Message):
         retry_after_ms: _builtins.int = ...,
         status_code: _builtins.int = ...,
         status_reason: _builtins.str = ...,
+        details: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_operation", b"_operation", "operation", b"operation"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_operation", b"_operation", "field_errors", b"field_errors", "leader_address", b"leader_address", "message", b"message", "operation", b"operation", "reason", b"reason", "retry_after_ms", b"retry_after_ms", "server_time_ms", b"server_time_ms", "status_code", b"status_code", "status_reason", b"status_reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_operation", b"_operation", "details", b"details", "field_errors", b"field_errors", "leader_address", b"leader_address", "message", b"message", "operation", b"operation", "reason", b"reason", "retry_after_ms", b"retry_after_ms", "server_time_ms", b"server_time_ms", "status_code", b"status_code", "status_reason", b"status_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__operation: _TypeAlias = _typing.Literal["operation"]  # noqa: Y015
     _WhichOneofArgType__operation: _TypeAlias = _typing.Literal["_operation", b"_operation"]  # noqa: Y015

@@ -392,3 +392,9 @@ def unscheduled_message(pod: core_pb2.Pod) -> str:
     """The message of the pod's condition PodScheduled while it is False; else ""."""
     condition = conditions.get(pod.status.conditions, "PodScheduled")
     return condition.message if condition is not None and condition.status == "False" else ""
+
+
+def is_unschedulable(pod: core_pb2.Pod) -> bool:
+    """Whether a scheduler has tried the pod and found no node. One that was only gated has not been tried."""
+    condition = conditions.get(pod.status.conditions, "PodScheduled")
+    return condition is not None and condition.status == "False" and condition.reason != conditions.GATED

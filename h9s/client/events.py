@@ -1,7 +1,7 @@
 """Events: what components tell users about objects. Recording one never blocks the component.
 
 `record` only queues the event; a background task writes it, in batches. A repeated event (same object, type,
-reason and message) increases the count of the first one.
+reason, message and details) increases the count of the first one.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Literal, NoReturn, TypeAlias
 
 from h9s._pb import core_pb2, meta_pb2
+from h9s.api.details import NO_DETAILS, PREFIX, Details
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import object_reference
 from h9s.client import metrics
@@ -67,16 +68,24 @@ class EventRecorder:
         self._wakeup = asyncio.Event()
         self._written = metrics.EVENTS_RECORDED.labels(component)
 
-    def record(self, obj: ApiObject, type: EventSeverity, reason: str, message: str) -> None:  # noqa: A002
+    def record(
+        self,
+        obj: ApiObject,
+        type: EventSeverity,  # noqa: A002
+        reason: str,
+        message: str,
+        details: Details = NO_DETAILS,
+    ) -> None:
         """Queue an event about `obj`. Returns at once and never fails."""
         about = object_reference(obj)
-        key = (about.uid or f"{about.kind}/{about.namespace}/{about.name}", type, reason, message)
+        key = (about.uid or f"{about.kind}/{about.namespace}/{about.name}", type, reason, message, *details)
         if key not in self._unwritten and len(self._unwritten) >= self._capacity:
             metrics.EVENTS_DROPPED.labels(self._component, "full").inc()
             return
         series = self._series.get(key)
         if series is None:
             series = self._series[key] = _Series(self._new_event(about, type, reason, message))
+            series.event.metadata.annotations.update(details.written(PREFIX))
             while len(self._series) > self._remembered:
                 self._series.popitem(last=False)
         self._series.move_to_end(key)

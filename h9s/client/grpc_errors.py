@@ -76,6 +76,12 @@ _BY_CODE: dict[grpc.StatusCode, type[H9sError]] = {
 
 def to_error(detail: api_pb2.ErrorDetail) -> H9sError:
     """The same exception class with the same fields; InternalError for an unknown reason."""
+    error = _error_of_reason(detail)
+    error.details = dict(detail.details)
+    return error
+
+
+def _error_of_reason(detail: api_pb2.ErrorDetail) -> H9sError:
     operation = detail.operation if detail.HasField("operation") else None
     cls = BY_REASON.get(detail.reason, InternalError)
     field_errors = [FieldError(problem.path, problem.message) for problem in detail.field_errors]

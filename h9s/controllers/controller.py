@@ -242,7 +242,9 @@ class ControlLoop(Generic[K]):
 
     def _record(self, event_notes: Iterable[EventNote], written: Sequence[api_pb2.Object]) -> None:
         for note in event_notes:
-            self._recorder.record(note.event_object, note.type, note.reason, _message(note, written))
+            self._recorder.record(
+                note.event_object, note.type, note.reason, _message(note, written), note.details
+            )
 
 
 def _message(note: EventNote, written: Sequence[api_pb2.Object]) -> str:

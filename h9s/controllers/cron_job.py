@@ -25,6 +25,7 @@ from h9s.controllers.adoption import metadata_for
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new, watch_own
 from h9s.controllers.decision import BATCH_SIZE, NOTHING_TO_DO, Decision, EventNote, wait_for_restore
 from h9s.controllers.job.job_spec import COMPLETE, FAILED, is_finished
+from h9s.controllers.refusals import failed_create
 from h9s.controllers.workloads import guarded
 from h9s.errors import H9sError, InvalidError
 from h9s.syntax import cron_schedules
@@ -81,7 +82,7 @@ def _or_without(decision: Decision, observed: ObservedCronJob) -> Decision:
     made, an event is recorded, and the Job is retried later."""
 
     def if_refused(error: H9sError) -> Decision:
-        note = EventNote(observed.cron_job, "Warning", "FailedCreate", f"Error creating job: {error.message}")
+        note = failed_create(observed.cron_job, error, error.message, "Error creating job")
         less = decide(replace(observed, may_start=False))
         return replace(less, event_notes=(*less.event_notes, note), failure=error)
 

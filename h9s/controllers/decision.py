@@ -8,6 +8,7 @@ from itertools import accumulate
 
 from h9s._pb import api_pb2
 from h9s.api.backups import GATE
+from h9s.api.details import NO_DETAILS, Details
 from h9s.api.kinds import ApiObject, M
 from h9s.client.events import EventSeverity
 from h9s.errors import H9sError
@@ -35,6 +36,7 @@ class EventNote:
     reason: str
     message: str
     operations: range = range(0)
+    details: Details = NO_DETAILS
 
 
 @dataclass(frozen=True)

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api import host_folders, pods, storage
+from h9s.api.details import Details
 from h9s.api.objects import controller_of
 from h9s.api.stacks import SERVICE_LABEL
 from h9s.client.informer import Collection
@@ -61,54 +62,62 @@ def _claim_names(pod: core_pb2.Pod) -> set[str]:
     return {volume.persistent_volume_claim.claim_name for volume in pod.spec.volumes}
 
 
-def why_it_stays(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]) -> str:
+def why_it_stays(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]) -> Details:
     """For a pod that cannot move: that, and the ways out."""
-    return _held_by_volume(pod, node_volumes) or (
-        f"no other node could run the pod, so it stays. Start {pod.spec.node_name} again, or let it run "
-        "elsewhere: check its nodeName, nodeSelector and affinity, and the state and taints of other nodes"
+    return _held_by_volume(pod, node_volumes) or Details(
+        text="no other node could run the pod, so it stays",
+        advice=f"start {pod.spec.node_name} again, or let it run elsewhere: check its nodeName, nodeSelector "
+        "and affinity, and the state and taints of other nodes",
     )
 
 
-def obstacle(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]) -> str:
-    """Why no replacement of the pod can run, and the ways out; "" if one can, or the pod has no owner.
+def obstacle(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]) -> Details | None:
+    """Why no replacement of the pod can run, and the ways out; None if one can, or the pod has no owner.
     `node_volumes`: those that only its node can use."""
     owner, node = controller_of(pod), pod.spec.node_name
     if owner is None:
-        return ""
+        return None
     if (held := _held_by_volume(pod, node_volumes)) or owner.kind != "StatefulSet":
         return held
-    return (
-        "the pod may still run there, and a StatefulSet never runs a pod twice, so it is not replaced. "
-        f"Start {node} again, or make sure that it is off and run `howbectl delete node {node}`"
+    return Details(
+        text="the pod may still run there, and a StatefulSet never runs a pod twice, so it is not replaced",
+        advice=f"start {node} again, or make sure that it is off and run `howbectl delete node {node}`",
     )
 
 
-def _held_by_volume(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]) -> str:
+def _held_by_volume(
+    pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]
+) -> Details | None:
     node, namespace, names = pod.spec.node_name, pod.metadata.namespace, _claim_names(pod)
     held = [
         volume
         for volume in node_volumes
         if volume.spec.claim_ref.namespace == namespace and volume.spec.claim_ref.name in names
     ]
-    if held:
-        claims = [volume.spec.claim_ref.name for volume in held]
-        restore = (
-            f"restore a snapshot that another node has (`howbectl volume restore -n {namespace} SNAPSHOT "
-            "--node NODE`) or a backup (`howbectl backup ls`), or "
-        )
-        return (
-            f"its volume ({', '.join(claims)}) is on that machine, so the pod cannot run on another node. "
-            f"Start {node} again. If it is lost for good, "
-            f"{restore if all(map(storage.is_local_path, held)) else ''}give up the data "
-            f"(`howbectl delete node {node}`, then `howbectl delete pvc -n {namespace} {' '.join(claims)}`)"
-        )
-    return ""
+    if not held:
+        return None
+    claims = [volume.spec.claim_ref.name for volume in held]
+    restore = (
+        f"restore a snapshot that another node has (`howbectl volume restore -n {namespace} SNAPSHOT "
+        "--node NODE`) or a backup (`howbectl backup ls`), or "
+    )
+    return Details(
+        text=f"its volume ({', '.join(claims)}) is on that machine, so the pod cannot run on another node",
+        advice=f"start {node} again",
+        last_resort=f"if it is lost for good, {restore * all(map(storage.is_local_path, held))}give up the "
+        f"data (`howbectl delete node {node}`, then `howbectl delete pvc -n {namespace} {' '.join(claims)}`)",
+    )
 
 
-def outlook(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]) -> str:
+def outlook(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]) -> Details:
     """What follows from the pod's eviction."""
     if controller_of(pod) is None:
-        return "the pod is evicted, and has no owner that would replace it"
-    return (
-        obstacle(pod, node_volumes) or "the pod is evicted so that its owner can replace it on another node"
-    )
+        return Details(text="the pod is evicted, and has no owner that would replace it")
+    replaced = Details(text="the pod is evicted so that its owner can replace it on another node")
+    return obstacle(pod, node_volumes) or replaced
+
+
+def message_of(details: Details) -> str:
+    """Return the cause and the ways out as sentences, for the pod's status."""
+    ways_out = filter(None, (details.advice, details.last_resort))
+    return ". ".join((details.text, *(each[0].upper() + each[1:] for each in ways_out)))

@@ -16,6 +16,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from h9s._pb import api_pb2, core_pb2, meta_pb2, placement_pb2, volumes_pb2
 from h9s.api import conditions, pods
 from h9s.api.components import HOWBELET_STOPPED, NODE_SHUTDOWN, READY, RUNTIME_READY, RUNTIME_UNAVAILABLE
+from h9s.api.details import NO_DETAILS, Details
 from h9s.api.objects import controller_of, key_of
 from h9s.client import operations
 from h9s.controllers import lost_pods
@@ -82,6 +83,7 @@ class _Eviction(NamedTuple):
     message: str
     #: False: the pod only gets the explanation.
     deletes: bool = True
+    details: Details = NO_DETAILS
 
 
 def decide(observed: ObservedNode) -> Decision:
@@ -182,7 +184,8 @@ def _not_ready_eviction(
     if due is None:
         return None
     outlook = (lost_pods.why_it_stays if stays else lost_pods.outlook)(pod, observed.volumes)
-    return _Eviction(due, _NODE_NOT_READY, f"node {observed.name} is not ready: {outlook}", deletes=not stays)
+    details = outlook._replace(text=f"node {observed.name} is not ready: {outlook.text}")
+    return _Eviction(due, _NODE_NOT_READY, lost_pods.message_of(details), deletes=not stays, details=details)
 
 
 def _takes_explanations(node: core_pb2.Node) -> bool:
@@ -260,7 +263,10 @@ def _evict(
     back or deleted. The condition DisruptionTarget shows, to Jobs for example, that the pods did not fail by
     themselves."""
     guard = operations.unchanged(node)
-    event_notes = tuple(EventNote(pod, "Warning", eviction.reason, eviction.message) for eviction, pod in due)
+    event_notes = tuple(
+        EventNote(pod, "Warning", eviction.reason, eviction.message, details=eviction.details)
+        for eviction, pod in due
+    )
     targets = (
         _with_condition(
             _explained(pod, eviction), "DisruptionTarget", "True", _BY_TAINT, eviction.message, observed.time

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import re
 
+from h9s.api.details import Details
+from h9s.api.kinds import ApiObject
+from h9s.controllers.decision import EventNote
 from h9s.errors import H9sError
 
 #: The pod's name at the start of a refusal, and that name without its random suffix.
@@ -17,3 +20,11 @@ def stable_message(error: H9sError) -> str:
     """
     found = _REFUSED_POD.match(error.message)
     return error.message.replace(found["name"], found["prefix"]) if found else error.message
+
+
+def failed_create(
+    owner: ApiObject, error: H9sError, message: str, prefix: str = "Error creating"
+) -> EventNote:
+    """Return the event about a refusal to create something for `owner`, with the error's details."""
+    details = Details.of_error(error)._replace(text=message)
+    return EventNote(owner, "Warning", "FailedCreate", f"{prefix}: {message}", details=details)

@@ -6,7 +6,6 @@ tries again is none.
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass, replace
 
 from h9s._pb.apps_pb2 import DaemonSet
@@ -22,7 +21,7 @@ from h9s.diagnosis.pods import of_pod, trouble_of
 from h9s.diagnosis.rules import diagnose
 from h9s.diagnosis.snapshot import Snapshot, UnreadError
 from h9s.diagnosis.storage import of_claim
-from h9s.diagnosis.verdict import Verdict, condition, is_deleted, look_closer
+from h9s.diagnosis.verdict import State, Verdict, condition, is_deleted, look_closer
 from h9s.diagnosis.workloads import Replicated, counts_of, of_job, pods_of, telling_jobs
 
 
@@ -63,7 +62,7 @@ def _judge(obj: ApiObject, snapshot: Snapshot) -> Problem | None:
             return _problem(verdict, is_final=True)
         case _ if is_deleted(obj):
             return None
-        case Pod() if (verdict := of_pod(obj, snapshot)).label not in ("Running", "Completed"):
+        case Pod() if (verdict := of_pod(obj, snapshot)).state not in (State.RUNNING, State.COMPLETED):
             return _problem(verdict, verdict.cause or "it is not ready", is_final=pods.is_terminal(obj))
         case Job():
             return _of_job(obj, snapshot)
@@ -90,7 +89,7 @@ def _of_replicas(workload: Replicated, snapshot: Snapshot) -> Problem | None:
         return None
     verdict = (trouble_of(active, snapshot) if lost else None) or diagnose(workload, snapshot)
     # The cause of a workload that starts begins with the same numbers.
-    cause = re.sub(r"^\S+ of \S+ pods? \w+ ready(; )?", "", verdict.cause)
+    cause = verdict.cause if verdict.detail is None else verdict.detail
     summary = f"{ready} of {wanted - len(lost)} pods are ready{cause and '; '}{cause}"
     return _problem(verdict, summary, progress=updated)
 
@@ -99,6 +98,6 @@ def _of_job(job: Job, snapshot: Snapshot) -> Problem | None:
     verdict = of_job(job, snapshot)
     if condition(job, "Failed", "True"):
         return _problem(verdict, f"it has failed: {verdict.cause}", is_final=True)
-    if verdict.label in ("Completed", "Suspended", "Retrying", "Not ready"):
+    if verdict.state in (State.COMPLETED, State.SUSPENDED, State.RETRYING, State.NOT_READY):
         return None
     return _problem(verdict) if verdict.is_unwell or (verdict.cause and not pods_of(job, snapshot)) else None

@@ -9,7 +9,7 @@ from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.kinds import ApiObject, find_kind, kind_of
 from h9s.api.storage import claim_names
 from h9s.diagnosis.snapshot import Query, Snapshot
-from h9s.diagnosis.verdict import Verdict, command, condition, listed
+from h9s.diagnosis.verdict import State, Verdict, command, condition, listed
 from h9s.syntax.durations import human_duration
 
 _STUCK_SECONDS = 30
@@ -25,12 +25,12 @@ def of_deleted(obj: ApiObject, snapshot: Snapshot) -> Verdict:
     # A pod's timestamp is the end of its grace period.
     seconds = snapshot.now - obj.metadata.deletion_timestamp.seconds
     if seconds < _STUCK_SECONDS and isinstance(obj, Pod):
-        return Verdict("busy", "Terminating")
+        return Verdict("busy", State.TERMINATING)
     cause, step = _obstacle(obj, snapshot)
     if seconds < _STUCK_SECONDS:
-        return Verdict("busy", "Terminating", cause, step)
+        return Verdict("busy", State.TERMINATING, cause, step)
     cause = f"its deletion has been due for {human_duration(seconds)}{cause and ', but '}{cause}"
-    return Verdict("warning", "Terminating", cause, step)
+    return Verdict("warning", State.TERMINATING, cause, step)
 
 
 def _obstacle(obj: ApiObject, snapshot: Snapshot) -> tuple[str, str]:

@@ -5,8 +5,9 @@ from __future__ import annotations
 from h9s._pb.autoscaling_pb2 import HorizontalPodAutoscaler
 from h9s._pb.config_pb2 import ResourceQuota
 from h9s._pb.policy_pb2 import PodDisruptionBudget
+from h9s.api.details import Fault
 from h9s.diagnosis.snapshot import Snapshot
-from h9s.diagnosis.verdict import Verdict, command, condition, count, listed
+from h9s.diagnosis.verdict import State, Verdict, command, condition, count, listed
 from h9s.syntax import quantity
 
 #: New pods have no measurements for a while.
@@ -18,7 +19,7 @@ def of_autoscaler(autoscaler: HorizontalPodAutoscaler, snapshot: Snapshot) -> Ve
     spec, status, edit = autoscaler.spec, autoscaler.status, command("edit", autoscaler)
     target = f"the {spec.scale_target_ref.kind} “{spec.scale_target_ref.name}”"
     if unable := condition(autoscaler, "AbleToScale", "False"):
-        if unable.message.endswith("not found"):
+        if snapshot.details(autoscaler, unable.reason).fault == Fault.NOT_FOUND:
             return Verdict(
                 "error", "No target", f"{target} does not exist", f"correct scaleTargetRef: {edit}"
             )
@@ -29,17 +30,19 @@ def of_autoscaler(autoscaler: HorizontalPodAutoscaler, snapshot: Snapshot) -> Ve
         return Verdict("idle", "Off", f"{target} is scaled to zero")
     if active.status == "False":
         cause = f"it cannot measure the load: {active.message}"
-        if "missing request" in active.message:
-            return Verdict("warning", "No metrics", cause, f"give each container of {target} that request")
+        if snapshot.details(autoscaler, active.reason).fault == Fault.REQUEST_MISSING:
+            return Verdict(
+                "warning", State.NO_METRICS, cause, f"give each container of {target} that request"
+            )
         is_early = snapshot.is_recent(active.last_transition_time, _METRICS_SECONDS)
-        return Verdict("busy" if is_early else "warning", "No metrics", cause)
+        return Verdict("busy" if is_early else "warning", State.NO_METRICS, cause)
     if (limited := condition(autoscaler, "ScalingLimited", "True")) and limited.reason == "TooManyReplicas":
         cause = f"the load asks for more than its maximum of {count(spec.max_replicas, 'pod')}"
         return Verdict("warning", "At maximum", cause, f"raise maxReplicas: {edit}")
     return (
         Verdict("ok", "Active")
         if status.current_replicas == status.desired_replicas
-        else Verdict("busy", "Scaling")
+        else Verdict("busy", State.SCALING)
     )
 
 

@@ -2,23 +2,24 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from h9s._pb.core_pb2 import Container, ContainerStateTerminated, ContainerStatus, Event, Node, Pod
 from h9s.api import components, conditions, pods, stacks
+from h9s.api.details import CHECK_NAMES, NO_DETAILS, Check, Details
 from h9s.diagnosis import messages
 from h9s.diagnosis.deletion import of_deleted
 from h9s.diagnosis.nodes import of_node
-from h9s.diagnosis.pending import NO_NODE, of_pending
-from h9s.diagnosis.readiness import why_not_ready
+from h9s.diagnosis.pending import of_pending
+from h9s.diagnosis.readiness import last_failure, why_not_ready
 from h9s.diagnosis.snapshot import Query, Snapshot, identity_of
 from h9s.diagnosis.storage import claim_in_the_way
 from h9s.diagnosis.verdict import (
     LEVELS,
     Log,
+    State,
     Verdict,
     command,
     condition,
@@ -29,7 +30,7 @@ from h9s.diagnosis.verdict import (
 )
 from h9s.presentation.columns.events import event_time
 
-_RUNNING, _COMPLETED = Verdict("ok", "Running"), Verdict("idle", "Completed")
+_RUNNING, _COMPLETED = Verdict("ok", State.RUNNING), Verdict("idle", State.COMPLETED)
 _PULL_REASONS = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
 #: Of containers that wait although nothing is wrong.
 _STARTING_REASONS = ("", "ContainerCreating", "PodInitializing")
@@ -45,15 +46,17 @@ _LEAST_STABLE, _MOST_STABLE = 60, 600
 _START_SECONDS = 15
 #: How long a pod that is to keep running may take to start: a Deployment's default deadline.
 _LONGEST_START = 600
-#: By label: what one pod does, and what several do.
-_VERBS = {
-    **dict.fromkeys(("Crashing", "Out of memory"), ("crashes", "crash")),
-    "Restarting": ("keeps restarting", "keep restarting"),
-    "Unschedulable": ("finds no node", "find no node"),
-    "Not ready": ("is not ready", "are not ready"),
-    "Node lost": ("is out of reach", "are out of reach"),
-    "Terminating": ("does not stop", "do not stop"),
-    "Failed": ("has failed", "have failed"),
+#: Advice that loses data waits until the node has had this many seconds to restart.
+_LAST_RESORT_SECONDS = 600
+#: What one pod does, and what several do.
+_VERBS: dict[State | None, tuple[str, str]] = {
+    **dict.fromkeys((State.CRASHING, State.OUT_OF_MEMORY), ("crashes", "crash")),
+    State.RESTARTING: ("keeps restarting", "keep restarting"),
+    State.UNSCHEDULABLE: ("finds no node", "find no node"),
+    State.NOT_READY: ("is not ready", "are not ready"),
+    State.NODE_LOST: ("is out of reach", "are out of reach"),
+    State.TERMINATING: ("does not stop", "do not stop"),
+    State.FAILED: ("has failed", "have failed"),
 }
 
 
@@ -85,8 +88,8 @@ def trouble_of(group: Sequence[Pod], snapshot: Snapshot) -> Verdict | None:
     subject = f"{number:,} of {whole}"
     if number == len(group):
         subject = {1: "its pod", 2: "both pods"}.get(number, f"all {whole}")
-    verb = _VERBS.get(worst.label, ("cannot start",) * 2)[number > 1]
-    detail = re.sub(rf"^({NO_NODE}|(init )?container \S+ cannot start: )", "", worst.cause)
+    verb = _VERBS.get(worst.state, ("cannot start",) * 2)[number > 1]
+    detail = worst.detail or worst.cause
     others = (f"{count(number, 'other pod')}: {label}" for label, number in numbers.items())
     return worst.through(pod, cause=f"{subject} {verb}: {detail}", evidence=(*worst.evidence, *others))
 
@@ -111,25 +114,31 @@ def _with_evidence(pod: Pod, snapshot: Snapshot) -> Verdict:
 
 
 def _warnings(pod: Pod, snapshot: Snapshot) -> list[Event]:
-    return [
-        each for each in snapshot.warnings(pod) if each.reason != "FailedScheduling" or not pod.spec.node_name
-    ]
+    """Without those that are over, or that the pod's status repeats."""
+    skipped = ("FailedScheduling", "NodeNotReady") if pod.spec.node_name else ()
+    return [each for each in snapshot.warnings(pod) if each.reason not in skipped]
+
+
+def _why_it_waits(pod: Pod, container: _Container, reason: str, snapshot: Snapshot) -> Details:
+    """The details of the last failure to start the container or its sandbox, if that had this reason."""
+    for details in map(Details.of_event, snapshot.warnings(pod)):
+        if details.waiting and details.container in ("", container.status.name):
+            is_current = details.waiting == ("ErrImagePull" if reason == "ImagePullBackOff" else reason)
+            return details if is_current else NO_DETAILS
+    return NO_DETAILS
 
 
 def _judge(pod: Pod, snapshot: Snapshot) -> Verdict:
     status = pod.status
     if status.reason == pods.NODE_LOST and (is_deleted(pod) or not pods.is_terminal(pod)):
-        # The node's controller has worked out what can be done.
-        cause, start, ways_out = status.message.partition(". Start ")
-        lost = _node_lost(pod, snapshot, cause)
-        return lost._replace(next_step=f"start {ways_out}") if start else lost
+        return _stranded(pod, snapshot)
     if is_deleted(pod) and (pods.is_terminal(pod) or not pods.is_on_lost_node(pod)):
         leaving = of_deleted(pod, snapshot)
         return leaving if leaving.is_unwell else _disrupted(pod, leaving)
     if status.phase == "Succeeded":
         return _COMPLETED
     if status.phase == "Failed":
-        return _failed(pod)
+        return _failed(pod, snapshot)
     ready = condition(pod, "Ready")
     if not pod.spec.node_name and status.phase != "Running":
         return of_pending(pod, snapshot)
@@ -149,7 +158,7 @@ def _judge(pod: Pod, snapshot: Snapshot) -> Verdict:
             return obstacle
     for each in containers:
         if _keeps_restarting(each.status, snapshot):
-            return _crash(pod, each, snapshot)._replace(level="warning", label="Restarting")
+            return _crash(pod, each, snapshot)._replace(level="warning", label=State.RESTARTING)
     return _RUNNING if pods.is_ready(pod) else _unready(pod, containers, snapshot)
 
 
@@ -175,8 +184,18 @@ def _node_lost(pod: Pod, snapshot: Snapshot, cause: str) -> Verdict:
     name = pod.spec.node_name
     if (node := snapshot.get(Node, "", name)) and (verdict := of_node(node, snapshot)).is_unwell:
         # Its cause counts the seconds, which would make each of its pods change as often.
-        return Verdict("error", "Node lost", cause, verdict.next_step, verdict.evidence).through(node)
-    return Verdict("error", "Node lost", cause, f"ask an administrator to bring {name} back")
+        return Verdict("error", State.NODE_LOST, cause, verdict.next_step, verdict.evidence).through(node)
+    return Verdict("error", State.NODE_LOST, cause, f"ask an administrator to bring {name} back")
+
+
+def _stranded(pod: Pod, snapshot: Snapshot) -> Verdict:
+    """The node's controller has worked out what can be done."""
+    for event in [each for each in snapshot.warnings(pod) if each.reason == "NodeNotReady"][:1]:
+        if (details := Details.of_event(event)).advice:
+            is_early = snapshot.is_recent(event_time(event), _LAST_RESORT_SECONDS)
+            step = "; ".join(filter(None, (details.advice, "" if is_early else details.last_resort)))
+            return _node_lost(pod, snapshot, details.text)._replace(next_step=step)
+    return _node_lost(pod, snapshot, pod.status.message)
 
 
 def _disrupted(pod: Pod, verdict: Verdict) -> Verdict:
@@ -187,36 +206,39 @@ def _disrupted(pod: Pod, verdict: Verdict) -> Verdict:
         return verdict._replace(cause=pod.status.message or target.message or verdict.cause)
     step = "add room to the cluster, or give the pod a higher priorityClassName"
     cause = f"it had to make room for a pod with a priority above its own of {pod.spec.priority}"
-    return Verdict(verdict.level, "Preempted", cause, step, (target.message,))
+    return Verdict(verdict.level, State.PREEMPTED, cause, step, (target.message,))
 
 
-def _failed(pod: Pod) -> Verdict:
+def _failed(pod: Pod, snapshot: Snapshot) -> Verdict:
     status = pod.status
     ended = next((each for each in _containers(pod) if each.status.state.terminated.exit_code), None)
     if ended and not status.message:
-        ending = _ending(pod, ended, ended.status.state.terminated, is_past=True)
-        return _disrupted(pod, ending._replace(label="Failed"))
+        ending = _ending(pod, ended, ended.status.state.terminated, snapshot, is_past=True)
+        return _disrupted(pod, ending._replace(label=State.FAILED))
     step = "request what the pod really uses" if status.reason == "Evicted" else "mend that"
     cause = status.message or status.reason or "it ended before its work was done"
     return _disrupted(
-        pod, Verdict("error", "Failed", cause, f"{step}, and replace it: {command('delete', pod)}")
+        pod, Verdict("error", State.FAILED, cause, f"{step}, and replace it: {command('delete', pod)}")
     )
 
 
-def _ending(pod: Pod, container: _Container, end: ContainerStateTerminated, *, is_past: bool) -> Verdict:
+def _ending(
+    pod: Pod, container: _Container, end: ContainerStateTerminated, snapshot: Snapshot, *, is_past: bool
+) -> Verdict:
     log = Log(pod.metadata.name, container.status.name, not container.status.state.HasField("terminated"))
-    label = "Crashing"
+    label = State.CRASHING
     step = f"read its log: {command(f'logs -c {log.container}' + ' --previous' * log.previous, pod)}"
     if end.reason == "OOMKilled":
         limit = container.spec.resources.limits.get("memory") or pod.spec.resources.limits.get("memory")
         most = f"its limit of {limit}" if limit else "the node has"
         how = f"{'needed' if is_past else 'needs'} more memory than {most}"
         label, step = (
-            "Out of memory",
+            State.OUT_OF_MEMORY,
             f"raise its memory {'limit' if limit else 'request'}, or make it use less",
         )
     elif end.reason in ("ContainerCannotRun", "StartError"):
-        how, step = f"cannot be run ({messages.failed_command(end.message)})", "correct its command or image"
+        why = messages.failed_start(end.message, _why_it_waits(pod, container, "RunContainerError", snapshot))
+        how, step = f"cannot be run ({why})", "correct its command or image"
     elif not end.exit_code:
         how = "ends with code 0, but is expected to keep running"
         step = "keep its program in the foreground, or run it as a Job"
@@ -240,17 +262,18 @@ def _obstacle(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict | 
         or (state.HasField("terminated") and not may_end)
     ):
         return _crash(pod, container, snapshot)
-    if waiting.reason in _PULL_REASONS:
-        return Verdict("error", "No image", *messages.failed_pull(container.spec.image, waiting))
     if not waiting.message and waiting.reason in _STARTING_REASONS:
         return None
-    if claim := claim_in_the_way(pod, waiting.message, snapshot):
+    details = _why_it_waits(pod, container, waiting.reason, snapshot)
+    if waiting.reason in _PULL_REASONS:
+        return Verdict("error", "No image", *messages.failed_pull(container.spec.image, waiting, details))
+    if waiting.reason in _STARTING_REASONS and (claim := claim_in_the_way(pod, snapshot)):
         return claim._replace(label="Cannot start")
-    if missing := messages.missing(waiting.message):
-        return Verdict("warning" if "not bound" in missing[0] else "error", "Cannot start", *missing)
-    cause = f"{container} cannot start: {messages.failed_command(waiting.message) or waiting.reason}"
+    if missing := messages.missing(details):
+        return missing
+    detail = messages.failed_start(waiting.message, details) or waiting.reason
     step = f"correct that in the pod's spec or on the node {pod.spec.node_name}, which keeps trying"
-    return Verdict("error", "Cannot start", cause, step)
+    return Verdict("error", "Cannot start", f"{container} cannot start: {detail}", step, detail=detail)
 
 
 def _keeps_restarting(status: ContainerStatus, snapshot: Snapshot) -> bool:
@@ -267,29 +290,25 @@ def _keeps_restarting(status: ContainerStatus, snapshot: Snapshot) -> bool:
 def _crash(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict:
     spec, status, _ = container
     end = (status.state if status.state.HasField("terminated") else status.last_state).terminated
-    verdict = _ending(pod, container, end, is_past=False)
+    verdict = _ending(pod, container, end, snapshot, is_past=False)
     has_checks = (
         spec.HasField("liveness_probe") or spec.HasField("startup_probe") or spec.HasField("lifecycle")
     )
     for event in (
         snapshot.events(pod, "reason=Killing") if has_checks or stacks.health_check(pod, spec.name) else ()
     ):
-        stop = re.fullmatch(
-            r"Stopping container (\S+): its (.* )?(\w+) (\w+) failed", one_line(event.message)
-        )
-        if stop and stop[1] == spec.name and event_time(event).seconds >= end.started_at.seconds:
-            check = f"{stop[3]} {stop[4]}"
-            cause = f"{container} is restarted because its {check} fails{_met(pod, check, snapshot)}"
+        stop, is_last_run = Details.of_event(event), event_time(event).seconds >= end.started_at.seconds
+        if is_last_run and stop.container == spec.name and (check := CHECK_NAMES.get(stop.check)):
+            met = _met(pod, container, stop.check, snapshot)
+            cause = f"{container} is restarted because its {check} fails{met}"
             return verdict._replace(cause=cause, next_step=_mend_check(pod, container, check))
     return verdict
 
 
-def _met(pod: Pod, check: str, snapshot: Snapshot) -> str:
-    """What a check, such as the `readiness probe`, has met last, in parentheses."""
-    said = next(
-        (each.message for each in snapshot.warnings(pod) if each.message.lower().startswith(check)), ""
-    )
-    return f" ({detail})" if (detail := messages.failed_probe(said)) else ""
+def _met(pod: Pod, container: _Container, check: str, snapshot: Snapshot) -> str:
+    """What a check has met last, in parentheses."""
+    said = last_failure(snapshot.warnings(pod), container.status.name, check)
+    return f" ({one_line(said)})" if said else ""
 
 
 def _mend_check(pod: Pod, container: _Container, check: str) -> str:
@@ -317,14 +336,15 @@ def _unready(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> 
             waiting = Verdict("busy", "Initializing", f"{each} has to finish first", step)
             return _unless_overdue(waiting, pod, snapshot)
         probe, has_probe = spec.readiness_probe, spec.HasField("readiness_probe")
-        check = "readiness probe" if has_probe else "health check"
+        check = Check.READINESS if has_probe else Check.HEALTH
         tries = (probe.period_seconds or 10) * (probe.failure_threshold or 3)
         is_early = (spec.HasField("startup_probe") and not status.started) or snapshot.is_recent(
             status.state.running.started_at, probe.initial_delay_seconds + max(tries, _START_SECONDS)
         )
-        if not is_early and ((met := _met(pod, check, snapshot)) or has_probe):
+        if not is_early and ((met := _met(pod, each, check, snapshot)) or has_probe):
+            name = CHECK_NAMES[check]
             return Verdict(
-                "warning", "Not ready", f"the {check} of {each} fails{met}", _mend_check(pod, each, check)
+                "warning", State.NOT_READY, f"the {name} of {each} fails{met}", _mend_check(pod, each, name)
             )
     cause = pod.status.message or next((each.message for each in _warnings(pod, snapshot)), "")
     return Verdict("busy", "Starting", cause, cause and f"wait, or read its log: {command('logs', pod)}")
@@ -335,4 +355,4 @@ def _unless_overdue(waiting: Verdict, pod: Pod, snapshot: Snapshot) -> Verdict:
     ready, may_end = condition(pod, "Ready"), pod.spec.restart_policy in ("Never", "OnFailure")
     if may_end or not ready or snapshot.is_recent(ready.last_transition_time, _LONGEST_START):
         return waiting
-    return waiting._replace(level="warning", label="Not ready")
+    return waiting._replace(level="warning", label=State.NOT_READY)

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from h9s._pb import core_pb2, probes_pb2, services_pb2
 from h9s.api import conditions, pods
+from h9s.api.details import CHECK_NAMES, Check, Details
 from h9s.presentation.columns.column import UNKNOWN
 from h9s.presentation.columns.events import event_order
 from h9s.syntax import int_or_string
@@ -118,13 +119,13 @@ def _container(
     if spec is None:
         return f"init {subject} still runs"
     if spec.HasField("startup_probe") and not status.started:
-        probe, kind = spec.startup_probe, "Startup"
+        probe, check = spec.startup_probe, Check.STARTUP
     elif spec.HasField("readiness_probe"):
-        probe, kind = spec.readiness_probe, "Readiness"
+        probe, check = spec.readiness_probe, Check.READINESS
     else:
         return f"{subject} is not ready yet"
-    said = _last_event_message(events, f"{kind} probe failed")
-    return _joined(f"{subject}: its {kind.lower()} probe has not succeeded ({action_text(probe)})", said)
+    said = last_failure(events, status.name, check)
+    return _joined(f"{subject}: its {CHECK_NAMES[check]} has not succeeded ({action_text(probe)})", said)
 
 
 def _gates(pod: core_pb2.Pod) -> Iterable[str]:
@@ -137,12 +138,16 @@ def _gates(pod: core_pb2.Pod) -> Iterable[str]:
             yield _joined(gate_is, found.reason, found.message)
 
 
-def _last_event_message(events: Sequence[core_pb2.Event], beginning: str) -> str:
-    """Return the rest of the last event message with this beginning."""
-    found = [
-        event.message for event in sorted(events, key=event_order) if event.message.startswith(beginning)
-    ]
-    return found[-1].removeprefix(beginning).strip(": \n") if found else ""
+def last_failure(events: Sequence[core_pb2.Event], container: str, check: str) -> str:
+    """Return what a container's check met when it last failed, or "". An older node's event does not say
+    which check it is about, except in its message, which is then returned whole."""
+    for event in sorted(events, key=event_order, reverse=True):
+        details = Details.of_event(event)
+        if event.type == "Warning" and (details.container, details.check) == (container, check):
+            return details.text
+        if event.reason == "Unhealthy" and not details.check:
+            return event.message
+    return ""
 
 
 def _joined(*parts: str) -> str:

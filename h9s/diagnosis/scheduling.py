@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import copy
 import math
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 
 from h9s._pb.core_pb2 import Pod
 from h9s.api import pods
 from h9s.api.objects import controller_of
 from h9s.api.priorities import NEVER
+from h9s.diagnosis.verdict import count, listed
 from h9s.placement import taints
 from h9s.placement.filters import Reason, Shortage
 from h9s.placement.schedule import NodeRejection, Unschedulable
@@ -30,6 +32,41 @@ _SPARED = (
     " the upgrade to priorities"
 )
 _PRESSURES = {taint.key: condition for condition, taint in taints.PRESSURE_TAINTS.items()}
+#: By filter: the verb for one node and for several, and what follows it before the reason's subject.
+_PLAIN = {
+    "pod": ("refuses", "refuse", "what the pod asks for:"),
+    "schedulable": ("is", "are", "cordoned"),
+    "ready": ("is", "are", "not ready"),
+    "features": ("is", "are", "too old for pod-level limits"),
+    "taints": ("has", "have", "the taint"),
+    "nodeSelector": ("lacks", "lack", "the label"),
+    "nodeAffinity": ("does", "do", "not match Pod's node affinity/selector"),
+    "hostPorts": ("has its", "have their", "host port in use"),
+    "pods": ("is", "are", "full of pods"),
+    "resources": ("has", "have", "too little free"),
+    "volumes": ("cannot", "cannot", ""),
+    "podAffinity": ("does", "do", "not match pod affinity rules"),
+    "podAntiAffinity": ("does", "do", "not match pod anti-affinity rules"),
+    "existingAntiAffinity": ("does", "do", "not satisfy existing pods anti-affinity rules"),
+    "topologySpread": ("does", "do", "not match pod topology spread constraints"),
+}
+
+
+def plain_summary(refusal: Unschedulable) -> str:
+    """Return the scheduler's summary in plain words, such as `all 3 nodes have too little free cpu`."""
+    if refusal.cause or not refusal.rejections:
+        return refusal.cause or "no node has joined yet"
+    numbers = Counter(
+        ("pods" if each.shortage and each.shortage.resource == "pods" else each.filter, each.subject)
+        for each in refusal.counted()
+    )
+    clauses = []
+    for (name, subject), number in sorted(numbers.items(), key=lambda each: (each[1], each[0])):
+        nodes, (one, many, rest) = count(number, "node"), _PLAIN.get(name, ("fails", "fail", name))
+        if number == len(refusal.rejections):
+            nodes = {1: "the only node", 2: "both nodes"}.get(number, f"all {nodes}")
+        clauses.append(" ".join(filter(None, (nodes, one if number == 1 else many, rest, subject))))
+    return listed(clauses)
 
 
 def failed_constraints(rejection: NodeRejection) -> tuple[str, ...]:
@@ -84,7 +121,7 @@ def _why_no_preemption(pod: Pod, full_nodes: Sequence[str], state: SchedulingSta
     if spec.priority > 0 and spec.preemption_policy == NEVER:
         return "it preempts no pod, since its preemptionPolicy is Never"
     found = ((name, state.spared(pod, name)) for name in full_nodes)
-    return next((f"{name} has {count} {_SPARED}" for name, count in found if count), "")
+    return next((f"{name} has {number} {_SPARED}" for name, number in found if number), "")
 
 
 def _distinct(reasons: Sequence[Reason]) -> Iterator[Reason]:
@@ -145,7 +182,7 @@ def _mend(pod: Pod, reason: Reason) -> str:
             spec.resources.ClearField("limits")
             return f"upgrade {_NODE}"
         case "nodeSelector":
-            labels = reason.summary.rpartition(" ")[2]
+            labels = reason.subject
             for label in labels.split(","):
                 spec.node_selector.pop(label.partition("=")[0], None)
             return f"take {labels} out of the pod's nodeSelector (or label {_NODE} so)"
@@ -156,20 +193,20 @@ def _mend(pod: Pod, reason: Reason) -> str:
             for container in (*spec.init_containers, *spec.containers):
                 container.ClearField("ports")
             return f"give the pod another host port ({reason.detail})"
-    return _relax(pod, reason.summary)
+    return _relax(pod, reason.filter)
 
 
-def _relax(pod: Pod, summary: str) -> str:
-    if "topology spread" in summary:
+def _relax(pod: Pod, name: str) -> str:
+    if name == "topologySpread":
         pod.spec.ClearField("topology_spread_constraints")
         return "set whenUnsatisfiable: ScheduleAnyway in the pod's topology spread constraints"
-    if "existing pods" in summary:
+    if name == "existingAntiAffinity":
         pod.metadata.ClearField("labels")
         return "relax the anti-affinity of the running pods that select this one"
-    if "pod anti-affinity" in summary:
+    if name == "podAntiAffinity":
         pod.spec.affinity.ClearField("pod_anti_affinity")
         return "make the pod's anti-affinity preferred instead of required"
-    if "pod affinity" in summary:
+    if name == "podAffinity":
         pod.spec.affinity.ClearField("pod_affinity")
         return "make the pod's affinity to other pods preferred instead of required"
     return ""

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.core_pb2 import Event, Node, Pod
+from h9s.api.details import NO_DETAILS, Details
 from h9s.api.kinds import ApiObject, M, kind_of
 from h9s.diagnosis.verdict import Verdict
 from h9s.presentation.columns.events import event_order
@@ -209,6 +210,12 @@ class Snapshot:
     def warnings(self, obj: ApiObject) -> list[Event]:
         """The same, of the type Warning."""
         return [each for each in self.events(obj, "type=Warning") if each.type == "Warning"]
+
+    def details(self, obj: ApiObject, reason: str) -> Details:
+        """The details of the object's latest warning with this reason; empty if there are none."""
+        return next(
+            (Details.of_event(each) for each in self.warnings(obj) if each.reason == reason), NO_DETAILS
+        )
 
     @property
     def now(self) -> float:

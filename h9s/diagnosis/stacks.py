@@ -16,7 +16,7 @@ from h9s.diagnosis import rollouts
 from h9s.diagnosis.pods import delay_of
 from h9s.diagnosis.rules import diagnose, listed_objects
 from h9s.diagnosis.snapshot import Snapshot
-from h9s.diagnosis.verdict import Subject, Verdict, look_closer, worst
+from h9s.diagnosis.verdict import State, Subject, Verdict, look_closer, worst
 from h9s.errors import NotFoundError, RefusedError
 
 Workload: TypeAlias = Deployment | StatefulSet | DaemonSet | Job
@@ -39,7 +39,7 @@ class ServiceState:
 def of_stack(stack: Subject, snapshot: Snapshot) -> Verdict:
     """A stack is as well as the worst object with its label. Raises NotFoundError."""
     verdict = snapshot.remembered(stack, lambda: _of_members(stack, snapshot))
-    if verdict.label == "Unknown" and not verdict.unseen:
+    if verdict.state is State.UNKNOWN and not verdict.unseen:
         raise NotFoundError(f"there is no stack {stack.name} in namespace {stack.namespace}")
     return verdict
 
@@ -59,9 +59,9 @@ def _of_members(stack: Subject, snapshot: Snapshot) -> Verdict:
                 continue
         found.append(verdict.through(obj, cause=f"{title}: {verdict.cause or verdict.label.lower()}"))
     if not (found or states):
-        return Verdict("idle", "Unknown", "you see none of its objects")
+        return Verdict("idle", State.UNKNOWN, "you see none of its objects")
     # What others depend on is the cause.
-    first = worst([Verdict("ok", "Up"), *sorted(found, key=lambda each: "it depends on" in each.cause)])
+    first = worst([Verdict("ok", "Up"), *sorted(found, key=lambda each: each.is_dependent)])
     return first._replace(evidence=(*states, *first.evidence))
 
 

@@ -9,6 +9,7 @@ from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api import backups, replication, storage
+from h9s.api.details import Details, Fault
 from h9s.conventions import volume_records
 from h9s.conventions.heartbeats import GIVE_UP_SECONDS, give_up_time
 from h9s.conventions.last_copies import ready_names
@@ -56,7 +57,7 @@ def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
     events = snapshot.events(claim, "involvedObject.kind=PersistentVolumeClaim")[:1]
     said, name = "".join(each.message for each in events), storage.class_of(claim)
     found = snapshot.get(StorageClass, "", name) if name else None
-    is_told = said.startswith("storageclass") and "not found" in said
+    is_told = any(Details.of_event(each).fault == Fault.NOT_FOUND for each in events)
     step = "create the claim with one of `howbectl get storageclasses`, or add a volume that matches it"
     if name and not found and (is_told or snapshot.sees(Query(StorageClass))):
         return Verdict("error", "Pending", f"the StorageClass “{name}” does not exist", step, quoted(events))
@@ -73,16 +74,14 @@ def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
     return Verdict("warning", "Pending", said or "it has got no volume", step, quoted(events))
 
 
-def claim_in_the_way(pod: Pod, message: str, snapshot: Snapshot) -> Verdict | None:
-    """The verdict on an unwell claim of the pod, if the message about the pod blames a volume."""
-    for name in storage.claim_names(pod) if "volume" in message.lower() else ():
+def claim_in_the_way(pod: Pod, snapshot: Snapshot) -> Verdict | None:
+    """The verdict on a claim with which the pod cannot start, if it has one."""
+    for name in storage.claim_names(pod):
         claim = snapshot.get(PersistentVolumeClaim, pod.metadata.namespace, name)
-        # A volume with one copy left can still be used.
-        if (
-            claim
-            and (verdict := of_claim(claim, snapshot)).is_unwell
-            and verdict.label in ("Pending", "Lost", "Unavailable")
-        ):
+        if not claim or not (verdict := of_claim(claim, snapshot)).is_unwell:
+            continue
+        # A bound volume with a warning, such as one with one copy left, can still be used.
+        if verdict.level == "error" or claim.status.phase != "Bound":
             return verdict.through(
                 claim, cause=f"the claim “{name}” is {verdict.label.lower()}, because {verdict.cause}"
             )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Sequence
+from enum import StrEnum
 from typing import Any, Literal, NamedTuple
 
 from h9s._pb.core_pb2 import Event
@@ -17,7 +18,45 @@ LEVELS: tuple[Level, ...] = ("error", "warning", "busy", "ok", "idle")
 #: In characters. A status or an event can have a message of any length.
 LONGEST_TEXT = 1000
 _LISTED_NODES = 10
-_STARTING = ("Pending", "Creating", "Initializing", "Starting", "Updating", "Rolling out", "Joining")
+
+
+class State(StrEnum):
+    """The labels on which rules depend. They compare the members, so the words are only for people."""
+
+    RUNNING = "Running"
+    COMPLETED = "Completed"
+    SUSPENDED = "Suspended"
+    TERMINATING = "Terminating"
+    PREEMPTED = "Preempted"
+    SCALING = "Scaling"
+    SCALING_DOWN = "Scaling down"
+    NO_METRICS = "No metrics"
+    PAUSED = "Paused"
+    UNSCHEDULABLE = "Unschedulable"
+    CRASHING = "Crashing"
+    OUT_OF_MEMORY = "Out of memory"
+    RESTARTING = "Restarting"
+    NOT_READY = "Not ready"
+    NODE_LOST = "Node lost"
+    FAILED = "Failed"
+    RETRYING = "Retrying"
+    BLOCKED = "Blocked"
+    ROLLOUT_STUCK = "Rollout stuck"
+    NO_NODES = "No nodes"
+    NOT_SERVED = "Not served"
+    CLOSED = "Closed"
+    UNKNOWN = "Unknown"
+
+
+#: What is busy in one of these states is not waiting to become ready.
+_AT_WORK = (
+    State.RUNNING,
+    State.TERMINATING,
+    State.PREEMPTED,
+    State.SCALING,
+    State.SCALING_DOWN,
+    State.NO_METRICS,
+)
 
 
 class Subject(NamedTuple):
@@ -54,9 +93,18 @@ class Verdict(NamedTuple):
     log: Log | None = None
     #: What the rules asked for, but the user may not list.
     unseen: tuple[str, ...] = ()
+    #: The cause without its opening words, for a sentence that has said those already. None: all of it.
+    detail: str | None = None
+    #: Whether it only waits for another service of its stack.
+    is_dependent: bool = False
 
     def __str__(self) -> str:
         return ": ".join(filter(None, (self.cause or self.label, self.next_step)))
+
+    @property
+    def state(self) -> State | None:
+        """The label, if it is one on which rules may depend."""
+        return self.label if isinstance(self.label, State) else None
 
     @property
     def is_unwell(self) -> bool:
@@ -71,11 +119,11 @@ class Verdict(NamedTuple):
     @property
     def is_starting(self) -> bool:
         """Whether it is not ready yet, although nothing is known to be wrong. A Job that runs is not."""
-        return self.level == "busy" and self.label in _STARTING
+        return self.level == "busy" and self.state not in _AT_WORK
 
     def through(self, obj: ApiObject, **changes: Any) -> Verdict:
         """The verdict on `obj`, as that of something which depends on it."""
-        return self._replace(chain=(subject_of(obj), *self.chain), **changes)
+        return self._replace(chain=(subject_of(obj), *self.chain), detail=None, **changes)
 
     def abridged(self) -> Verdict:
         """For lists, which would else grow with the pending pods times the nodes."""

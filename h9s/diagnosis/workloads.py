@@ -9,6 +9,7 @@ from h9s._pb.apps_pb2 import DaemonSet, Deployment, ReplicaSet, ReplicationContr
 from h9s._pb.batch_pb2 import CronJob, Job
 from h9s._pb.core_pb2 import Pod
 from h9s.api import pods
+from h9s.api.details import Details
 from h9s.api.kinds import ApiObject
 from h9s.api.labels import Selector
 from h9s.api.objects import is_controlled_by
@@ -16,7 +17,7 @@ from h9s.diagnosis import messages
 from h9s.diagnosis.pending import PATIENCE_SECONDS
 from h9s.diagnosis.pods import delay_of, of_pod, trouble_of
 from h9s.diagnosis.snapshot import Snapshot
-from h9s.diagnosis.verdict import Verdict, command, condition, count, is_deleted, look_closer, worst
+from h9s.diagnosis.verdict import State, Verdict, command, condition, count, is_deleted, look_closer, worst
 from h9s.presentation.columns.events import event_time
 from h9s.syntax.durations import human_duration
 
@@ -83,9 +84,10 @@ def of_workload(workload: Replicated, snapshot: Snapshot) -> Verdict:
         # Going back mends neither the old version nor a node.
         is_stuck = (
             old
-            and verdict.label != "Node lost"
+            and verdict.state is not State.NODE_LOST
             and (
-                verdict.label == "Blocked" or trouble_of(_updated_pods(workload, active, snapshot), snapshot)
+                verdict.state is State.BLOCKED
+                or trouble_of(_updated_pods(workload, active, snapshot), snapshot)
             )
         )
         if is_stuck and verdict.nodes and isinstance(workload, Deployment) and ready >= wanted:
@@ -94,14 +96,15 @@ def of_workload(workload: Replicated, snapshot: Snapshot) -> Verdict:
 
             step = room_for_rollout(active, snapshot.scheduler())
             verdict = verdict._replace(next_step=step or verdict.next_step)
-        verdict = verdict._replace(level="warning", label="Rollout stuck" if is_stuck else verdict.label)
+        verdict = verdict._replace(level="warning", label=State.ROLLOUT_STUCK if is_stuck else verdict.label)
     verdict = verdict or _of_rollout(workload, counts, snapshot)
     if verdict.level in ("ok", "idle"):
         return verdict
     if not verdict.next_step and (delay := delay_of(active, snapshot) or _last_warning(workload, snapshot)):
         cause = "; ".join(filter(None, (verdict.cause, delay.cause)))
-        verdict = delay._replace(level=verdict.level, label=verdict.label, cause=cause)
-    if verdict.label == "Rollout stuck" and old:
+        detail = None if verdict.detail is None else delay.cause
+        verdict = delay._replace(level=verdict.level, label=verdict.label, cause=cause, detail=detail)
+    if verdict.state is State.ROLLOUT_STUCK and old:
         undo = f"go back with {command('rollout undo', workload)}"
         verdict = verdict._replace(next_step="; or ".join(filter(None, (verdict.next_step, undo))))
     versions = f", {updated:,} of the new version, {old:,} of an old one" if old else ""
@@ -156,12 +159,14 @@ def _of_rollout(workload: Replicated, counts: Counts, snapshot: Snapshot) -> Ver
     progress = f"{updated:,} of {count(wanted, 'pod')} {'has' if updated == 1 else 'have'} the new version"
     if condition(workload, "Progressing", "False"):
         return Verdict(
-            "warning", "Rollout stuck", f"the rollout has made no progress within its deadline: {progress}"
+            "warning",
+            State.ROLLOUT_STUCK,
+            f"the rollout has made no progress within its deadline: {progress}",
         )
     if isinstance(workload, Deployment) and workload.spec.paused:
         cause, step = "changes are not rolled out until it is resumed", command("rollout resume", workload)
         return Verdict(
-            "busy" if ready < wanted else "ok" if wanted else "idle", "Paused", cause, f"run {step}"
+            "busy" if ready < wanted else "ok" if wanted else "idle", State.PAUSED, cause, f"run {step}"
         )
     if workload.status.observed_generation < workload.metadata.generation:
         if not (
@@ -178,12 +183,15 @@ def _of_rollout(workload: Replicated, counts: Counts, snapshot: Snapshot) -> Ver
         return Verdict("busy", "Rolling out", progress)
     if ready < wanted:
         return Verdict(
-            "busy", "Starting", f"{ready:,} of {count(wanted, 'pod')} {'is' if ready == 1 else 'are'} ready"
+            "busy",
+            "Starting",
+            f"{ready:,} of {count(wanted, 'pod')} {'is' if ready == 1 else 'are'} ready",
+            detail="",
         )
     if ready > wanted:
-        return Verdict("busy", "Scaling down")
+        return Verdict("busy", State.SCALING_DOWN)
     if not wanted and isinstance(workload, DaemonSet):
-        return Verdict("idle", "No nodes", "no node matches it", "check its nodeSelector and tolerations")
+        return Verdict("idle", State.NO_NODES, "no node matches it", "check its nodeSelector and tolerations")
     return Verdict("ok", "Ready") if wanted else Verdict("idle", "Scaled to zero")
 
 
@@ -197,16 +205,17 @@ def _is_held(workload: Replicated, counts: Counts) -> bool:
 def _refused(owner: ApiObject, made: Sequence[ApiObject], what: str, snapshot: Snapshot) -> Verdict | None:
     """Why a controller cannot create what it owns, unless it has `made` one since."""
     if isinstance(owner, Replicated) and (failure := condition(owner, "ReplicaFailure", "True")):
-        message = failure.message
+        sources = (each for each in _creators(owner, snapshot) if condition(each, "ReplicaFailure", "True"))
+        message, details = failure.message, snapshot.details(next(sources, owner), "FailedCreate")
     else:
         event = next((each for each in snapshot.warnings(owner) if each.reason == "FailedCreate"), None)
         if not event or any(
             each.metadata.creation_timestamp.seconds > event_time(event).seconds for each in made
         ):
             return None
-        message = event.message
-    cause, step = messages.refusal(message, owner)
-    return Verdict("error", "Blocked", f"{what} cannot be created: {cause}", step, (message,))
+        message, details = event.message, Details.of_event(event)
+    cause, step = messages.refusal(message, details, owner)
+    return Verdict("error", State.BLOCKED, f"{what} cannot be created: {cause}", step, (message,))
 
 
 def _last_warning(workload: ApiObject, snapshot: Snapshot) -> Verdict | None:
@@ -222,7 +231,7 @@ def _last_warning(workload: ApiObject, snapshot: Snapshot) -> Verdict | None:
 def of_job(job: Job, snapshot: Snapshot) -> Verdict:
     """With the cause of its last failed pod."""
     if condition(job, "Complete", "True"):
-        return Verdict("ok", "Completed")
+        return Verdict("ok", State.COMPLETED)
     own, failed = pods_of(job, snapshot), job.status.failed
     if failure := condition(job, "Failed", "True") or condition(job, "FailureTarget", "True"):
         cause = failure.message or failure.reason
@@ -230,21 +239,23 @@ def of_job(job: Job, snapshot: Snapshot) -> Verdict:
             cause = (
                 f"it did not finish within its deadline of {human_duration(job.spec.active_deadline_seconds)}"
             )
-            return Verdict("error", "Failed", cause, "raise activeDeadlineSeconds, and create the Job again")
+            return Verdict(
+                "error", State.FAILED, cause, "raise activeDeadlineSeconds, and create the Job again"
+            )
         if failure.reason == "BackoffLimitExceeded":
             is_in_place = job.spec.template.spec.restart_policy == "OnFailure"
             tries = "too many restarts" if is_in_place else count(failed or 1, "failed attempt")
             cause = f"it gave up after {tries}"
-        return _with_last_failure(Verdict("error", "Failed", cause, look_closer(job)), own, snapshot)
+        return _with_last_failure(Verdict("error", State.FAILED, cause, look_closer(job)), own, snapshot)
     if job.spec.suspend:
-        return Verdict("idle", "Suspended", "it starts no pods until it is resumed", _resume(job))
+        return Verdict("idle", State.SUSPENDED, "it starts no pods until it is resumed", _resume(job))
     active = list(filter(pods.is_active, own))
     if trouble := trouble_of(active, snapshot) if active else _refused(job, own, "its pods", snapshot):
         return trouble
     if failed:
         cause = f"{count(failed, 'attempt has', 'attempts have')} failed"
-        return _with_last_failure(Verdict("warning", "Retrying", cause), own, snapshot)
-    label = "Running" if job.status.active else "Starting"
+        return _with_last_failure(Verdict("warning", State.RETRYING, cause), own, snapshot)
+    label = State.RUNNING if job.status.active else "Starting"
     delay = delay_of(active, snapshot) if own else _last_warning(job, snapshot)
     return delay._replace(level="busy", label=label) if delay else Verdict("busy", label)
 
@@ -273,7 +284,7 @@ def telling_jobs(cron_job: CronJob, snapshot: Snapshot) -> list[Job]:
 def of_cron_job(cron_job: CronJob, snapshot: Snapshot) -> Verdict:
     """It is as well as the worst of `telling_jobs`."""
     if cron_job.spec.suspend:
-        return Verdict("idle", "Suspended", "it starts no Jobs until it is resumed", _resume(cron_job))
+        return Verdict("idle", State.SUSPENDED, "it starts no Jobs until it is resumed", _resume(cron_job))
     if refused := _refused(cron_job, snapshot.owned(Job, cron_job), "its Job", snapshot):
         return refused
     for last in snapshot.warnings(cron_job)[:1]:
@@ -284,7 +295,7 @@ def of_cron_job(cron_job: CronJob, snapshot: Snapshot) -> Verdict:
             return Verdict("error", "Bad schedule", last.message, f"correct it: {command('edit', cron_job)}")
     verdicts = (of_job(job, snapshot).through(job) for job in telling_jobs(cron_job, snapshot))
     found = worst([Verdict("ok", "Scheduled"), *verdicts])
-    return found._replace(level="warning", label="Last run failed") if found.label == "Failed" else found
+    return found._replace(level="warning", label="Last run failed") if found.state is State.FAILED else found
 
 
 def _resume(obj: ApiObject) -> str:

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
+from h9s.api.details import Details
 from h9s.conventions.container_extras import Extras
 from h9s.errors import H9sError
 from h9s.kubelet.containers.pull_credentials import Login
@@ -68,8 +69,9 @@ class StartContainerError(RuntimeFailureError):
 class ImagePullError(RuntimeFailureError):
     """The image is not available. `waiting_reason` is ErrImagePull, ErrImageNeverPull or InvalidImageName."""
 
-    def __init__(self, waiting_reason: str, message: str) -> None:
+    def __init__(self, waiting_reason: str, message: str, fault: str = "") -> None:
         super().__init__(message)
+        self.details = Details(fault).written()
         self.waiting_reason = waiting_reason
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Protocol
 
 from h9s._pb import core_pb2, placement_pb2
+from h9s.api.details import NO_DETAILS, Details
 from h9s.client.events import EventSeverity
 from h9s.kubelet.devices.patterns import DevicePattern
 from h9s.kubelet.eviction.policy import EvictionPolicy
@@ -19,7 +20,14 @@ from h9s.kubelet.stats.components import Component
 class PodEventRecorder(Protocol):
     """Records events; implemented by `h9s.client.events.EventRecorder`."""
 
-    def record(self, obj: core_pb2.Pod, type: EventSeverity, reason: str, message: str) -> None:  # noqa: A002
+    def record(
+        self,
+        obj: core_pb2.Pod,
+        type: EventSeverity,  # noqa: A002
+        reason: str,
+        message: str,
+        details: Details = NO_DETAILS,
+    ) -> None:
         """Record an event for the pod."""
         ...
 

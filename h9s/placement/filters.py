@@ -17,9 +17,6 @@ from h9s.placement.taints import NO_SCHEDULE, UNSCHEDULABLE, Taint, describe, un
 from h9s.syntax import quantity
 from h9s.syntax.suggestions import nearest
 
-#: `Reason.filter` of the plugins for pod affinity and topology spread.
-OTHER_PODS = "otherPods"
-
 
 class Shortage(NamedTuple):
     """A resource of which a node has too little. cpu is in thousandths; `free` is negative on a node that is
@@ -42,6 +39,8 @@ class Reason:
     shortage: Shortage | None = None
     #: Those that the pod would have to tolerate.
     taints: tuple[Taint, ...] = ()
+    #: What the filter objects to: a taint, a resource, labels as `a=b,c=d`, or what a volume needs.
+    subject: str = ""
 
     def __str__(self) -> str:
         return self.detail
@@ -58,7 +57,12 @@ def _valid_pod(requirements: PodRequirements, node: ObservedNode) -> list[Reason
     if not requirements.error:
         return []
     return [
-        Reason("pod", f"pod asks for what cannot be understood: {requirements.error}", requirements.error)
+        Reason(
+            "pod",
+            f"pod asks for what cannot be understood: {requirements.error}",
+            requirements.error,
+            subject=requirements.error,
+        )
     ]
 
 
@@ -85,7 +89,7 @@ def _taints(requirements: PodRequirements, node: ObservedNode) -> list[Reason]:
     if not taints:
         return []
     text = f"untolerated taint {describe(taints[0])}"
-    return [Reason("taints", f"node(s) had {text}", text, taints=taints)]
+    return [Reason("taints", f"node(s) had {text}", text, taints=taints, subject=describe(taints[0]))]
 
 
 def _node_selector(requirements: PodRequirements, node: ObservedNode) -> list[Reason]:
@@ -98,7 +102,7 @@ def _node_selector(requirements: PodRequirements, node: ObservedNode) -> list[Re
         for key, _ in missing
     )
     summary = f"didn't match nodeSelector {wanted}"
-    return [Reason("nodeSelector", f"node(s) {summary}", f"{summary}: {found}")]
+    return [Reason("nodeSelector", f"node(s) {summary}", f"{summary}: {found}", subject=wanted)]
 
 
 def _node_affinity(requirements: PodRequirements, node: ObservedNode) -> list[Reason]:
@@ -156,7 +160,7 @@ def _resources(requirements: PodRequirements, node: ObservedNode) -> list[Reason
         if requested and requested > free:
             detail = f"requested {text(requested)}, free {text(max(free, 0))} of {text(allocatable)}"
             summary, shortage = f"Insufficient {name}", Shortage(name, requested, free, allocatable)
-            reasons.append(Reason("resources", summary, f"{summary}: {detail}", shortage))
+            reasons.append(Reason("resources", summary, f"{summary}: {detail}", shortage, subject=name))
     for name, amount in requirements.extended:
         offered = node.extended.get(name, 0)
         free = offered - node.extended_requested.get(name, 0)
@@ -164,11 +168,11 @@ def _resources(requirements: PodRequirements, node: ObservedNode) -> list[Reason
         if amount > free and (name != EPHEMERAL_STORAGE or name in node.extended):
             show: Callable[[int], str] = _memory if name == EPHEMERAL_STORAGE else str
             detail = f"requested {show(amount)}, free {show(max(free, 0))} of {show(offered)}"
-            summary = f"Insufficient {name}"
+            subject = name
             if name not in node.extended and (meant := _similar_resource(name, node.extended)):
-                summary += f" (did you mean {meant}?)"
-            shortage = Shortage(name, amount, free, offered)
-            reasons.append(Reason("resources", summary, f"{summary}: {detail}", shortage))
+                subject += f" (did you mean {meant}?)"
+            summary, shortage = f"Insufficient {subject}", Shortage(name, amount, free, offered)
+            reasons.append(Reason("resources", summary, f"{summary}: {detail}", shortage, subject=subject))
     return reasons
 
 

@@ -6,17 +6,21 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple, TypeAlias
 
-from h9s.placement.filters import OTHER_PODS, Reason
+from h9s.placement.filters import Reason
 from h9s.placement.node import ObservedNode
 from h9s.placement.pod_counts import DomainCounts, PodCounts
 from h9s.placement.pod_info import PodAffinityTerm, PodInfo
 
 #: The cost of a node that meets none of the preferred terms. 1 is the cost of a fully loaded node.
 _UNMET_PREFERENCE_COST = 2.0
-_AFFINITY = "didn't match pod affinity rules"
-_ANTI_AFFINITY = "didn't match pod anti-affinity rules"
-_EXISTING = "didn't satisfy existing pods anti-affinity rules"
-#: A required term: what is said of a node that fails it, and the pods that it is about.
+_AFFINITY, _ANTI_AFFINITY, _EXISTING = "podAffinity", "podAntiAffinity", "existingAntiAffinity"
+#: By filter, in the order in which they are reported.
+_TEXTS = {
+    _AFFINITY: "didn't match pod affinity rules",
+    _ANTI_AFFINITY: "didn't match pod anti-affinity rules",
+    _EXISTING: "didn't satisfy existing pods anti-affinity rules",
+}
+
 _Rule: TypeAlias = tuple[str, PodAffinityTerm, DomainCounts]
 
 
@@ -70,27 +74,26 @@ class PodAffinityState(NamedTuple):
 
     def reasons(self, node: ObservedNode) -> Sequence[Reason]:
         reasons = []
-        for text, term, counts in self._failed(node):
+        for name, term, counts in self._failed(node):
             detail = f"there is no label {term.topology_key}"
             if term.topology_key in node.labels:
-                which = "that keep away from pods with" if text == _EXISTING else "with"
+                which = "that keep away from pods with" if name == _EXISTING else "with"
                 detail = f"{counts.describe(node)} {which} {term.selector or 'any labels'}"
             if term.selector is None:
                 detail = "a term without labelSelector selects no pod"
-            reasons.append(Reason(OTHER_PODS, f"node(s) {text}", f"{text}: {detail}"))
-        order = [f"node(s) {text}" for text in (_AFFINITY, _ANTI_AFFINITY, _EXISTING)]
-        return sorted(reasons, key=lambda reason: (order.index(reason.summary), reason.detail))
+            reasons.append(Reason(name, f"node(s) {_TEXTS[name]}", f"{_TEXTS[name]}: {detail}"))
+        return sorted(reasons, key=lambda reason: (list(_TEXTS).index(reason.filter), reason.detail))
 
     def _failed(self, node: ObservedNode) -> Iterator[_Rule]:
-        for text, term, counts in self.near:
+        for name, term, counts in self.near:
             # The first pod of a group that has affinity to itself cannot wait for another one, nor for one on
             # a node without the label.
             is_first = self.wants_itself and not any(each.total for _, _, each in self.near)
             if not (counts.at(node) or (is_first and term.topology_key in node.labels)):
-                yield text, term, counts
-        for text, term, counts in self.apart:
+                yield name, term, counts
+        for name, term, counts in self.apart:
             if counts.at(node):
-                yield text, term, counts
+                yield name, term, counts
 
     def score(self, nodes: Sequence[ObservedNode]) -> Sequence[float]:
         weights = [sum(weight * counts.at(node) for weight, counts in self.preferred) for node in nodes]

@@ -55,14 +55,15 @@ class Unschedulable:
             return "0/0 nodes are available: no node has joined yet."
         if self.cause:
             return f"0/{len(self.rejections)} nodes are available: {self.cause}."
-        counts = Counter(
-            reason.summary
-            for rejection in self.rejections
-            for index, reason in enumerate(rejection.reasons)
-            if not index or reason.filter == rejection.reasons[0].filter == "resources"
-        )
+        counts = Counter(reason.summary for reason in self.counted())
         reasons = ", ".join(sorted(f"{count} {summary}" for summary, count in counts.items()))
         return f"0/{len(self.rejections)} nodes are available: {reasons}."
+
+    def counted(self) -> Iterator[Reason]:
+        """Return the reasons that a summary counts."""
+        for _, reasons in self.rejections:
+            yield reasons[0]
+            yield from (each for each in reasons[1:] if each.filter == reasons[0].filter == "resources")
 
     def explanation(self, *, limit: int = 5) -> str:
         """The summary, and the details of up to `limit` nodes."""

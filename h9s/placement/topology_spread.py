@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from h9s.placement.filters import OTHER_PODS, Reason, matches_node_affinity, tolerates_taints
+from h9s.placement.filters import Reason, matches_node_affinity, tolerates_taints
 from h9s.placement.node import ObservedNode
 from h9s.placement.pod_counts import DomainCounts, PodCounts
 from h9s.placement.pod_info import PodInfo, SpreadConstraint
@@ -70,7 +70,12 @@ class ConstraintState(NamedTuple):
         constraint, counts, _ = self
         if constraint.topology_key not in node.labels:
             detail = f"{_UNMET}: there is no label {constraint.topology_key}"
-            return Reason(OTHER_PODS, f"node(s) {_UNMET} (missing required label)", detail)
+            return Reason(
+                "topologySpread",
+                f"node(s) {_UNMET} (missing required label)",
+                detail,
+                subject="(missing required label)",
+            )
         others = f"the emptiest domain {counts.least}"
         if counts.topology.size < constraint.min_domains:
             others = f"only {counts.topology.size} of {constraint.min_domains} domains (minDomains) exist"
@@ -78,7 +83,7 @@ class ConstraintState(NamedTuple):
             f"{_UNMET}: {counts.describe(node)} with {constraint.selector or 'any labels'} and {others}, so "
             f"the skew would be {self._skew(node)} (maxSkew is {constraint.max_skew})"
         )
-        return Reason(OTHER_PODS, f"node(s) {_UNMET}", detail)
+        return Reason("topologySpread", f"node(s) {_UNMET}", detail)
 
     def _skew(self, node: ObservedNode) -> int:
         constraint, counts, own = self

@@ -248,7 +248,8 @@ class _VolumeBindingState:
                 copy_bytes += replication.volume_bytes(volume_matching.requested_bytes(claim.claim))
             bindings.append(binding)
         if copy_bytes and (why := node.offer.obstacle(copy_bytes)):
-            reasons.append(Reason("volumes", f"node(s) can't take a replicated volume ({why})", why))
+            need = f"take a replicated volume ({why})"
+            reasons.append(Reason("volumes", f"node(s) can't {need}", why, subject=need))
         return tuple(bindings), reasons
 
 
@@ -260,12 +261,22 @@ def _bind_claim(state: _ClaimState, node: ObservedNode, taken: set[str]) -> Clai
         if _can_use(state.bound_volume, node):
             return ClaimBinding(state.claim)
         detail = f"volume {state.bound_volume.metadata.name} of claim {name} cannot be used here"
-        return Reason("volumes", "node(s) didn't match PersistentVolume's node affinity", detail)
+        return Reason(
+            "volumes",
+            "node(s) didn't match PersistentVolume's node affinity",
+            detail,
+            subject="reach its volume",
+        )
     if state.selected_node:
         if state.selected_node == node.name:
             return ClaimBinding(state.claim, provision=True)
         detail = f"the volume of claim {name} is being made on {state.selected_node}"
-        return Reason("volumes", "node(s) didn't match PersistentVolume's node affinity", detail)
+        return Reason(
+            "volumes",
+            "node(s) didn't match PersistentVolume's node affinity",
+            detail,
+            subject="reach its volume",
+        )
     for volume in state.candidates:
         if volume.metadata.name not in taken and _can_use(volume, node):
             return ClaimBinding(state.claim, volume=volume)
@@ -273,20 +284,26 @@ def _bind_claim(state: _ClaimState, node: ObservedNode, taken: set[str]) -> Clai
     if _can_provision(state.storage_class, node):
         return ClaimBinding(state.claim, provision=True)
     detail = f"no volume for claim {name} is free or can be made here"
-    return Reason("volumes", "node(s) didn't find available persistent volumes to bind", detail)
+    return Reason(
+        "volumes",
+        "node(s) didn't find available persistent volumes to bind",
+        detail,
+        subject="provide a volume for its claim",
+    )
 
 
 def _bind_replicated(state: _ClaimState, volume: Volume, node: ObservedNode) -> ClaimBinding | Reason:
     name = state.claim.metadata.name
     if not _can_use(volume, node):
         detail = f"no current copy of the volume of claim {name}"
-        return Reason("volumes", f"node(s) had {detail}", detail)
+        return Reason("volumes", f"node(s) had {detail}", detail, subject=f"reach its volume ({detail})")
     terms = volume_matching.node_affinity_terms(volume) or ()
     # A pod that names a node without a copy holds nobody up.
     busy = {each for each in state.used_on if matches_any(terms, each, {})}
     if busy and node.name not in busy:
         detail = f"claim {name} is in use on {min(busy)}"
-        return Reason("volumes", f"node(s) can't mount a replicated volume ({detail})", detail)
+        need = f"mount a replicated volume ({detail})"
+        return Reason("volumes", f"node(s) can't {need}", detail, subject=need)
     return ClaimBinding(state.claim)
 
 

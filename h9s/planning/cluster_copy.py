@@ -19,6 +19,7 @@ from h9s._pb.core_pb2 import Namespace, Node, Pod
 from h9s._pb.policy_pb2 import PodDisruptionBudget
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
+from h9s.api.details import Details
 from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject, ClassOrKind, M, kind_of
 from h9s.api.objects import collection_prefix, decode, encode, from_any, object_key, parse_key
 from h9s.client import Client
@@ -136,7 +137,7 @@ class ClusterCopy:
         self.cluster.pods_by_node = _PodsByNode(self.cluster, self.hidden)
         self.scheduling = state.SchedulingState()
         #: By uid: the objects whose last change by a component has failed, with the reason.
-        self.refusals: dict[str, tuple[ApiObject, str]] = {}
+        self.refusals: dict[str, tuple[ApiObject, Details]] = {}
         #: The same for unexpected errors, which the end of a trial does not take back.
         self.crashes: dict[str, tuple[ApiObject, str]] = {}
         #: The keys that a trial has written, in that order.
@@ -310,7 +311,7 @@ class ClusterCopy:
         failure, subject = decision.failure, controller.event_object(key)
         creates = any(each.verb == each.CREATE for each in decision.operations)
         if creates and subject is not None and (why := self._why_endless(subject)):
-            self.refusals[subject.metadata.uid] = (subject, why)
+            self.refusals[subject.metadata.uid] = (subject, Details(text=why))
             return
         try:
             if decision.operations:
@@ -321,7 +322,7 @@ class ClusterCopy:
                 return
             failure = error
         if subject is not None and failure is not None:
-            self.refusals[subject.metadata.uid] = (subject, failure.message)
+            self.refusals[subject.metadata.uid] = (subject, Details.of_error(failure))
         elif subject is not None:
             self._creations[subject.metadata.uid] += creates
             self.refusals.pop(subject.metadata.uid, None)

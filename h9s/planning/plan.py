@@ -7,6 +7,7 @@ from contextlib import ExitStack
 from typing import Any
 
 from h9s._pb import admission_policies_pb2, api_pb2, batch_pb2, cluster_pb2, config_pb2, webhooks_pb2
+from h9s._pb.core_pb2 import Pod
 from h9s._pb.plans_pb2 import PlanFinding, PlanOutcome, PlanRequest, PlanResponse
 from h9s.api import pods
 from h9s.api.kinds import ApiObject, kind_by
@@ -155,9 +156,7 @@ class Planner:
 
     def _note_contest(self, outcome: PlanOutcome) -> None:
         """Whether some pods get room while those of another workload lack it."""
-        short = [
-            pod for pod in self._copy.pending.get(True) if "Insufficient" in pods.unscheduled_message(pod)
-        ]
+        short = filter(self._lacks_room, self._copy.pending.get(True))
         losers = {title(self._workloads.of(pod).key()) for pod in short}
         losers |= {
             title(each.object) for each in outcome.findings if each.reason in ("DoesNotFit", "Refused")
@@ -165,6 +164,10 @@ class Planner:
         losers |= {title(each.workload) for each in outcome.pods if each.fate == PREEMPTED}
         winners = {title(each.workload) for each in outcome.pods if each.fate == STARTS} if losers else set()
         self._is_contested |= bool(winners) and len(winners | losers) > 1
+
+    def _lacks_room(self, pod: Pod) -> bool:
+        refusal = self._copy.scheduling.try_pod(pod) if pods.is_unschedulable(pod) else ""
+        return not isinstance(refusal, str) and any(each.shortage for each in refusal.counted())
 
     def _unasked(self) -> Iterator[str]:
         """A note if the cluster has admission that could change or refuse new pods."""

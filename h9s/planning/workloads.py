@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from h9s._pb import api_pb2, apps_pb2, batch_pb2, core_pb2
 from h9s._pb.plans_pb2 import PlannedPod, PlanOutcome
 from h9s.api import conditions, pods, stacks
+from h9s.api.details import Fault
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import controller_of
 from h9s.controllers.lost_pods import can_move, is_only_on, tied_folder
@@ -261,10 +262,10 @@ class Workloads:
 
     def _cause(self, workload: Workload, members: Sequence[core_pb2.Pod]) -> Verdict | None:
         """Why some of these pods do not start, or others are not created."""
-        for obj, message in self._copy.refusals.values():
+        for obj, details in self._copy.refusals.values():
             if self.of(obj) == workload:
-                advice = "Raise the quota." if "resource quota" in message else ""
-                return _hindrance("Refused", f"a new pod is refused: {message}", advice)
+                advice = "Raise the quota." if details.fault == Fault.QUOTA_EXCEEDED else ""
+                return _hindrance("Refused", f"a new pod is refused: {details.text}", advice)
         for pod in members:
             if not pods.is_active(pod) or pods.is_ready(pod):
                 continue

@@ -7,12 +7,14 @@ import logging
 from typing import Any, NoReturn
 
 from h9s._pb import coordination_pb2, core_pb2
+from h9s.api.details import Details
 from h9s.api.objects import key_of
 from h9s.api.pods import unscheduled_message
 from h9s.client import Client, EventRecorder
 from h9s.client.cache import Cache
 from h9s.client.election import NAMESPACE
 from h9s.clock import now_timestamp
+from h9s.diagnosis.scheduling import plain_summary
 from h9s.errors import ConflictError, H9sError, NotFoundError
 from h9s.placement.preemption import Nomination
 from h9s.placement.state import ALL_CLASSES, SchedulingCycle, SchedulingState
@@ -84,7 +86,8 @@ class Scheduler:
         for pod, why in decided.unschedulable:
             metrics.ATTEMPTS.labels("unschedulable").inc()
             if why.summary() != unscheduled_message(pod):
-                self._recorder.record(pod, "Warning", "FailedScheduling", why.explanation())
+                details = Details(text=plain_summary(why))
+                self._recorder.record(pod, "Warning", "FailedScheduling", why.explanation(), details)
             nomination = decided.nominations.get(key_of(pod))
             commit = leave_pending(pod, why, nomination, now)
             if nomination is not None and nomination.victims:

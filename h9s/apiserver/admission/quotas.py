@@ -13,6 +13,7 @@ from fractions import Fraction
 
 from h9s._pb import config_pb2, core_pb2, services_pb2, volumes_pb2
 from h9s.api import quotas
+from h9s.api.details import Details, Fault
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.errors import ForbiddenError
 from h9s.syntax import quantity
@@ -87,20 +88,23 @@ def require_not_exceeded(quota: config_pb2.ResourceQuota, change: ResourceList) 
         return
     spec, status = quota.spec, quota.status
     before = {name: quantity.parse(status.used[name]) - change[name] for name in over}
-    raise QuotaExceededError(
+    limits = _listed(over, dict(spec.hard))
+    error = QuotaExceededError(
         f'resource quota "{quota.metadata.name}" would be exceeded: '
         f"requested {_listed(over, quotas.texts(change))}; "
-        f"used {_listed(over, quotas.texts(before))}; limited to {_listed(over, dict(spec.hard))}"
+        f"used {_listed(over, quotas.texts(before))}; limited to {limits}"
     )
+    raise Details(Fault.QUOTA_EXCEEDED, "ResourceQuota", quota.metadata.name, limits).on(error)
 
 
 def require_requests(quota: config_pb2.ResourceQuota, message: ApiObject) -> None:
     """Raise ForbiddenError if the object has no request or limit for a resource that the quota limits."""
     if lacking := quotas.missing(quota, message):
-        raise ForbiddenError(
+        error = ForbiddenError(
             f'resource quota "{quota.metadata.name}" needs {"; ".join(lacking)}: set it in the '
             "containers' resources, or as a default in a LimitRange"
         )
+        raise Details(Fault.NOT_ADMITTED, "ResourceQuota", quota.metadata.name).on(error)
 
 
 def drop_unlimited(quota: config_pb2.ResourceQuota) -> None:

@@ -33,6 +33,7 @@ _MAX_STATUS_LENGTH = 800
 def detail_of(error: H9sError) -> api_pb2.ErrorDetail:
     """What travels beside the status."""
     detail = api_pb2.ErrorDetail(reason=error.reason, message=error.message, operation=error.operation)
+    detail.details.update(error.details)
     if isinstance(error, InvalidError | AdmissionError):
         detail.field_errors.extend(
             api_pb2.FieldError(path=problem.path, message=problem.message) for problem in error.field_errors

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import orjson
 
+from h9s.api.details import Details, Fault
 from h9s.api.rules.webhooks import REVIEW_VERSIONS
 from h9s.errors import AdmissionError, RefusedError
 
@@ -92,4 +93,5 @@ def printable(text: str, limit: int) -> str:
 
 def internal_error(cause: str) -> AdmissionError:
     """The error of a request that fails because a webhook has failed."""
-    return AdmissionError(f"Internal error occurred: {cause}", code=500, status_reason="InternalError")
+    error = AdmissionError(f"Internal error occurred: {cause}", code=500, status_reason="InternalError")
+    return Details(Fault.WEBHOOK_FAILED).on(error)

@@ -30,6 +30,7 @@ from h9s.client.served_objects import get_object
 from h9s.concurrency.tasks import abandon, cancel_and_wait
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.rollouts import RolledOut, progress
+from h9s.diagnosis.verdict import State
 from h9s.errors import H9sError, NotFoundError, RefusedError, UsageError
 
 if TYPE_CHECKING:
@@ -131,7 +132,7 @@ async def _follow(client: Client, target: Target, namespace: str, *, watch: bool
             print_warning(f"cannot tell what holds {_title(target)} up: {error.message}")
             return
         # While it watches, pods that only start are no news.
-        is_news = verdict.is_unwell or verdict.label == "Paused" or (verdict.next_step and not watch)
+        is_news = verdict.is_unwell or verdict.state is State.PAUSED or (verdict.next_step and not watch)
         if is_news and verdict.cause != last_cause:
             last_cause = verdict.cause
             click.echo(verdict_text(_title(target), verdict, brief=True), err=True, nl=False)

@@ -19,7 +19,7 @@ from h9s.client.retry import is_retriable
 from h9s.concurrency.time_limit import time_limit
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.stacks import ServiceState, service_state
-from h9s.diagnosis.verdict import Verdict, one_line
+from h9s.diagnosis.verdict import State, Verdict, one_line
 from h9s.errors import ForbiddenError, H9sError
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, service_of
 
@@ -124,7 +124,7 @@ def _line(state: ServiceState) -> str:
 
 
 async def _next_step(client: Client, stack: Stack, state: ServiceState) -> list[str]:
-    if state.problem and state.problem.label == "Unschedulable":
+    if state.problem and state.problem.state is State.UNSCHEDULABLE:
         [state] = await _read_states(client, stack, [state.name], asks_scheduler=True)
     return (
         [f"    next step: {one_line(state.problem.next_step)}"]

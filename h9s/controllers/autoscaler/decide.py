@@ -11,6 +11,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, autoscaling_pb2, core_pb2, meta_pb2
 from h9s.api import conditions
+from h9s.api.details import NO_DETAILS, Details, Fault
 from h9s.client import operations
 from h9s.client.events import EventSeverity
 from h9s.controllers.autoscaler import behavior
@@ -68,7 +69,8 @@ class _Round:
             problem = self.observed.target_problem or f"{reference.kind} {reference.name} not found"
             message = f"the HPA controller was unable to get the target's current scale: {problem}"
             self._set(ABLE, "False", "FailedGetScale", message)
-            self._note("Warning", "FailedGetScale", message)
+            fault = "" if self.observed.target_problem else Fault.NOT_FOUND
+            self._note("Warning", "FailedGetScale", message, Details(fault))
             return
         self._set(
             ABLE, "True", "SucceededGetScale", "the HPA controller was able to get the target's current scale"
@@ -165,7 +167,7 @@ class _Round:
         """The highest recommendation of all metrics. If a metric is unknown, no replicas are removed."""
         observed = self.observed
         proposals: list[Proposal] = []
-        failure = ""
+        failure: Details | None = None
         del self.status.current_metrics[:]
         for metric in self.spec.metrics:
             try:
@@ -179,15 +181,15 @@ class _Round:
                     now=observed.now,
                 )
             except InvalidError as error:
-                failure = failure or error.message
+                failure = failure or Details.of_error(error)
                 continue
             proposals.append(proposal)
             self.status.current_metrics.append(_metric_status(metric.type, source, proposal))
         most = max((proposal.replicas for proposal in proposals), default=None)
         if most is None or (failure and most < current):
-            message = failure or "the HPA has no metrics"
+            message = failure.text if failure else "the HPA has no metrics"
             self._set(ACTIVE, "False", "FailedGetResourceMetric", message)
-            self._note("Warning", "FailedGetResourceMetric", message)
+            self._note("Warning", "FailedGetResourceMetric", message, failure or NO_DETAILS)
             return None
         self._set(
             ACTIVE, "True", "ValidMetricFound", "the HPA was able to successfully calculate a replica count"
@@ -198,8 +200,12 @@ class _Round:
         condition = meta_pb2.Condition(type=kind, status=status, reason=reason, message=message)
         conditions.set_condition(self.status.conditions, condition, self.now)
 
-    def _note(self, severity: EventSeverity, reason: str, message: str) -> None:
-        self.event_notes.append(EventNote(self.observed.autoscaler, severity, reason, message))
+    def _note(
+        self, severity: EventSeverity, reason: str, message: str, details: Details = NO_DETAILS
+    ) -> None:
+        self.event_notes.append(
+            EventNote(self.observed.autoscaler, severity, reason, message, details=details)
+        )
 
 
 def _tolerance(rules: autoscaling_pb2.HorizontalPodAutoscalerBehavior) -> Tolerance:

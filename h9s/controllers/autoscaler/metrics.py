@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from h9s._pb import api_pb2, autoscaling_pb2, core_pb2
 from h9s.api import conditions, pods
+from h9s.api.details import Details, Fault
 from h9s.errors import InvalidError
 from h9s.syntax import quantity
 
@@ -198,10 +199,11 @@ def _request(source: Source, pod: core_pb2.Pod) -> int:
         found = True
         text = container.resources.requests.get(source.resource)
         if not text:
-            raise InvalidError(
+            error = InvalidError(
                 f"missing request for {source.resource} in container {container.name}"
                 f" of Pod {pod.metadata.name}"
             )
+            raise Details(Fault.REQUEST_MISSING).on(error)
         total += _amount(source.resource, text)
     if not found:
         raise InvalidError(f"pod {pod.metadata.name} has no container {source.container}")

@@ -26,13 +26,12 @@ from h9s.controllers.decision import (
     MAX_CHECKS,
     NOTHING_TO_DO,
     Decision,
-    EventNote,
     earliest,
     first_batch,
     pod_notes,
     wait_for_restore,
 )
-from h9s.controllers.refusals import stable_message
+from h9s.controllers.refusals import failed_create, stable_message
 from h9s.controllers.replica_set.decide import seconds_until_next_available
 from h9s.controllers.workloads import guarded
 from h9s.conventions.pod_templates import HASH_LABEL, REVISION_LABEL
@@ -177,7 +176,7 @@ def _commit(
         fewer = _commit(view, history, steps, held, most=len(creating) // 2)
         if len(creating) > 1:
             return fewer
-        note = EventNote(daemon_set, "Warning", "FailedCreate", f"Error creating: {stable_message(error)}")
+        note = failed_create(daemon_set, error, stable_message(error))
         return replace(fewer, event_notes=(note,), failure=error)
 
     return replace(decision, if_refused=if_refused) if creating else decision

@@ -16,7 +16,7 @@ from h9s.api.labels import Selector
 from h9s.api.objects import is_controlled_by
 from h9s.client import operations
 from h9s.controllers.adoption import claim_objects, with_controller, without_owners
-from h9s.controllers.decision import BATCH_SIZE, NOTHING_TO_DO, Decision, EventNote, earliest, first_batch
+from h9s.controllers.decision import BATCH_SIZE, NOTHING_TO_DO, Decision, earliest, first_batch
 from h9s.controllers.job import scaling
 from h9s.controllers.job.changes import JobChanges, without_tracking_finalizer
 from h9s.controllers.job.completion import INTERIM, final_condition, seconds_until_deadline
@@ -32,7 +32,7 @@ from h9s.controllers.job.job_spec import (
     is_tracked,
     selector_of,
 )
-from h9s.controllers.refusals import stable_message
+from h9s.controllers.refusals import failed_create, stable_message
 from h9s.errors import H9sError
 
 #: Differences between clocks of up to this many seconds are ignored.
@@ -101,7 +101,7 @@ def _or_fewer(decision: Decision, observed: ObservedJob, count: int) -> Decision
         fewer = decide(replace(observed, most=count // 2))
         if count > 1:
             return fewer
-        note = EventNote(observed.job, "Warning", "FailedCreate", f"Error creating: {stable_message(error)}")
+        note = failed_create(observed.job, error, stable_message(error))
         return replace(fewer, event_notes=(*fewer.event_notes, note), failure=error)
 
     return replace(decision, if_refused=if_refused)

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from h9s._pb import apps_pb2, core_pb2
-from h9s.api import conditions, pods
+from h9s.api import pods
 from h9s.api.objects import Key, controller_of, is_controlled_by, key_of, new_controller_ref, new_owner_ref
 from h9s.api.priorities import NEVER
 from h9s.client import operations
@@ -58,9 +58,8 @@ def decide(observed: ObservedMove) -> Decision:
     is_late = age >= READY_SECONDS + workload.spec.min_ready_seconds
     if new.spec.node_name == pod.spec.node_name:
         return _give_up(observed, "the scheduler chose the same node again")
-    why = pods.unscheduled_message(new)
-    if age >= _SCHEDULING_SECONDS and why not in ("", conditions.GATED_MESSAGE) and not new.spec.node_name:
-        return _give_up(observed, f"its replacement fits nowhere: {why}")
+    if age >= _SCHEDULING_SECONDS and pods.is_unschedulable(new) and not new.spec.node_name:
+        return _give_up(observed, f"its replacement fits nowhere: {pods.unscheduled_message(new)}")
     if not pods.is_available(new, workload.spec.min_ready_seconds, observed.now):
         if (why := _trouble(new)) or is_late:
             where = new.spec.node_name or "any node"

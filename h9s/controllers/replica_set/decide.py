@@ -22,7 +22,7 @@ from h9s.api.objects import from_object, is_controlled_by
 from h9s.client import operations
 from h9s.controllers.adoption import adopt_and_release, claim_objects, pod_for
 from h9s.controllers.decision import BATCH_SIZE, Decision, EventNote, first_batch, pod_notes
-from h9s.controllers.refusals import stable_message
+from h9s.controllers.refusals import failed_create, stable_message
 from h9s.controllers.replica_set.scale_down import pods_to_delete
 from h9s.controllers.workloads import guarded
 from h9s.errors import H9sError
@@ -184,7 +184,7 @@ def _followed(creation: Decision, batches: int) -> Decision:
 
 def _give_up(observed: ObservedReplicaSet[R], held: list[core_pb2.Pod], error: H9sError) -> Decision:
     message = stable_message(error)
-    note = EventNote(observed.replica_set, "Warning", "FailedCreate", f"Error creating: {message}")
+    note = failed_create(observed.replica_set, error, message)
     decision = _commit(observed, held, held, (), event_notes=(note,), failing=message)
     return replace(decision, event_notes=(note,), failure=error)
 

@@ -20,6 +20,7 @@ from h9s.client import operations
 from h9s.controllers.adoption import adopt_and_release, claim_objects
 from h9s.controllers.controller_revisions import History, count_collision, history_of, is_valid_label
 from h9s.controllers.decision import BATCH_SIZE, MAX_CHECKS, NOTHING_TO_DO, Decision, EventNote, first_batch
+from h9s.controllers.refusals import failed_create
 from h9s.controllers.replica_set.decide import seconds_until_next_available
 from h9s.controllers.stateful_set import claims, identity
 from h9s.controllers.stateful_set.identity import ordinals, revision_of
@@ -121,8 +122,8 @@ def _with_less(
         fewer = steps.create[: len(steps.create) // 2]
         return _commit(observed, view, history, Steps(fewer, steps.delete, steps.depends_on_others))
     stateful_set = observed.stateful_set
-    message = f"create in StatefulSet {stateful_set.metadata.name} failed: {error.message}"
-    note = EventNote(stateful_set, "Warning", "FailedCreate", message)
+    prefix = f"create in StatefulSet {stateful_set.metadata.name} failed"
+    note = failed_create(stateful_set, error, error.message, prefix)
     others = Steps([], steps.delete, steps.depends_on_others)
     decision = _commit(observed, view, history, others, claims_too=False)
     return replace(decision, event_notes=(note,), failure=error)

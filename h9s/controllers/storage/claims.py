@@ -15,6 +15,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api import host_folders, pods, replication, storage
+from h9s.api.details import NO_DETAILS, Details, Fault
 from h9s.client import operations
 from h9s.client.events import EventSeverity
 from h9s.client.informer import Index, Key, key_of
@@ -113,7 +114,8 @@ def _find(observed: ClaimState) -> Decision:
         return _provision(observed, storage_class)
     if name:
         message = f'storageclass.storage.k8s.io "{name}" not found'
-        return _unbound(claim, PENDING, "Warning", "ProvisioningFailed", message)
+        details = Details(Fault.NOT_FOUND, "StorageClass", name)
+        return _unbound(claim, PENDING, "Warning", "ProvisioningFailed", message, details)
     message = "no persistent volumes available for this claim and no storage class is set"
     return _unbound(claim, PENDING, "Normal", "FailedBinding", message)
 
@@ -171,10 +173,17 @@ def _provision(observed: ClaimState, storage_class: volumes_pb2.StorageClass) ->
 
 
 def _unbound(
-    claim: volumes_pb2.PersistentVolumeClaim, phase: str, severity: EventSeverity, reason: str, message: str
+    claim: volumes_pb2.PersistentVolumeClaim,
+    phase: str,
+    severity: EventSeverity,
+    reason: str,
+    message: str,
+    details: Details = NO_DETAILS,
 ) -> Decision:
     wanted = with_finalizer(with_claim_phase(claim, phase), storage.CLAIM_PROTECTION)
-    return Decision(operations_to(claim, wanted), (EventNote(claim, severity, reason, message),))
+    return Decision(
+        operations_to(claim, wanted), (EventNote(claim, severity, reason, message, details=details),)
+    )
 
 
 class ClaimController(Controller[Key]):

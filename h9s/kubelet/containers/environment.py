@@ -17,7 +17,7 @@ from h9s.api import pods
 from h9s.api.services import has_cluster_ip
 from h9s.errors import InvalidError
 from h9s.kubelet.containers.resource_fields import Allocatable, resource_value
-from h9s.kubelet.containers.run_options import ContainerConfigError, PodWarning
+from h9s.kubelet.containers.run_options import ContainerConfigError, PodWarning, missing_reference
 from h9s.syntax.addresses import format_address
 
 V = TypeVar("V")
@@ -162,11 +162,8 @@ def _require_optional(
     | core_pb2.SecretKeySelector,
     key: str = "",
 ) -> None:
-    if source.optional:
-        return
-    if key:
-        raise ContainerConfigError(f"{kind} {source.name!r} has no key {key!r}")
-    raise ContainerConfigError(f"{kind} {source.name!r} not found")
+    if not source.optional:
+        raise missing_reference(ContainerConfigError, kind, source.name, key)
 
 
 def _text(value: bytes, secret: str, key: str) -> str:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from h9s.api.details import Details, Fault
+from h9s.api.kinds import find_kind
 from h9s.kubelet.runtime import ContainerDevices, Mount, RuntimeFailureError
 
 
@@ -20,6 +22,14 @@ class VolumeError(RuntimeFailureError):
     reason = "FailedMount"
     waiting_reason = "ContainerCreating"
     event_reason = "FailedMount"
+
+
+def missing_reference(
+    cls: type[RuntimeFailureError], kind: str, name: str, key: str = ""
+) -> RuntimeFailureError:
+    """Return the error about an object that a pod refers to, if it does not exist or lacks `key`."""
+    error = cls(f"{kind} {name!r} has no key {key!r}" if key else f"{kind} {name!r} not found")
+    return Details(Fault.KEY_NOT_FOUND if key else Fault.NOT_FOUND, find_kind(kind).kind, name, key).on(error)
 
 
 class DeviceError(RuntimeFailureError):

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from ipaddress import IPv4Address, IPv4Interface
 from typing import Any
 
+from h9s.api.details import Details, Fault
 from h9s.kubelet.docker import cdi, health, labels, legacy_sandboxes
 from h9s.kubelet.network.nftables_rules import EVERY_ADDRESS, HostPort
 from h9s.kubelet.pods.observed import (
@@ -24,6 +25,7 @@ from h9s.kubelet.runtime import (
     GO_ARCHITECTURES,
     ContainerSample,
     RuntimeInfo,
+    StartContainerError,
 )
 from h9s.kubelet.status.timestamps import parse_seconds
 
@@ -228,3 +230,10 @@ def with_advice(message: str) -> str:
     if "CDI device" in message or re.search(r"error mounting .*(libnvidia|libcuda)", message):
         return f"{message}: if NVIDIA's driver has changed, run `{cdi.GENERATE}` on this node"
     return message
+
+
+def start_error(message: str) -> StartContainerError:
+    """Return the error for the engine's reason why a container cannot start."""
+    error = StartContainerError(with_advice(message))
+    missing = re.search(r'exec: \\?"([^"\\]+)\\?": .*(?:not found|no such file)', message[:2000])
+    return Details(Fault.COMMAND_NOT_FOUND, value=missing[1]).on(error) if missing else error

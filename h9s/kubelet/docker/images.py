@@ -22,6 +22,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any
 
+from h9s.api.details import Fault
 from h9s.clock import Clock
 from h9s.concurrency.tasks import shielded
 from h9s.concurrency.time_limit import time_limit
@@ -61,6 +62,12 @@ _OVERLOADED = re.compile(
     r"|\b5\d\d (?:Internal Server Error|Bad Gateway|Service Unavailable|Gateway Time-?out)",
     re.IGNORECASE,
 )
+#: The words with which registries refuse a pull. The first match counts.
+_REFUSALS = {
+    Fault.RATE_LIMITED: "toomanyrequests|too many requests",
+    Fault.IMAGE_NOT_FOUND: "manifest unknown|not found",
+    Fault.PULL_DENIED: "denied|unauthorized|forbidden|auth credentials",
+}
 #: What makes an image behave as it does, beside its layers.
 _SETTINGS = ("Entrypoint", "Cmd", "Env", "User", "WorkingDir", "Volumes")
 _PullKey = tuple[str, tuple[Login, ...], float]
@@ -281,7 +288,12 @@ def _pull_error(image: str, error: RuntimeFailureError, *, is_here: bool) -> Ima
     message = f"cannot pull image {image}: {error.message}"
     if is_here:
         message += " (to use the image that is on this machine, set imagePullPolicy: IfNotPresent)"
-    return ImagePullError("ErrImagePull", message)
+    if isinstance(error, RegistryUnreachableError | BrokenPullError):
+        return ImagePullError("ErrImagePull", message, Fault.REGISTRY_UNREACHABLE)
+    # The answer repeats the image's name, which can have any of the words.
+    answer = re.sub(rf"\b{re.escape(image)}\b", "", error.message)
+    fault = next((fault for fault, words in _REFUSALS.items() if re.search(words, answer, re.IGNORECASE)), "")
+    return ImagePullError("ErrImagePull", message, fault)
 
 
 def raise_if_failed(line: dict[str, Any]) -> None:

@@ -55,7 +55,6 @@ from h9s.kubelet.runtime import (
     RuntimeUnavailableError,
     SandboxConfig,
     Size,
-    StartContainerError,
 )
 from h9s.kubelet.stats.model import ContainerStats, DiskUse, Interface
 from h9s.network.namespaces import namespace_of
@@ -267,7 +266,7 @@ class DockerRuntime:
         except (RuntimeUnavailableError, GoneError):
             raise
         except RuntimeFailureError as error:
-            raise StartContainerError(engine_answers.with_advice(error.message)) from error
+            raise engine_answers.start_error(error.message) from error
 
     async def terminate_container(self, container_id: str) -> None:
         inspection = await self._cache.get_or_inspect(container_id)

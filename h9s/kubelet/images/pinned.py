@@ -8,6 +8,7 @@ from typing import Protocol
 
 from h9s._pb.core_pb2 import Container
 from h9s._pb.image_pins_pb2 import PinnedImage
+from h9s.api.details import Details, Fault
 from h9s.api.image_pins import NEVER
 from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.images.garbage_policy import usual_name
@@ -97,8 +98,12 @@ class PinnedImages:
                     await self.puller.ensure(_by_digest(entry), "IfNotPresent", logins), by_id=True
                 )
             except ImagePullError as error:
-                raise ImagePullError(error.waiting_reason, f"{lack}: {error.message}") from error
-        problem = ImagePullError("ErrImagePull", f"{lack}, which is from no registry")
+                if (fault := Details.of_error(error).fault) in ("", Fault.IMAGE_NOT_FOUND):
+                    fault = Fault.PINNED_IMAGE_GONE
+                raise ImagePullError(error.waiting_reason, f"{lack}: {error.message}", fault) from error
+        problem = ImagePullError(
+            "ErrImagePull", f"{lack}, which is from no registry", Fault.PINNED_IMAGE_GONE
+        )
         try:
             # It may have come to the first node as an archive, and be in a registry all the same.
             found = None if entry.loaded else await self.puller.ensure(entry.image, "IfNotPresent", logins)

@@ -9,6 +9,7 @@ from typing import Any, TypeAlias
 
 from h9s._pb import core_pb2
 from h9s.api import pods
+from h9s.api.details import NO_DETAILS, Details
 from h9s.api.stacks import STACK_LABEL
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.kubelet import metrics
@@ -49,6 +50,7 @@ from h9s.kubelet.runtime import (
     SandboxConfig,
     StartContainerError,
 )
+from h9s.kubelet.status import readiness
 from h9s.kubelet.status.termination_messages import TerminationMessages
 from h9s.kubelet.volumes import unnamed
 from h9s.syntax import quantity
@@ -153,7 +155,10 @@ class ActionExecutor:
     ) -> None:
         """Record one event for each stop, not for each signal."""
         if pod is not None and container.id not in sync_state.stops:
-            self._recorder.record(pod, "Normal", "Killing", f"Stopping container {container.name}: {why}")
+            name, spec = container.name, container_roles.find(pod, container.name)
+            check = readiness.failed_check(pod, spec, container, sync_state) if spec else None
+            details = Details(container=name, check=check) if check else NO_DETAILS
+            self._recorder.record(pod, "Normal", "Killing", f"Stopping container {name}: {why}", details)
 
     def _run_pre_stop(
         self, pod: core_pb2.Pod, container: ObservedContainer, address: str, is_crash: bool
@@ -186,7 +191,7 @@ class ActionExecutor:
             raise
         except RuntimeFailureError as error:
             failed_at, reason, message = self._context.clock.wall(), error.waiting_reason, error.message
-            self._recorder.record(pod, "Warning", "FailedCreatePodSandBox", message)
+            self._recorder.record(pod, "Warning", "FailedCreatePodSandBox", message, _details(error, ""))
             return lambda sync_state: after_sandbox_attempt(
                 sync_state, policy, failed_at, reason=reason, message=message
             )
@@ -222,7 +227,13 @@ class ActionExecutor:
             failed_at, reason, message = self._context.clock.wall(), error.waiting_reason, error.message
             text = f"{reason}: {message}" if error.event_reason == "Failed" else message
             is_planned = isinstance(error, unnamed.NeedsClaimError)
-            self._recorder.record(pod, "Normal" if is_planned else "Warning", error.event_reason, text)
+            self._recorder.record(
+                pod,
+                "Normal" if is_planned else "Warning",
+                error.event_reason,
+                text,
+                _details(error, action.name),
+            )
             return lambda sync_state: after_failure(
                 sync_state,
                 action.name,
@@ -338,9 +349,14 @@ class ActionExecutor:
         try:
             await self._context.runtime.start_container(container_id)
         except StartContainerError as error:
-            self._recorder.record(pod, "Warning", "Failed", f"{error.waiting_reason}: {error.message}")
+            text = f"{error.waiting_reason}: {error.message}"
+            self._recorder.record(pod, "Warning", "Failed", text, _details(error, action.name))
             raise
         self._recorder.record(pod, "Normal", "Started", f"Started container {action.name}")
+
+
+def _details(error: RuntimeFailureError, container: str) -> Details:
+    return Details.of_error(error)._replace(container=container, waiting=error.waiting_reason)
 
 
 def _unchanged(sync_state: PodSyncState) -> PodSyncState:

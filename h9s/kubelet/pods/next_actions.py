@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 from h9s._pb import core_pb2
 from h9s.api import pods, resize, stacks
+from h9s.api.details import CHECK_NAMES, Check
 from h9s.api.objects import controller_of
 from h9s.kubelet.containers.container_config import grace_seconds, spec_hash
 from h9s.kubelet.pods import container_roles, node_shutdown
@@ -311,7 +312,9 @@ class _ActionComputer:
         elif is_outdated(container, running) and restart_policy(self.pod, container) != "Never":
             why = "its spec changed"
         else:
-            why, is_crash = readiness.stop_reason(self.pod, container, running, self.sync_state), True
+            check = readiness.failed_check(self.pod, container, running, self.sync_state)
+            whose = "its image's" if check is Check.HEALTH else "its"
+            why, is_crash = f"{whose} {CHECK_NAMES[check]} failed" if check else "", True
             asked = readiness.probe_grace(container, running, self.sync_state)
             grace = grace if asked is None else asked
         if not why:

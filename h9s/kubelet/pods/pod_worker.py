@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 
 from h9s._pb import core_pb2
 from h9s.api import conditions, pods, resize
+from h9s.api.details import Check, Details
 from h9s.concurrency.time_limit import is_set_within
 from h9s.conventions.single_pods import runs_once
 from h9s.kubelet import metrics
@@ -323,8 +324,9 @@ class PodWorker:
         for run in self.observed.running:
             if run.health == UNHEALTHY and (key := (run.name, run.attempt, UNHEALTHY)) not in self._announced:
                 self._announced.add(key)
+                details = Details(container=run.name, check=Check.HEALTH, text=run.health_message)
                 self._context.recorder.record(
-                    pod, "Warning", "Unhealthy", f"Health check failed: {run.health_message}"
+                    pod, "Warning", "Unhealthy", f"Health check failed: {run.health_message}", details
                 )
         for name, why in pod_actions.waiting.items():
             last = self._sync_state.of(name).last

@@ -13,7 +13,7 @@ from grpc_health.v1 import health_pb2
 
 from h9s._pb import core_pb2, meta_pb2, probes_pb2
 from h9s.concurrency.time_limit import time_limit
-from h9s.kubelet.probes.http import HttpAnswer, HttpRequest, ProbeError, get
+from h9s.kubelet.probes.http import HttpAnswer, HttpRequest, ProbeError, connection_error, get
 from h9s.kubelet.runtime import (
     ExecOptions,
     ExecSession,
@@ -214,7 +214,8 @@ async def connect(target: Target, action: probes_pb2.TCPSocketAction) -> None:
     try:
         _, writer = await asyncio.open_connection(host, port)
     except OSError as error:
-        raise ProbeError(f"connect to {host}:{port}: {error}") from error
+        is_refused = isinstance(error, ConnectionRefusedError)
+        raise connection_error(f"connect to {host}:{port}: {error}", port, is_refused=is_refused) from error
     writer.close()
 
 
@@ -230,7 +231,9 @@ async def check_grpc(target: Target, action: probes_pb2.GRPCAction) -> None:
         try:
             answer = await check(health_pb2.HealthCheckRequest(service=action.service))
         except grpc.aio.AioRpcError as error:
-            raise ProbeError(f"gRPC {error.code().name}: {error.details()}") from error
+            message = f"gRPC {error.code().name}: {error.details()}"
+            is_refused = "connection refused" in (error.details() or "").lower()
+            raise connection_error(message, action.port, is_refused=is_refused) from error
     if answer.status != health_pb2.HealthCheckResponse.SERVING:
         name = health_pb2.HealthCheckResponse.ServingStatus.Name(answer.status)
         raise ProbeError(f"the service {action.service!r} is {name}")

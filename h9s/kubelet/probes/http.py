@@ -15,6 +15,7 @@ from urllib.parse import urljoin, urlsplit
 
 import h11
 
+from h9s.api.details import Details
 from h9s.client.http import exchange
 from h9s.errors import H9sError, UnavailableError
 from h9s.syntax.addresses import format_address
@@ -49,6 +50,11 @@ class HttpAnswer:
     status: int
     location: str
     text: str
+
+
+def connection_error(message: str, port: int, *, is_refused: bool) -> ProbeError:
+    """Return the error of a probe that got no answer. Its details say plainly if the port is closed."""
+    return Details(text=f"nothing listens on port {port}" if is_refused else "").on(ProbeError(message))
 
 
 async def get(request: HttpRequest) -> HttpAnswer:
@@ -90,7 +96,10 @@ async def _get_once(request: HttpRequest) -> HttpAnswer:
             return await _answer(sent)
     except (OSError, ValueError, UnavailableError, h11.LocalProtocolError) as error:
         reason = str(error) or type(error).__name__
-        raise ProbeError(f"GET {request.host}:{request.port}{request.path}: {reason}") from error
+        message = f"GET {request.host}:{request.port}{request.path}: {reason}"
+        raise connection_error(
+            message, request.port, is_refused=isinstance(error, ConnectionRefusedError)
+        ) from error
 
 
 def _is_sendable(name: str, value: str) -> bool:

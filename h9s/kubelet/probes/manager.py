@@ -11,6 +11,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from h9s._pb import core_pb2, probes_pb2
+from h9s.api.details import Check, Details
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import time_limit
 from h9s.kubelet.pods.observed import ObservedPod
@@ -121,7 +122,7 @@ class ProbeManager:
             history=ProbeHistory(wanted.result, has_succeeded=has_succeeded),
             first_in_seconds=timings.initial_delay_seconds - age,
             clock=self._clock,
-            on_answer=partial(self._take, pod, key),
+            on_answer=partial(self._take, pod, key, target.container.name),
         )
 
     async def _run_probe(
@@ -158,9 +159,13 @@ class ProbeManager:
             return all(run.id != target.container_id for run in observed.running)
         return False
 
-    def _take(self, pod: core_pb2.Pod, key: ProbeKey, history: ProbeHistory, message: str) -> None:
-        if message and key.container_id not in self._stopping:
-            self._recorder.record(pod, "Warning", "Unhealthy", f"{key.kind.value} probe failed: {message}")
+    def _take(
+        self, pod: core_pb2.Pod, key: ProbeKey, name: str, history: ProbeHistory, error: ProbeError | None
+    ) -> None:
+        if error and key.container_id not in self._stopping:
+            message = f"{key.kind.value} probe failed: {error.message}"
+            details = Details.of_error(error)._replace(container=name, check=Check[key.kind.name])
+            self._recorder.record(pod, "Warning", "Unhealthy", message, details)
         known = self.health.get(key.container_id, ContainerHealth())
         match key.kind:
             case ProbeKind.STARTUP:
@@ -181,7 +186,8 @@ class ProbeManager:
             await self._run_hook(target, kind)
         except ProbeError as error:
             message = f"the {kind.value} hook of container {target.container.name} failed: {error.message}"
-            self._recorder.record(pod, "Warning", f"Failed{kind.value}Hook", message)
+            details = Details.of_error(error)._replace(container=target.container.name, check=kind.value)
+            self._recorder.record(pod, "Warning", f"Failed{kind.value}Hook", message, details)
             self.hooks[key] = HookState.FAILED
         else:
             self.hooks[key] = HookState.DONE
@@ -212,25 +218,25 @@ async def run_prober(
     history: ProbeHistory,
     first_in_seconds: float,
     clock: Clock,
-    on_answer: Callable[[ProbeHistory, str], None],
+    on_answer: Callable[[ProbeHistory, ProbeError | None], None],
 ) -> None:
     """Run a probe periodically until its result is final, at first after `first_in_seconds`. `question`
     raises ProbeError if the probe fails. If it raises RuntimeFailureError, the probe could not run, and
     counts neither as success nor as failure. `on_answer` gets the history, and why a counted failure
-    failed ("" otherwise)."""
+    failed (None otherwise)."""
     await asyncio.sleep(max(first_in_seconds, 0.0))
     while not is_final(history, kind):
-        message, asked_at = "", clock.monotonic()
+        failure, asked_at = None, clock.monotonic()
         try:
             await question()
         except ProbeError as error:
-            message = error.message
+            failure = error
         except RuntimeFailureError:
             # An error of the engine says nothing about the container.
             await asyncio.sleep(timings.period_seconds)
             continue
         before = history
-        history = record_answer(history, timings, is_success=not message, now=asked_at)
-        on_answer(history, message if history.failures > before.failures else "")
+        history = record_answer(history, timings, is_success=failure is None, now=asked_at)
+        on_answer(history, failure if history.failures > before.failures else None)
         next_at = asked_at + next_delay_seconds(history, timings, kind, now=asked_at)
         await asyncio.sleep(max(next_at - clock.monotonic(), 0.0))

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from h9s.api.details import Fault
 from h9s.conventions.stack_volumes import END_OF_NAMES, LIST, PACK
 from h9s.kubelet.runtime import ImagePullError
 from h9s.syntax.image_names import SANDBOX_REPOSITORY
@@ -57,7 +58,7 @@ def command_line(image: str, command: Sequence[str], arguments: Sequence[str]) -
         return (*command, *arguments)
     program = find(image)
     if program is None:
-        raise ImagePullError("ErrImagePull", explanation(image))
+        raise ImagePullError("ErrImagePull", explanation(image), Fault.NO_PROGRAM)
     return (*program.entrypoint, *(arguments or program.default_arguments))
 
 

@@ -17,6 +17,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from h9s.api.details import Fault
 from h9s.clock import Clock
 from h9s.errors import UnsupportedError
 from h9s.kubelet import metrics, oom_scores
@@ -108,7 +109,7 @@ class ProcessRuntime:
         if images.find(image) is not None:
             return Image(f"program:{image}")
         if not has_command:
-            raise ImagePullError("ErrImagePull", images.explanation(image))
+            raise ImagePullError("ErrImagePull", images.explanation(image), Fault.NO_PROGRAM)
         return Image(
             f"none:{image}",
             warning=f"the process runtime has no image {image!r}: this machine's own programs are run",

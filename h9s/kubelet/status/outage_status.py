@@ -49,7 +49,7 @@ def outage_status(
         container, run = container_roles.find(pod, each.name), living.newest(each.name)
         if container is not None and run is not None:
             each.started = readiness.has_started(container, run, sync_state)
-            has_to_stop = readiness.stop_reason(pod, container, run, sync_state)
+            has_to_stop = readiness.failed_check(pod, container, run, sync_state)
             each.ready = readiness.is_ready(container, run, sync_state) and not has_to_stop
         elif each.state.HasField("running"):
             each.ready = each.started = False
@@ -77,7 +77,7 @@ def has_failed(
                 has_run(each) and not has_succeeded(each)
             ):
                 return True
-        elif readiness.stop_reason(pod, container, run, sync_state) or (
+        elif readiness.failed_check(pod, container, run, sync_state) or (
             readiness.health_of(run, sync_state).readiness is ProbeResult.FAILURE
             and not container.readiness_probe.HasField("exec")
         ):

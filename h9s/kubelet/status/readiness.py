@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from h9s._pb import core_pb2
 from h9s.api import stacks
+from h9s.api.details import Check
 from h9s.kubelet.pods.observed import STARTING, UNHEALTHY, ObservedContainer, State
 from h9s.kubelet.pods.sync_state import ContainerHealth, HookKind, HookState, PodSyncState, ProbeResult
 
@@ -39,20 +40,20 @@ def is_ready(container: core_pb2.Container, run: ObservedContainer, sync_state: 
     )
 
 
-def stop_reason(
+def failed_check(
     pod: core_pb2.Pod, container: core_pb2.Container, run: ObservedContainer, sync_state: PodSyncState
-) -> str:
-    """Why the container has to be stopped; "" if it does not have to."""
+) -> Check | None:
+    """The check because of which the container has to be stopped, if there is one."""
     health = health_of(run, sync_state)
     if sync_state.hooks.get((run.id, HookKind.POST_START)) is HookState.FAILED:
-        return "its postStart hook failed"
+        return Check.POST_START
     if container.HasField("startup_probe") and health.startup is ProbeResult.FAILURE:
-        return "its startup probe failed"
+        return Check.STARTUP
     if container.HasField("liveness_probe") and health.liveness is ProbeResult.FAILURE:
-        return "its liveness probe failed"
+        return Check.LIVENESS
     if run.health == UNHEALTHY and (stacks.health_check(pod, container.name) or {}).get("restart"):
-        return "its image's health check failed"
-    return ""
+        return Check.HEALTH
+    return None
 
 
 def probe_grace(

@@ -10,12 +10,13 @@ from typing import Protocol
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api import host_folders, replication, snapshots, storage
+from h9s.api.details import Details, Fault
 from h9s.api.kinds import M
 from h9s.api.objects import is_controlled_by
 from h9s.api.storage import nfs_export
 from h9s.client.object_watches import ObjectReader
 from h9s.errors import H9sError
-from h9s.kubelet.containers.run_options import VolumeError
+from h9s.kubelet.containers.run_options import VolumeError, missing_reference
 from h9s.kubelet.volumes import local_path
 from h9s.kubelet.volumes.host_paths import ensure_host_path
 from h9s.kubelet.volumes.nfs import Export
@@ -66,7 +67,8 @@ async def claimed_path(
     if volume.HasField("ephemeral") and not is_controlled_by(claim, pod):
         raise VolumeError(f"persistentvolumeclaim {name!r} was not made for this pod")
     if claim.status.phase != "Bound" or not claim.spec.volume_name:
-        raise VolumeError(f"persistentvolumeclaim {name!r} is not bound yet")
+        unbound = VolumeError(f"persistentvolumeclaim {name!r} is not bound yet")
+        raise Details(Fault.NOT_BOUND, "PersistentVolumeClaim", name).on(unbound)
     found = await _read(objects, volumes_pb2.PersistentVolume, "", claim.spec.volume_name, pod)
     if found.spec.claim_ref.uid != claim.metadata.uid:
         raise VolumeError(f"persistentvolume {found.metadata.name!r} is bound to another claim than {name!r}")
@@ -149,7 +151,7 @@ def _path_of(volume: volumes_pb2.PersistentVolume) -> ClaimedPath:
 async def _read(objects: ObjectReader, cls: type[M], namespace: str, name: str, pod: core_pb2.Pod) -> M:
     found = await _find(objects, cls, namespace, name, pod)
     if found is None:
-        raise VolumeError(f"{cls.__name__.lower()} {name!r} not found")
+        raise missing_reference(VolumeError, cls.__name__.lower(), name)
     return found
 
 

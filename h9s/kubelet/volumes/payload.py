@@ -11,7 +11,7 @@ from h9s.api import pods
 from h9s.errors import InvalidError
 from h9s.kubelet.containers.environment import Referenced, TokenSpec
 from h9s.kubelet.containers.resource_fields import Allocatable, resource_value
-from h9s.kubelet.containers.run_options import VolumeError
+from h9s.kubelet.containers.run_options import VolumeError, missing_reference
 
 _DEFAULT_MODE, _PRIVATE_MODE = 0o644, 0o600
 
@@ -186,13 +186,13 @@ def _of_keys(
     kind: str, name: str, source: _KeySource, held: Mapping[str, bytes] | None, owner: _Owner
 ) -> Payload:
     if held is None and not source.optional:
-        raise VolumeError(f"{kind} {name!r} not found")
+        raise missing_reference(VolumeError, kind, name)
     held = held or {}
     if not source.items:
         return {_checked(key): owner.file(content) for key, content in held.items()}
     missing = [item.key for item in source.items if item.key not in held]
     if missing and not source.optional:
-        raise VolumeError(f"{kind} {name!r} has no key {missing[0]!r}")
+        raise missing_reference(VolumeError, kind, name, missing[0])
     return {
         _checked(item.path): owner.file(held[item.key], item) for item in source.items if item.key in held
     }

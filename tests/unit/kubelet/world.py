@@ -11,6 +11,7 @@ from typing import Any
 
 from cluster.slowness import scaled
 from h9s._pb import config_pb2, core_pb2, meta_pb2, services_pb2
+from h9s.api.details import NO_DETAILS, Details
 from h9s.api.pods import container_statuses
 from h9s.errors import UnsupportedError
 from h9s.kubelet.containers.environment import TokenSpec
@@ -96,9 +97,18 @@ class FakeStatusReporter:
 class FakeRecorder:
     def __init__(self) -> None:
         self.events: list[tuple[str, str, str]] = []
+        self.details: list[Details] = []
 
-    def record(self, obj: object, type: str, reason: str, message: str) -> None:  # noqa: A002
+    def record(
+        self,
+        obj: object,
+        type: str,  # noqa: A002
+        reason: str,
+        message: str,
+        details: Details = NO_DETAILS,
+    ) -> None:
         self.events.append((type, reason, message))
+        self.details.append(details)
 
     def reasons(self) -> list[str]:
         return [reason for _, reason, _ in self.events]

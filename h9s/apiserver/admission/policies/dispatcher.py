@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 import orjson
 
 from h9s._pb import admission_policies_pb2 as pb
+from h9s.api.details import Details, Fault
 from h9s.api.kinds import Kind
 from h9s.apiserver.admission.dynamic.reinvocation import Invocations
 from h9s.apiserver.admission.dynamic.request import AdmissionRequest
@@ -236,9 +237,10 @@ def _refusal(policy: Policy, binding: Binding, request: AdmissionRequest, failur
         f"{_names(policy, binding)} denied request: {failure.message}",
         failure.reason or "Invalid",
     )
-    return AdmissionError(
+    error = AdmissionError(
         forbidden(Attributes.of_kind("", request.kind, name=request.name), cause),
         code=_CODES[reason],
         status_reason=reason,
         field_errors=[FieldError("", cause)],
     )
+    return Details(Fault.NOT_ADMITTED, type(policy).__name__, policy.metadata.name).on(error)

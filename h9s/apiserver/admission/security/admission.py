@@ -9,6 +9,7 @@ from typing import Any
 
 from h9s._pb import api_pb2, config_pb2, core_pb2, networking_pb2, services_pb2, volumes_pb2
 from h9s.api import host_folders
+from h9s.api.details import Details, Fault
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import decode
 from h9s.apiserver import errors
@@ -246,4 +247,5 @@ def _listed(problems: Iterable[str]) -> str:
 
 
 def _forbidden(obj: ApiObject, what: str) -> ForbiddenError:
-    return ForbiddenError(f'{kind_of(obj).resource} "{obj.metadata.name}" is forbidden: violates {what}')
+    error = ForbiddenError(f'{kind_of(obj).resource} "{obj.metadata.name}" is forbidden: violates {what}')
+    return Details(Fault.NOT_ADMITTED, "Namespace", obj.metadata.namespace).on(error)

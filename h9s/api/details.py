@@ -1,0 +1,111 @@
+"""What a message says, as fields that programs can read. Messages are for people, and may be reworded.
+
+Kubernetes' reasons are too coarse for a diagnosis, and its statuses have no room for more. So an error
+carries its details to the component that records an event, and the event has them as annotations. Readers
+must expect to find none: events expire, and older versions write no details.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import NamedTuple, TypeVar
+
+from h9s._pb.core_pb2 import Event
+from h9s.errors import H9sError
+
+E = TypeVar("E", bound=H9sError)
+
+#: An event's annotation is this prefix and the name of a field.
+PREFIX = "details.h9s.io/"
+_LONGEST_FIELD = 1000
+
+
+class Fault(StrEnum):
+    """The values are stored and sent between versions, so they never change."""
+
+    #: These are about the object with `kind` and `name`. `value` is the key, or the limits of the quota.
+    NOT_FOUND = "NotFound"
+    KEY_NOT_FOUND = "KeyNotFound"
+    NOT_BOUND = "NotBound"
+    QUOTA_EXCEEDED = "QuotaExceeded"
+    NOT_ADMITTED = "NotAdmitted"
+
+    WEBHOOK_FAILED = "WebhookFailed"
+    REQUEST_MISSING = "RequestMissing"
+    #: `value` is the command.
+    COMMAND_NOT_FOUND = "CommandNotFound"
+
+    REGISTRY_UNREACHABLE = "RegistryUnreachable"
+    RATE_LIMITED = "RateLimited"
+    PULL_DENIED = "PullDenied"
+    IMAGE_NOT_FOUND = "ImageNotFound"
+    PINNED_IMAGE_GONE = "PinnedImageGone"
+    NO_PROGRAM = "NoProgram"
+
+
+class Check(StrEnum):
+    """What can fail while a container runs. The values are stored too."""
+
+    STARTUP = "Startup"
+    LIVENESS = "Liveness"
+    READINESS = "Readiness"
+    HEALTH = "Health"
+    POST_START = "PostStart"
+
+
+CHECK_NAMES: Mapping[str, str] = {
+    Check.STARTUP: "startup probe",
+    Check.LIVENESS: "liveness probe",
+    Check.READINESS: "readiness probe",
+    Check.HEALTH: "health check",
+    Check.POST_START: "postStart hook",
+}
+
+
+class Details(NamedTuple):
+    """Any field may be empty, and a newer version may write a fault or a check that this one lacks."""
+
+    fault: str = ""
+    kind: str = ""
+    name: str = ""
+    value: str = ""
+    container: str = ""
+    check: str = ""
+    #: The reason with which the container waits because of this.
+    waiting: str = ""
+    #: Clauses that are only ever quoted: the cause alone, what to do, and a way out that loses data.
+    text: str = ""
+    advice: str = ""
+    last_resort: str = ""
+
+    @classmethod
+    def of_event(cls, event: Event) -> Details:
+        """Return the details in an event's annotations."""
+        return cls._read(event.metadata.annotations, PREFIX)
+
+    @classmethod
+    def of_error(cls, error: H9sError) -> Details:
+        """Return the details of an error, or else of the one that it was raised from. Unless they have a
+        text, they get the error's message."""
+        source = error
+        while not source.details and isinstance(source.__cause__, H9sError):
+            source = source.__cause__
+        found = cls._read(source.details, "")
+        return found._replace(text=found.text or error.message)
+
+    @classmethod
+    def _read(cls, fields: Mapping[str, str], prefix: str) -> Details:
+        return cls(*(fields.get(prefix + name, "") for name in cls._fields))
+
+    def written(self, prefix: str = "") -> dict[str, str]:
+        """Return the fields that are set, each cut to a limited length."""
+        return {prefix + name: value[:_LONGEST_FIELD] for name, value in self._asdict().items() if value}
+
+    def on(self, error: E) -> E:
+        """Attach the details to an error, and return the error."""
+        error.details = self.written()
+        return error
+
+
+NO_DETAILS = Details()
