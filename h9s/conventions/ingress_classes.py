@@ -6,6 +6,8 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from h9s._pb.core_pb2 import Node
 from h9s._pb.networking_pb2 import Ingress, IngressClass
+from h9s.api import conditions
+from h9s.api.components import INGRESS_CONTROLLER_READY, READY
 from h9s.errors import FieldError
 
 #: The controller in an IngressClass for howbe-ingress.
@@ -41,6 +43,11 @@ def our_classes(classes: Iterable[IngressClass], names: Collection[str]) -> set[
 def is_ours(ingress: Ingress, classes: Iterable[IngressClass], nodes: Iterable[Node]) -> bool:
     """Whether its class is one of howbe-ingress."""
     return class_of(ingress) in our_classes(classes, announced_classes(nodes))
+
+
+def serves(node: Node) -> bool:
+    """Whether howbe-ingress works there. Its condition stays as it was while the node is not ready."""
+    return all(conditions.is_true(node.status.conditions, each) for each in (READY, INGRESS_CONTROLLER_READY))
 
 
 def announced_classes(nodes: Iterable[Node]) -> set[str]:

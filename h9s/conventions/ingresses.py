@@ -6,6 +6,8 @@ from h9s._pb import networking_pb2
 
 #: The annotations of ingress-nginx begin with this.
 NGINX_PREFIX = "nginx.ingress.kubernetes.io/"
+#: On the Ingress of a router that a stack could not convert safely: why it refuses all requests.
+CLOSED_BECAUSE = "h9s.io/closed-because"
 
 
 def auth_secret_of(ingress: networking_pb2.Ingress) -> str:

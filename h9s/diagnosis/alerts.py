@@ -12,9 +12,11 @@ from h9s._pb.apps_pb2 import DaemonSet
 from h9s._pb.batch_pb2 import CronJob, Job
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Node, Pod
+from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import pods, replication
 from h9s.api.kinds import ApiObject
+from h9s.diagnosis.ingresses import ingress_problem
 from h9s.diagnosis.network import of_secret
 from h9s.diagnosis.nodes import FAULTS, of_node
 from h9s.diagnosis.pods import of_pod, trouble_of
@@ -37,7 +39,9 @@ class Problem:
 
 
 def problem_of(obj: ApiObject, snapshot: Snapshot) -> Problem | None:
-    """Of a node, a claim, a Secret, or a workload that no other one controls. Raises only UnreadError."""
+    """Of a node, a claim, a Secret, an Ingress, or a workload that no other one controls.
+
+    Raises only UnreadError."""
     try:
         return _judge(obj, snapshot)
     except UnreadError:
@@ -64,6 +68,11 @@ def _judge(obj: ApiObject, snapshot: Snapshot) -> Problem | None:
             return None
         case Pod() if (verdict := of_pod(obj, snapshot)).state not in (State.RUNNING, State.COMPLETED):
             return _problem(verdict, verdict.cause or "it is not ready", is_final=pods.is_terminal(obj))
+        # The workloads behind an Ingress have messages of their own.
+        case Ingress() if (found := ingress_problem(obj, snapshot)) and found.is_unwell:
+            return _problem(found)
+        case DaemonSet() if (verdict := diagnose(obj, snapshot)).state is State.NO_NODES:
+            return _problem(verdict)
         case Job():
             return _of_job(obj, snapshot)
         case CronJob():
@@ -82,7 +91,10 @@ def _of_replicas(workload: Replicated, snapshot: Snapshot) -> Problem | None:
     own = pods_of(workload, snapshot)
     # A DaemonSet's pods cannot move, and the lost node has a message of its own.
     lost = {
-        pod.spec.node_name for pod in own if isinstance(workload, DaemonSet) and pods.is_on_lost_node(pod)
+        pod.spec.node_name
+        for pod in own
+        if isinstance(workload, DaemonSet)
+        and (pods.is_on_lost_node(pod) or snapshot.is_down(pod.spec.node_name))
     }
     active = [pod for pod in own if pods.is_active(pod) and pod.spec.node_name not in lost]
     if ready >= wanted - len(lost) and all(of_pod(pod, snapshot).level == "ok" for pod in active):

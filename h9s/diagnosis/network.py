@@ -10,17 +10,17 @@ from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.networking_pb2 import Ingress, IngressBackend, IngressClass, NetworkPolicy, NetworkPolicyPort
 from h9s._pb.services_pb2 import EndpointSlice, EndpointSlicePort, Service
 from h9s.api import pods, services, stacks
-from h9s.api.components import INGRESS_CONTROLLER_READY
 from h9s.api.fields import FieldRequirement
 from h9s.api.labels import Selector
 from h9s.api.objects import controller_of
 from h9s.conventions import ingress_classes
 from h9s.conventions.ingress_backends import NOT_FOLLOWED, backends_of, find_port
+from h9s.diagnosis.ingresses import ingress_problem
 from h9s.diagnosis.pending import PATIENCE_SECONDS
 from h9s.diagnosis.pods import trouble_of
 from h9s.diagnosis.readiness import no_match_hint
 from h9s.diagnosis.snapshot import Query, Snapshot
-from h9s.diagnosis.verdict import STATELESS, Verdict, command, condition, listed, worst
+from h9s.diagnosis.verdict import STATELESS, Verdict, command, listed, worst
 from h9s.diagnosis.workloads import REPLICATED, counts_of, of_workload
 from h9s.errors import InvalidError
 
@@ -33,6 +33,20 @@ _LAST_SECONDS = 14 * 86_400
 
 
 def of_service(service: Service, snapshot: Snapshot) -> Verdict:
+    """Its endpoints, then the address of a LoadBalancer."""
+    verdict, spec = _of_endpoints(service, snapshot), service.spec
+    if verdict.level != "ok" or spec.type != "LoadBalancer" or service.status.load_balancer.ingress:
+        return verdict
+    step = f"start the controller of the class “{spec.load_balancer_class}”"
+    if services.uses_builtin_load_balancer(spec):
+        step = "see whether a node is ready, and whether the pools of `howbectl get clusternetwork` have room"
+    is_new = snapshot.is_recent(service.metadata.creation_timestamp, PATIENCE_SECONDS)
+    return Verdict(
+        "busy" if is_new else "warning", "No address", "no load balancer has given it an address", step
+    )
+
+
+def _of_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
     """Traffic follows the EndpointSlices. The pods tell why they are not in them."""
     namespace, name = service.metadata.namespace, service.metadata.name
     if service.spec.type == "ExternalName":
@@ -165,20 +179,16 @@ def _clients(policy: NetworkPolicy) -> str:
 
 
 def of_ingress(ingress: Ingress, snapshot: Snapshot) -> Verdict:
-    """Its class, then its backends, then its certificates."""
+    """Whether requests get through it, then its backends, then its certificates."""
     namespace, spec = ingress.metadata.namespace, ingress.spec
-    # Only an unusual Ingress is worth reading classes and nodes.
-    if any(ingress_classes.why_unserved(ingress, (), [ingress_classes.DEFAULT_CLASS])) and snapshot.sees(
-        Query(IngressClass), Query(Node)
-    ):
-        names = ingress_classes.announced_classes(snapshot.find(Node))
-        for error in ingress_classes.why_unserved(ingress, snapshot.find(IngressClass), names):
-            return Verdict(
-                "error", "Not served", error.message, f"change {error.path}: {command('edit', ingress)}"
-            )
+    problem = ingress_problem(ingress, snapshot)
+    if problem and problem.level == "error":
+        return problem
     if not snapshot.sees(Query(Service, namespace)):
-        return Verdict("idle", "Unknown", "you may not see its Services")
+        return problem or Verdict("idle", "Unknown", "you may not see its Services")
     found = [_of_backend(ingress, each, snapshot) for each in backends_of(ingress)]
+    if problem:
+        found.insert(0 if problem.is_unwell else len(found), problem)
     for name in filter(None, (each.secret_name for each in spec.tls)):
         named = str(FieldRequirement("metadata.name", True, name))
         if secret := snapshot.get(Secret, namespace, name, fields=named):
@@ -186,21 +196,7 @@ def of_ingress(ingress: Ingress, snapshot: Snapshot) -> Verdict:
         elif snapshot.sees(Query(Secret, namespace, named)):
             step = "run `howbectl create secret tls`; if ACME is to issue it, mend what the events say"
             found.append(Verdict("warning", "No certificate", f"the Secret “{name}” does not exist", step))
-    if _lacks_controller(ingress, snapshot):
-        step = "start one: `h9s up`, `h9s server` and `h9s agent` have the option --ingress"
-        found.append(Verdict("warning", "Not served", "no ingress controller runs", step))
     return worst([each for each in found if each.level != "ok"] or found or [_READY])
-
-
-def _lacks_controller(ingress: Ingress, snapshot: Snapshot) -> bool:
-    """Other people's controllers need not write an address, but they have a class."""
-    return (
-        not ingress.status.load_balancer.ingress
-        and not snapshot.is_recent(ingress.metadata.creation_timestamp, PATIENCE_SECONDS)
-        and snapshot.sees(Query(IngressClass), Query(Node))
-        and all(each.spec.controller == ingress_classes.CONTROLLER for each in snapshot.find(IngressClass))
-        and not any(condition(each, INGRESS_CONTROLLER_READY, "True") for each in snapshot.find(Node))
-    )
 
 
 def _of_backend(ingress: Ingress, backend: IngressBackend, snapshot: Snapshot) -> Verdict:
@@ -224,7 +220,7 @@ def _of_backend(ingress: Ingress, backend: IngressBackend, snapshot: Snapshot) -
         cause = f"{title} has no TCP port {wanted.name or wanted.number}"
         evidence = (f"its ports: {listed(ports, 10) or 'none'}",)
         return Verdict("error", "Port missing", cause, step, evidence).through(service)
-    if (verdict := of_service(service, snapshot)).level == "ok":
+    if (verdict := _of_endpoints(service, snapshot)).level == "ok":
         return _READY._replace(evidence=verdict.evidence)
     return verdict.through(service, cause=verdict.cause and f"at {title}, {verdict.cause}")
 

@@ -37,6 +37,11 @@ def of_pending(pod: Pod, snapshot: Snapshot) -> Verdict:
     if node := pod.status.nominated_node_name:
         cause = f"pods of lower priority make room for it on {node}"
         return Verdict("busy", "Pending", cause, "wait until they have stopped")
+    for event in snapshot.warnings(pod)[:1]:
+        # One refusal may be a conflict, which the next attempt does not meet.
+        if event.reason == "FailedBinding" and event.count > 1:
+            cause, step = messages.refusal(event.message, Details.of_event(event), pod)
+            return Verdict("error", "Cannot start", f"the scheduler may not give it a node: {cause}", step)
     if not pods.is_unschedulable(pod):
         return _untried(pod, snapshot)
     if claim := claim_in_the_way(pod, snapshot) or _missing_claim(pod, snapshot):

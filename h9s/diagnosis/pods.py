@@ -9,6 +9,7 @@ from typing import NamedTuple
 from h9s._pb.core_pb2 import Container, ContainerStateTerminated, ContainerStatus, Event, Node, Pod
 from h9s.api import components, conditions, pods, stacks
 from h9s.api.details import CHECK_NAMES, NO_DETAILS, Check, Details
+from h9s.conventions.heartbeats import GIVE_UP_SECONDS
 from h9s.diagnosis import messages
 from h9s.diagnosis.deletion import of_deleted
 from h9s.diagnosis.nodes import of_node
@@ -46,14 +47,15 @@ _LEAST_STABLE, _MOST_STABLE = 60, 600
 _START_SECONDS = 15
 #: How long a pod that is to keep running may take to start: a Deployment's default deadline.
 _LONGEST_START = 600
-#: Advice that loses data waits until the node has had this many seconds to restart.
-_LAST_RESORT_SECONDS = 600
+#: How long a node may take to get a pod's volumes and images, and to start a container.
+_CREATING_SECONDS = 120
 #: What one pod does, and what several do.
 _VERBS: dict[State | None, tuple[str, str]] = {
     **dict.fromkeys((State.CRASHING, State.OUT_OF_MEMORY), ("crashes", "crash")),
     State.RESTARTING: ("keeps restarting", "keep restarting"),
     State.UNSCHEDULABLE: ("finds no node", "find no node"),
     State.NOT_READY: ("is not ready", "are not ready"),
+    State.NOT_STARTED: ("still waits", "still wait"),
     State.NODE_LOST: ("is out of reach", "are out of reach"),
     State.TERMINATING: ("does not stop", "do not stop"),
     State.FAILED: ("has failed", "have failed"),
@@ -72,7 +74,7 @@ class _Container(NamedTuple):
 
 def of_pod(pod: Pod, snapshot: Snapshot) -> Verdict:
     """The verdict on a pod of the snapshot."""
-    if _runs_calmly(pod):
+    if _runs_calmly(pod) and not snapshot.is_down(pod.spec.node_name):
         return _RUNNING
     return snapshot.remembered(identity_of(pod), lambda: _with_evidence(pod, snapshot))
 
@@ -153,6 +155,8 @@ def _judge(pod: Pod, snapshot: Snapshot) -> Verdict:
     if components.RUNTIME_UNAVAILABLE in reasons:
         cause = f"it has failed, and the container runtime of the node {pod.spec.node_name} does not answer"
         return _node_lost(pod, snapshot, cause)._replace(label="Cannot start")
+    if snapshot.is_down(pod.spec.node_name):
+        return _node_lost(pod, snapshot, f"the node {pod.spec.node_name} is not ready")
     for each in containers:
         if obstacle := _obstacle(pod, each, snapshot):
             return obstacle
@@ -192,7 +196,7 @@ def _stranded(pod: Pod, snapshot: Snapshot) -> Verdict:
     """The node's controller has worked out what can be done."""
     for event in [each for each in snapshot.warnings(pod) if each.reason == "NodeNotReady"][:1]:
         if (details := Details.of_event(event)).advice:
-            is_early = snapshot.is_recent(event_time(event), _LAST_RESORT_SECONDS)
+            is_early = snapshot.is_recent(event_time(event), GIVE_UP_SECONDS)
             step = "; ".join(filter(None, (details.advice, "" if is_early else details.last_resort)))
             return _node_lost(pod, snapshot, details.text)._replace(next_step=step)
     return _node_lost(pod, snapshot, pod.status.message)
@@ -346,8 +350,28 @@ def _unready(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> 
             return Verdict(
                 "warning", State.NOT_READY, f"the {name} of {each} fails{met}", _mend_check(pod, each, name)
             )
+    if stalled := _stalled(pod, containers, snapshot):
+        return stalled
     cause = pod.status.message or next((each.message for each in _warnings(pod, snapshot)), "")
     return Verdict("busy", "Starting", cause, cause and f"wait, or read its log: {command('logs', pod)}")
+
+
+def _stalled(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> Verdict | None:
+    """A node that hangs, or that comes and goes, reports no failure, so only the time tells."""
+    states = [each.status.state for each in containers]
+    is_starting = any(each.status.state.HasField("running") and not each.status.ready for each in containers)
+    if is_starting or (states and not any(each.HasField("waiting") for each in states)):
+        return None
+    steps = [pod.metadata.creation_timestamp, *(each.last_transition_time for each in pod.status.conditions)]
+    steps += (time for each in states for time in (each.running.started_at, each.terminated.finished_at))
+    if snapshot.is_before(max(each.seconds for each in steps) + _CREATING_SECONDS):
+        return None
+    if claim := claim_in_the_way(pod, snapshot):
+        return claim._replace(label="Cannot start")
+    name, minutes = pod.spec.node_name, _CREATING_SECONDS // 60
+    cause = f"the node {name} has not started it for more than {minutes} minutes"
+    step = f"see whether it still pulls an image or waits for a volume: {command('describe', pod)}"
+    return Verdict("warning", State.NOT_STARTED, cause, f"{step}; if not, run `h9s doctor` on {name}")
 
 
 def _unless_overdue(waiting: Verdict, pod: Pod, snapshot: Snapshot) -> Verdict:

@@ -11,13 +11,15 @@ import math
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 
-from h9s._pb.core_pb2 import Pod
+from h9s._pb.core_pb2 import Node, Pod, PodSpec
 from h9s.api import pods
 from h9s.api.objects import controller_of
 from h9s.api.priorities import NEVER
 from h9s.diagnosis.verdict import count, listed
 from h9s.placement import taints
-from h9s.placement.filters import Reason, Shortage
+from h9s.placement.filters import Reason, Shortage, rejections
+from h9s.placement.node import observed_node
+from h9s.placement.pod_requirements import requirements_of
 from h9s.placement.schedule import NodeRejection, Unschedulable
 from h9s.placement.state import SchedulingState
 from h9s.syntax import quantity
@@ -72,6 +74,20 @@ def plain_summary(refusal: Unschedulable) -> str:
 def failed_constraints(rejection: NodeRejection) -> tuple[str, ...]:
     """All that a node fails, such as `cpu 300m short (500m requested, 200m of 2 free)`."""
     return tuple(map(_constraint, _distinct(rejection.reasons)))
+
+
+def mismatches(spec: PodSpec, nodes: Sequence[Node]) -> tuple[str, tuple[tuple[str, tuple[str, ...]], ...]]:
+    """Return why nodes are not meant for a DaemonSet's pod: a summary, and what each of them fails."""
+    requirements, found = requirements_of(Pod(spec=spec)), []
+    for node in nodes:
+        reasons = list(_distinct(rejections(requirements, observed_node(node))))
+        # A DaemonSet tolerates the taints of a node's state, so labels are the likelier cause.
+        labels = [each for each in reasons if each.filter in ("nodeSelector", "nodeAffinity")]
+        if failed := labels or [each for each in reasons if each.filter == "taints"]:
+            found.append(NodeRejection(node.metadata.name, tuple(failed)))
+    return plain_summary(Unschedulable(tuple(found))), tuple(
+        (each.node, failed_constraints(each)) for each in found
+    )
 
 
 def change_after(refusal: Unschedulable, pod: Pod, state: SchedulingState) -> str:
@@ -133,7 +149,8 @@ def _distinct(reasons: Sequence[Reason]) -> Iterator[Reason]:
             continue
         for taint in each.taints:
             if taint.key not in implied:
-                yield Reason("taints", "", f"untolerated taint {taints.describe(taint)}", taints=(taint,))
+                name = taints.describe(taint)
+                yield Reason("taints", "", f"untolerated taint {name}", taints=(taint,), subject=name)
 
 
 def _cost(reason: Reason) -> float:

@@ -15,9 +15,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.core_pb2 import Event, Node, Pod
+from h9s._pb.networking_pb2 import Ingress
 from h9s.api.details import NO_DETAILS, Details
 from h9s.api.kinds import ApiObject, M, kind_of
-from h9s.diagnosis.verdict import Verdict
+from h9s.diagnosis.verdict import Verdict, condition
 from h9s.presentation.columns.events import event_order
 
 if TYPE_CHECKING:
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 
 #: An object's class, namespace and name.
 Identity: TypeAlias = tuple[type[Any], str, str]
-_CLOCK, _SCHEDULER = "clock", "scheduler"
+_CLOCK, _SCHEDULER, _DOWN = "clock", "scheduler", "down"
 
 
 class Query(NamedTuple):
@@ -35,6 +36,9 @@ class Query(NamedTuple):
     namespace: str = ""
     fields: str = ""
     labels: str = ""
+
+
+_NODES = Query(Node)
 
 
 class UnreadError(Exception):
@@ -69,6 +73,8 @@ class Snapshot:
         self._scheduler: SchedulingState | None = None
         self._scheduled_classes: tuple[type[Any], ...] = (Pod,)
         self._may_place_otherwise = False
+        #: The names of the nodes that are not ready.
+        self._down: set[str] = set()
 
     # -- changes
 
@@ -92,12 +98,25 @@ class Snapshot:
             self.outdated[identity] = None
         else:
             self._outdate(identity)
+        if isinstance(obj, Node):
+            self._note_readiness(obj, deleted=deleted)
         if self._scheduler and isinstance(obj, self._scheduled_classes):
             if old is not None:
                 self._scheduler.observe(old, None)
             if not deleted:
                 self._scheduler.observe(None, _as_placed(obj))
         self._may_place_otherwise |= isinstance(obj, self._scheduled_classes)
+
+    def _note_readiness(self, node: Node, *, deleted: bool) -> None:
+        name, ready = node.metadata.name, condition(node, "Ready")
+        if (not deleted and ready is not None and ready.status != "True") == (name in self._down):
+            return
+        self._down ^= {name}
+        self._outdate((_DOWN, name))
+        # The verdicts on pods that run calmly are not remembered, so they are nobody's readers.
+        for identity, pod in self._index.get((Pod, "", ()), {}).items():
+            if pod.spec.node_name == name:
+                self._outdate(identity)
 
     def advance(self, now: float) -> None:
         """Set the time. Pending pods depend on every pod and node, so only this has them tried again."""
@@ -150,15 +169,27 @@ class Snapshot:
 
     def sees(self, *queries: Query) -> bool:
         """Whether the user may read all these lists. Raises UnreadError, as do all that return objects."""
-        missing = [each for each in queries if not self._covers(each)]
-        if not missing:
+        if self.may_read(*queries):
             return True
-        if unread := [each for each in missing if self._is_unread(each)]:
-            raise UnreadError(*unread)
-        for each in missing:
+        for each in (each for each in queries if not self._covers(each)):
             kind = kind_of(each.cls)
             self._unseen.add(kind.plural + " of all namespaces" * (kind.namespaced and not each.namespace))
         return False
+
+    def may_read(self, *queries: Query) -> bool:
+        """The same, for lists that a verdict need not name if it has to do without them."""
+        missing = [each for each in queries if not self._covers(each)]
+        if unread := [each for each in missing if self._is_unread(each)]:
+            raise UnreadError(*unread)
+        return not missing
+
+    def is_down(self, node: str) -> bool:
+        """Whether the user sees that this node is not ready. Its pods' statuses may not show it: the node
+        cannot write them, and the controller marks only pods that get traffic, and none if all are lost."""
+        if _NODES not in self.lists:
+            raise UnreadError(_NODES)
+        self._read.add((_DOWN, node))
+        return node in self._down
 
     def _covers(self, query: Query) -> bool:
         cls, namespace, fields, _ = query
@@ -284,6 +315,10 @@ def _terms(obj: ApiObject, namespace: str, *, by_label: bool) -> set[Hashable]:
     if by_label:
         labels = obj.metadata.labels
         terms.update([(cls, namespace, ("label", key, labels[key])) for key in labels])
+    if isinstance(obj, Ingress):
+        terms.update(
+            (cls, where, ("host", rule.host)) for rule in obj.spec.rules for where in ("", namespace)
+        )
     if isinstance(obj, Event):
         about = obj.involved_object
         terms.add((cls, namespace, ("about", about.uid) if about.uid else ("about", about.kind, about.name)))

@@ -90,7 +90,12 @@ def replicas_of(workload: Workload) -> str:
 
 def is_up(workload: Workload, stack_pods: Iterable[Pod]) -> bool:
     """Whether a service runs as it was deployed, or has completed."""
-    return _outcome(workload, [pod for pod in stack_pods if _runs_for(pod, workload)])[0]
+    own = [pod for pod in stack_pods if _runs_for(pod, workload)]
+    return _outcome(workload, own)[0] and not _runs_nowhere(workload)
+
+
+def _runs_nowhere(workload: Workload) -> bool:
+    return isinstance(workload, DaemonSet) and not workload.status.desired_number_scheduled
 
 
 def service_state(workload: Workload, snapshot: Snapshot) -> ServiceState:
@@ -100,6 +105,9 @@ def service_state(workload: Workload, snapshot: Snapshot) -> ServiceState:
     runs, failure = _outcome(workload, own)
     if problem := _rolled_back(workload):
         runs, failure = False, problem.cause
+    elif runs and _runs_nowhere(workload):
+        # As in Swarm, the deploy does not wait for a machine that matches.
+        problem = diagnose(workload, snapshot)
     elif not runs and not (problem := delay_of(own, snapshot)):
         if (verdict := diagnose(workload, snapshot)).next_step:
             problem = verdict

@@ -37,14 +37,13 @@ class State(StrEnum):
     OUT_OF_MEMORY = "Out of memory"
     RESTARTING = "Restarting"
     NOT_READY = "Not ready"
+    NOT_STARTED = "Not started"
     NODE_LOST = "Node lost"
     FAILED = "Failed"
     RETRYING = "Retrying"
     BLOCKED = "Blocked"
     ROLLOUT_STUCK = "Rollout stuck"
     NO_NODES = "No nodes"
-    NOT_SERVED = "Not served"
-    CLOSED = "Closed"
     UNKNOWN = "Unknown"
 
 

@@ -7,12 +7,13 @@ from typing import NamedTuple, TypeAlias
 
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, ReplicaSet, ReplicationController, StatefulSet
 from h9s._pb.batch_pb2 import CronJob, Job
-from h9s._pb.core_pb2 import Pod
+from h9s._pb.core_pb2 import Node, Pod
 from h9s.api import pods
 from h9s.api.details import Details
 from h9s.api.kinds import ApiObject
 from h9s.api.labels import Selector
 from h9s.api.objects import is_controlled_by
+from h9s.api.stacks import SERVER_LABEL, STACK_LABEL
 from h9s.diagnosis import messages
 from h9s.diagnosis.pending import PATIENCE_SECONDS
 from h9s.diagnosis.pods import delay_of, of_pod, trouble_of
@@ -29,6 +30,7 @@ REPLICATED: tuple[type[Replicated], ...] = (
     ReplicaSet,
     ReplicationController,
 )
+_CONTROL_PLANE = {"node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"}
 
 
 class Counts(NamedTuple):
@@ -191,8 +193,30 @@ def _of_rollout(workload: Replicated, counts: Counts, snapshot: Snapshot) -> Ver
     if ready > wanted:
         return Verdict("busy", State.SCALING_DOWN)
     if not wanted and isinstance(workload, DaemonSet):
-        return Verdict("idle", State.NO_NODES, "no node matches it", "check its nodeSelector and tolerations")
+        return _without_nodes(workload, snapshot)
     return Verdict("ok", "Ready") if wanted else Verdict("idle", "Scaled to zero")
+
+
+def _without_nodes(daemon_set: DaemonSet, snapshot: Snapshot) -> Verdict:
+    # Not at the top: most commands end sooner without.
+    from h9s.diagnosis.scheduling import mismatches
+
+    spec, cause = daemon_set.spec.template.spec, "no node matches it"
+    step = (
+        f"label a node, or correct its nodeSelector, affinity or tolerations: {command('edit', daemon_set)}"
+    )
+    if STACK_LABEL in daemon_set.metadata.labels:
+        step = "label a node, or correct the service's constraints in the Compose file and deploy again"
+    terms = (
+        spec.affinity.node_affinity.required_during_scheduling_ignored_during_execution.node_selector_terms
+    )
+    if _CONTROL_PLANE & {
+        *spec.node_selector,
+        *(each.key for term in terms for each in term.match_expressions),
+    }:
+        step += f"; the servers of h9s have the label {SERVER_LABEL}"
+    summary, nodes = mismatches(spec, snapshot.find(Node))
+    return Verdict("warning", State.NO_NODES, f"{cause}: {summary}" if nodes else cause, step, nodes=nodes)
 
 
 def _is_held(workload: Replicated, counts: Counts) -> bool:
@@ -255,7 +279,8 @@ def of_job(job: Job, snapshot: Snapshot) -> Verdict:
     if failed:
         cause = f"{count(failed, 'attempt has', 'attempts have')} failed"
         return _with_last_failure(Verdict("warning", State.RETRYING, cause), own, snapshot)
-    label = State.RUNNING if job.status.active else "Starting"
+    runs = any(pod.status.phase == "Running" for pod in active) if active else job.status.active
+    label = State.RUNNING if runs else "Starting"
     delay = delay_of(active, snapshot) if own else _last_warning(job, snapshot)
     return delay._replace(level="busy", label=label) if delay else Verdict("busy", label)
 

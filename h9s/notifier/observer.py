@@ -21,7 +21,7 @@ from h9s.notifier.alerts import CERTIFICATE, Observation
 from h9s.notifier.kept_lists import KeptLists
 from h9s.presentation.backup_status import ages
 
-_KINDS = (*WORKLOAD_KINDS, "Secret", "Node", "PersistentVolumeClaim", "BackupTarget")
+_KINDS = (*WORKLOAD_KINDS, "Ingress", "Secret", "Node", "PersistentVolumeClaim", "BackupTarget")
 #: How long one replica may take to list the certificates that it knows, in seconds.
 _REPLICA_SECONDS = 1.0
 #: How often they are asked while no certificate is near its end.
@@ -76,11 +76,16 @@ class Observer:
         return self._certificates
 
     def _note_refusals(self, reader: Reader) -> None:
-        refused = {kind_of(query.cls): error for query, error in reader.refusals.items()}
+        # Rules may also try all namespaces, and do without them.
+        refused = {
+            kind_of(query.cls): error
+            for query, error in reader.refusals.items()
+            if query.namespace or not self._namespace
+        }
         for kind, error in refused.items():
             if kind.kind in WORKLOAD_KINDS:
                 raise error
-            if kind.kind not in self._unreadable and (kind.namespaced or not self._namespace):
+            if kind.kind not in self._unreadable:
                 self._warn(f"{kind.plural} are left out: {error.message}")
         self._unreadable = {kind.kind for kind in refused}
 

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from h9s._pb import api_pb2, core_pb2
 from h9s.api import storage
+from h9s.api.details import Details
 from h9s.client import Client, EventRecorder, operations
 from h9s.errors import ConflictError, H9sError, NotFoundError
 from h9s.placement.state import Binding
@@ -63,7 +64,7 @@ class Binder:
         except H9sError as error:
             logger.warning("%s could not be bound to %s: %s", full_name, name, error.message)
             metrics.ATTEMPTS.labels("error").inc()
-            self._recorder.record(pod, "Warning", "FailedBinding", error.message)
+            self._recorder.record(pod, "Warning", "FailedBinding", error.message, Details.of_error(error))
             await asyncio.sleep(ERROR_SECONDS)
         else:
             self._record_bound(binding)

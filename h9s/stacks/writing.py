@@ -12,14 +12,13 @@ from h9s._pb.apps_pb2 import ReplicaSet
 from h9s._pb.core_pb2 import Namespace, Node, Pod
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.services_pb2 import Service
-from h9s.api import conditions
-from h9s.api.components import INGRESS_CONTROLLER_READY
 from h9s.api.kinds import APPLICATIONS_LEVEL, ApiObject
 from h9s.api.managed_fields.steps import Step
 from h9s.api.objects import object_name
 from h9s.api.stacks import NODE_FEATURE, STACK_LABEL
 from h9s.client.updates import read_merge_write
 from h9s.concurrency.bounded import gather_bounded
+from h9s.conventions import ingress_classes
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks import data
 from h9s.stacks.host_folders import HostFolders
@@ -189,5 +188,5 @@ class StackWriter:
             if not any(each.status.load_balancer.ingress for each in served):
                 self.warn(f"you may not see whether a machine serves the stack's Ingresses: {advice}")
             return
-        if not any(conditions.is_true(node.status.conditions, INGRESS_CONTROLLER_READY) for node in nodes):
+        if not any(map(ingress_classes.serves, nodes)):
             self.warn(f"no machine serves the stack's Ingresses: {advice}")

@@ -116,9 +116,9 @@ async def _read_states(
 
 
 def _line(state: ServiceState) -> str:
-    if state.is_up:
+    if state.is_up and not state.problem:
         return f"{state.name}: {state.replicas}, up"
-    word = "failed" if state.has_failed else "waiting"
+    word = "not running" if state.is_up else "failed" if state.has_failed else "waiting"
     cause = f": {one_line(state.problem.cause)}" if state.problem else ""
     return f"{state.name}: {state.replicas}, {word}{cause}"
 

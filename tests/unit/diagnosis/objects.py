@@ -3,6 +3,7 @@
 from google.protobuf.json_format import ParseDict
 
 from h9s._pb import apps_pb2, batch_pb2, core_pb2
+from h9s.api.details import PREFIX, Details
 from h9s.api.kinds import KINDS, kind_of
 from h9s.diagnosis.snapshot import Query, Snapshot
 from tests.unit.cli.fake_cluster import START
@@ -64,14 +65,15 @@ def backing_off(**ending):
     return {"state": waiting, "lastState": {"terminated": ending}, "restartCount": 4}
 
 
-def event(about, message, reason="", kind="Warning"):
+def event(about, message, reason="", severity="Warning", **details):
     return made(
         core_pb2.Event,
         f"{about}.{reason}",
+        metadata={"annotations": Details(**details).written(PREFIX)},
         involvedObject={"uid": about},
         message=message,
         reason=reason,
-        type=kind,
+        type=severity,
     )
 
 

@@ -103,6 +103,10 @@ def test_a_lost_node_is_not_reported_again_for_each_daemon_set():
     ]
 
 
+def test_a_daemon_set_that_matches_no_node_is_a_problem():
+    assert causes([made(apps_pb2.DaemonSet, "agent")]) == {"DaemonSet shop/agent": "no node matches it"}
+
+
 def test_a_cron_job_is_as_well_as_its_last_job():
     cron_job = made(batch_pb2.CronJob, "backup")
     ended = {"state": {"terminated": {"exitCode": 2}}}

@@ -6,9 +6,9 @@ import re
 import pytest
 
 from h9s import pki
-from h9s._pb.apps_pb2 import Deployment, ReplicaSet, StatefulSet
+from h9s._pb.apps_pb2 import DaemonSet, Deployment, ReplicaSet, StatefulSet
 from h9s._pb.autoscaling_pb2 import HorizontalPodAutoscaler
-from h9s._pb.batch_pb2 import CronJob
+from h9s._pb.batch_pb2 import CronJob, Job
 from h9s._pb.config_pb2 import ResourceQuota, Secret
 from h9s._pb.core_pb2 import Namespace, Node, Pod
 from h9s._pb.extensions_pb2 import CustomObject
@@ -16,6 +16,7 @@ from h9s._pb.networking_pb2 import Ingress, IngressClass, NetworkPolicy
 from h9s._pb.policy_pb2 import PodDisruptionBudget
 from h9s._pb.services_pb2 import EndpointSlice, Service
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
+from h9s.api.details import Check, Details, Fault
 from h9s.api.kinds import KINDS
 from h9s.controllers import lost_pods
 from h9s.conventions.pod_templates import REVISION_ANNOTATION, REVISION_LABEL
@@ -88,6 +89,46 @@ def waiting(reason, message=""):
     return unready({"state": {"waiting": {"reason": reason, "message": message}}})
 
 
+def failing(reason, fault, **details):
+    """A pod that waits, and the event that says why."""
+    details |= {"container": "app", "waiting": reason.replace("ImagePullBackOff", "ErrImagePull")}
+    return [waiting(reason, "it fails"), event("a", "it has failed", "Failed", fault=fault, **details)]
+
+
+def creating(seconds, owner="web-1"):
+    found = pod(
+        "a",
+        owner,
+        phase="Pending",
+        conditions=(),
+        container={"state": {"waiting": {"reason": "ContainerCreating"}}},
+    )
+    found.metadata.creation_timestamp.seconds = START - seconds
+    return found
+
+
+def told(seconds, details):
+    """The event of the node's controller about `stranded`, so many seconds ago."""
+    found = event("db-0", lost_pods.message_of(details), "NodeNotReady", **details._asdict())
+    found.last_timestamp.seconds = START - seconds
+    return found
+
+
+def denied(fault, **details):
+    found = event("web", "Error creating: no", "FailedCreate", fault=fault, **details)
+    return [refused("no"), found]
+
+
+def autoscaler(condition, fault):
+    failed = {"type": condition, "status": "False", "reason": "Failed", "message": "it cannot"}
+    found = made(HorizontalPodAutoscaler, "h", status={"conditions": [failed]})
+    return [found, event("h", "it cannot", "Failed", fault=fault)]
+
+
+def daemon_set(**spec):
+    return made(DaemonSet, "agent", spec={"template": {"spec": spec}})
+
+
 def refused(message):
     failure = {"type": "ReplicaFailure", "status": "True", "message": message}
     return made(Deployment, "web", spec={"replicas": 1}, status={"conditions": [failure]})
@@ -101,7 +142,7 @@ def guarded(*ports):
 def stranded():
     found = made(Pod, "db-0", "db", metadata=GONE, spec={"nodeName": "n1"}, status={"reason": "NodeLost"})
     found.metadata.owner_references[0].kind = "StatefulSet"
-    found.status.message = lost_pods.outlook(found, [])
+    found.status.message = lost_pods.message_of(lost_pods.outlook(found, []))
     return found
 
 
@@ -122,13 +163,47 @@ def initializing(**spec):
     return made(Pod, "db-0", "db", spec=spec, status=status)
 
 
+ON_ITS_NODE = Details(text="its volume is there", advice="start n1", last_resort="give up the data")
 #: Objects, and what is said of the first: `level/label: cause => next step`.
 CASES = [
     (
         [node("n1", conditions=[STOPPED])],
         r"error/Not ready: .* down for \d+[dy].*; its machine is up => start h9s on n1",
     ),
-    ([waiting("ContainerCreating")], "busy/Starting:  => $"),
+    ([creating(119)], "busy/Starting:  => $"),
+    ([creating(120), node("n1")], "warning/Not started: the node n1 has not started it .* => .* doctor"),
+    (deployment(creating(210)), "warning/Not started: its pod still waits"),
+    (deployment(creating(5), node("n1", conditions=[SILENT])), "error/Node lost: .* n1 is not ready"),
+    (deployment(pod("a", "web-1"), node("n1", conditions=[SILENT]), ready=1), "warning/Node lost"),
+    ([made(Job, "once", status={"active": 1}), creating(5, "once")], "busy/Starting"),
+    (
+        [daemon_set(nodeSelector={"gpu": "yes"}), node("n1")],
+        "warning/No nodes: .* the only node lacks the label gpu=yes",
+    ),
+    (
+        [daemon_set(), node("n1", taints=[{"key": "db", "effect": "NoSchedule"}])],
+        "warning/No nodes: .* has the taint db",
+    ),
+    (
+        [daemon_set(nodeSelector={"node-role.kubernetes.io/control-plane": "true"})],
+        "warning/.* => .* h9s.io/server",
+    ),
+    ([made(Service, "shop", spec={"type": "LoadBalancer"}), SLICE], "warning/No address"),
+    ([UNBOUND], "error/Unschedulable: .* PersistentVolumeClaim “data” does not exist"),
+    (autoscaler("AbleToScale", Fault.NOT_FOUND), "error/No target"),
+    (autoscaler("ScalingActive", Fault.REQUEST_MISSING), "warning/No metrics: .* => give each container"),
+    ([DB, stranded(), told(599, ON_ITS_NODE)], "error/.* its volume is there => start n1$"),
+    ([DB, stranded(), told(600, ON_ITS_NODE)], "error/.* => start n1; give up the data$"),
+    (denied(Fault.WEBHOOK_FAILED), "error/Blocked: .* => bring the webhook's Service back"),
+    # Older versions write no details, and newer ones may write others.
+    ([waiting("ErrImagePull", "access denied")], "error/No image: access denied => check the image's name"),
+    (failing("ErrImagePull", "Novel"), "error/No image: it fails => check"),
+    ([waiting("Any", "secret 'db' not found")], "error/Cannot start: .* secret 'db' not found =>"),
+    ([refused("over the quota")], "error/Blocked: .* over the quota => .* mend what refuses it"),
+    ([DB, stranded()], "error/Node lost: .* is not replaced. Start n1 again"),
+    ([unready(RUNS), event("a", "Health check failed: no db", "Unhealthy")], r"warning/.* failed: no db\)"),
+    # The details of an earlier failure say nothing of this one.
+    ([waiting("Other", "no device"), failing("Any", Fault.NOT_FOUND)[1]], "error/.* no device =>"),
     ([pod("a", container=RUNS)], "ok/Running:  => $"),
     (
         [unready(backing_off(reason="OOMKilled"), resources={"limits": {"memory": "16Mi"}})],
@@ -136,19 +211,41 @@ CASES = [
     ),
     ([unready(backing_off(exitCode=127))], r"error/.* not found\) => .*logs -c app --previous pod/a -n shop"),
     ([unready(backing_off(reason="Completed"))], "error/.* expected to keep running => .* Job"),
-    ([waiting("ImagePullBackOff", "manifest unknown")], "error/.* shop:2 does not exist in its registry"),
-    ([waiting("ErrImagePull", "access denied")], "error/.* wants a login => .* imagePullSecrets"),
-    ([waiting("ErrImagePull", "dial tcp: no such host")], "error/.* cannot be reached"),
-    ([waiting("Any", "secret 'db' has no key 'url'")], "error/.* => add that key to the Secret “db”"),
-    ([waiting("Any", 'exec: "srve": executable file not found')], "error/.* “srve” is not in its image"),
+    (failing("ImagePullBackOff", Fault.IMAGE_NOT_FOUND), "error/.* shop:2 does not exist in its registry"),
+    (failing("ErrImagePull", Fault.PULL_DENIED), "error/.* wants a login => .* imagePullSecrets"),
+    (failing("ErrImagePull", Fault.REGISTRY_UNREACHABLE), "error/.* cannot be reached"),
+    (
+        failing("Any", Fault.KEY_NOT_FOUND, kind="Secret", name="db", value="url"),
+        "error/.* => add that key to the Secret “db”",
+    ),
+    (failing("Any", Fault.COMMAND_NOT_FOUND, value="srve"), "error/.* “srve” is not in its image"),
     ([unready(RUNS, readinessProbe={})], "warning/Not ready: the readiness probe of container app fails =>"),
     ([unready(RUNS, readinessProbe={"initialDelaySeconds": 2**31 - 1})], "busy/Starting"),
-    ([unready(RUNS), event("a", "Health check failed: no db")], r"warning/.* health check .* \(no db\)"),
+    (
+        [
+            unready(RUNS),
+            event("a", "Health check failed: no db", container="app", check=Check.HEALTH, text="no db"),
+        ],
+        r"warning/.* health check .* \(no db\)",
+    ),
     (
         [
             unready(backing_off(exitCode=137), livenessProbe={}),
-            event("a", "Stopping container app: its liveness probe failed", "Killing", "Normal"),
-            event("a", "Liveness probe failed: 10.0.0.1:80: Connection refused"),
+            event(
+                "a",
+                "Stopping container app: its liveness probe failed",
+                "Killing",
+                "Normal",
+                container="app",
+                check=Check.LIVENESS,
+            ),
+            event(
+                "a",
+                "Liveness probe failed: refused",
+                container="app",
+                check=Check.LIVENESS,
+                text="nothing listens on port 80",
+            ),
         ],
         r"error/.* its liveness probe fails \(nothing listens on port 80\)",
     ),
@@ -164,9 +261,16 @@ CASES = [
         [pending("1 Insufficient cpu", requests={"cpu": "3"}), node("n1")],
         "error/.* the only node has too little free cpu => lower .* from 3 to 2; then it fits on n1",
     ),
-    ([pending("1 Too many pods. preemption: none"), node("n1")], "error/.* of pods => it fits on n1 now"),
     (
-        [DB, stranded()],
+        [
+            pending("1 Too many pods"),
+            node("n1"),
+            event("new", "full", "FailedScheduling", text="it is full of pods"),
+        ],
+        "error/.* of pods => it fits on n1 now",
+    ),
+    (
+        [DB, stranded(), told(5, lost_pods.outlook(stranded(), []))],
         "error/Node lost: .* is not replaced => start n1 again, or .* delete node n1",
     ),
     (
@@ -199,11 +303,11 @@ CASES = [
         "warning/.* “green” has no pods",
     ),
     (
-        [refused('resource quota "q" would be exceeded: limited to pods=2')],
+        denied(Fault.QUOTA_EXCEEDED, kind="ResourceQuota", name="q", value="pods=2"),
         "error/Blocked: .* allows only pods=2 => .* edit resourcequota/q",
     ),
     (
-        [refused("ValidatingAdmissionPolicy 'p' with binding 'b' denied request: no")],
+        denied(Fault.NOT_ADMITTED, kind="ValidatingAdmissionPolicy", name="p"),
         "error/Blocked: .* => .* validatingadmissionpolicy/p",
     ),
     ([made(Deployment, "web", metadata={"generation": 1})], "warning/Not started: .* cluster status"),
@@ -225,7 +329,7 @@ CASES = [
     ([INGRESS, SERVICE, UNBOUND, CLAIM], "error/No endpoints: .* the StorageClass “ssd” does not exist"),
     ([made(Ingress, "front", spec={"ingressClassName": "nginx"})], "error/Not served"),
     ([INGRESS, SERVICE, SLICE], "warning/Not served: no ingress controller runs"),
-    ([INGRESS, SERVICE, SLICE, node("n1", conditions=[TAKEN | {"status": "True"}])], "ok/Ready"),
+    ([INGRESS, SERVICE, SLICE, node("n1", conditions=[READY, TAKEN | {"status": "True"}])], "ok/Ready"),
     ([SERVICE], "warning/.* no pod has the label app=web"),
     (guarded(), "warning/Blocked"),
     (guarded({"port": {"intValue": 80}}, {"protocol": "UDP"}), "warning/Blocked: .* port 8080/TCP"),

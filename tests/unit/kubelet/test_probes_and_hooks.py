@@ -6,6 +6,7 @@ import pytest
 
 from h9s._pb import core_pb2
 from h9s.api import conditions
+from h9s.api.details import Check, Details
 from h9s.kubelet.pods.observed import State
 from h9s.kubelet.pods.sync_state import HookKind, ProbeResult
 from tests.unit.kubelet.world import World, make_pod
@@ -81,6 +82,7 @@ def test_a_failed_probe_restarts_its_container_and_counts_as_a_crash(open_world,
         "Killing",
         f"Stopping container main: its {probe} probe failed",
     ) in world.recorder.events
+    assert Details(container="main", check=Check[probe.upper()]) in world.recorder.details
 
 
 def test_a_container_that_may_not_restart_fails_with_its_probe(open_world):

@@ -10,7 +10,7 @@ from h9s.compose.conversion.context import Service, digest, object_name
 from h9s.compose.conversion.traefik.routers import Router
 from h9s.compose.conversion.traefik.rules import Match
 from h9s.compose.project import Model
-from h9s.conventions.ingresses import NGINX_PREFIX
+from h9s.conventions.ingresses import CLOSED_BECAUSE, NGINX_PREFIX
 from h9s.syntax import names
 
 _ADDRESS = re.compile(r"[0-9.]+|.*:.*")
@@ -197,4 +197,6 @@ def _add(service: Service, name: str, routes: Sequence[_Route], *, rewrites: boo
             harmless=True,
         )
     metadata = {"annotations": {NGINX_PREFIX + key: value for key, value in annotations.items()}}
+    if closed:
+        metadata["annotations"][CLOSED_BECAUSE] = closed[:1000]
     service.stack.add("networking.k8s.io/v1/Ingress", name, {"spec": spec}, service.keys, metadata)

@@ -187,7 +187,8 @@ def _slim(obj: ApiObject) -> ApiObject:
     obj.metadata.ClearField("managed_fields")
     obj.metadata.annotations.pop(LAST_APPLIED, None)
     if isinstance(obj, Secret):
-        return Secret(metadata=obj.metadata, type=obj.type, data={"tls.crt": obj.data.get("tls.crt", b"")})
+        data = {key: obj.data[key] if key == "tls.crt" else b"" for key in obj.data}
+        return Secret(metadata=obj.metadata, type=obj.type, data=data)
     if isinstance(obj, ConfigMap):
         return ConfigMap(metadata=obj.metadata)
     return type(obj).FromString(obj.SerializeToString())

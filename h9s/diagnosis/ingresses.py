@@ -1,0 +1,143 @@
+"""Why requests do not get through an Ingress, whatever the state of its backends."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from ipaddress import IPv4Network, collapse_addresses
+from typing import TYPE_CHECKING
+
+from h9s._pb.config_pb2 import Secret
+from h9s._pb.core_pb2 import Namespace, Node
+from h9s._pb.network_pb2 import ClusterNetwork
+from h9s._pb.networking_pb2 import Ingress, IngressClass
+from h9s._pb.services_pb2 import Service
+from h9s.api.cluster_network import DEFAULT_DOMAIN
+from h9s.api.components import INGRESS_CONTROLLER_READY
+from h9s.api.fields import FieldRequirement
+from h9s.api.objects import key_of
+from h9s.api.stacks import STACK_LABEL
+from h9s.conventions import ingress_classes
+from h9s.conventions.ingress_backends import backends_of
+from h9s.conventions.ingresses import CLOSED_BECAUSE
+from h9s.diagnosis.snapshot import Query, Snapshot
+from h9s.diagnosis.verdict import Level, State, Verdict, command, condition, listed, worst
+
+if TYPE_CHECKING:
+    from h9s.conventions.routing.annotations import BackendOptions, BasicAuth
+
+
+def ingress_problem(ingress: Ingress, snapshot: Snapshot) -> Verdict | None:
+    """Return the verdict on an Ingress that nobody serves, or that is closed to all clients. Its status is
+    no proof, since the address stays there when the last controller has gone."""
+    if snapshot.sees(Query(IngressClass), Query(Node)):
+        classes, nodes = snapshot.find(IngressClass), snapshot.find(Node)
+        for error in ingress_classes.why_unserved(ingress, classes, ingress_classes.announced_classes(nodes)):
+            step = f"change {error.path}: {command('edit', ingress)}"
+            return Verdict("error", "Not served", error.message, step)
+        if not ingress_classes.is_ours(ingress, classes, nodes):
+            return None
+        found = [*_without_controller(ingress, snapshot), *_closed(ingress, snapshot)]
+    else:
+        is_ours = ingress_classes.class_of(ingress) in ("", ingress_classes.DEFAULT_CLASS)
+        found = list(_closed(ingress, snapshot)) if is_ours else []
+        if not ingress.status.load_balancer.ingress:
+            cause = "it has no address, and you may not see whether a controller serves it"
+            found.append(Verdict("idle", State.UNKNOWN, cause))
+    return worst(found) if found else None
+
+
+def _without_controller(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdict]:
+    classes = snapshot.find(IngressClass)
+    nodes = [
+        node
+        for node in snapshot.find(Node)
+        if condition(node, INGRESS_CONTROLLER_READY) and ingress_classes.is_ours(ingress, classes, [node])
+    ]
+    # Other controllers may take an Ingress without a class too, and then write their address.
+    may_be_taken = not ingress_classes.class_of(ingress) and any(
+        each.spec.controller != ingress_classes.CONTROLLER for each in classes
+    )
+    if any(map(ingress_classes.serves, nodes)) or (may_be_taken and ingress.status.load_balancer.ingress):
+        return
+    cause = "no ingress controller runs"
+    step = "start one: `h9s up`, `h9s server` and `h9s agent` have the option --ingress"
+    if names := [each.metadata.name for each in nodes]:
+        cause = f"no ingress controller is known to work; one last ran on {listed(names)}"
+        step = f"run `h9s doctor` on {names[0]}, or {step}"
+    addresses = listed([each.ip or each.hostname for each in ingress.status.load_balancer.ingress])
+    evidence = (f"its status still has the address {addresses}",) if addresses else ()
+    yield Verdict("warning", "Not served", cause, step, evidence)
+
+
+def _closed(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdict]:
+    # Not at the top: most commands end sooner without.
+    from h9s.conventions.routing.annotations import annotations_of
+
+    asked, is_router = annotations_of(ingress), STACK_LABEL in ingress.metadata.labels
+    step = f"correct that: {command('edit', ingress)}"
+    if is_router:
+        step = "correct the router's labels in the Compose file, and deploy the stack again"
+    if asked.backend.is_closed:
+        yield Verdict("error", "Closed", "; ".join(message for _, message in asked.problems), step)
+    if _denies_everybody(asked.backend):
+        why = ingress.metadata.annotations.get(CLOSED_BECAUSE) or "denylist-source-range covers all clients"
+        # People close a path such as /metrics on purpose.
+        paths = [each.path for rule in ingress.spec.rules for each in rule.http.paths]
+        is_meant = not is_router and paths and all(each.strip("/*") for each in paths)
+        level: Level = "idle" if is_meant else "warning"
+        yield Verdict(level, "Closed", f"all its requests get 403, since {why}", "" if is_meant else step)
+    if asked.backend.auth:
+        yield from _without_users(ingress, asked.backend.auth, snapshot)
+    for message in _lost_routes(ingress, snapshot, signs_in=asked.backend.external_auth is not None):
+        yield Verdict("warning", "Not routed", message, step)
+
+
+def _denies_everybody(options: BackendOptions) -> bool:
+    def merged(ranges: Iterable[str]) -> list[IPv4Network]:
+        return list(collapse_addresses(IPv4Network(each) for each in ranges if ":" not in each))
+
+    allowed, denied = options.allowed or ("0.0.0.0/0",), options.denied
+    if not denied or ("::/0" not in denied and any(":" in each for each in allowed)):
+        return False
+    return merged(denied) == merged((*allowed, *denied))
+
+
+def _without_users(ingress: Ingress, auth: BasicAuth, snapshot: Snapshot) -> Iterator[Verdict]:
+    namespace, named = ingress.metadata.namespace, str(FieldRequirement("metadata.name", True, auth.secret))
+    cause = f"nobody can sign in, because the Secret “{auth.secret}”"
+    secret = snapshot.get(Secret, namespace, auth.secret, fields=named)
+    if secret is None and snapshot.sees(Query(Secret, namespace, named)):
+        yield Verdict("error", "Closed", f"{cause} does not exist", "create it, or correct auth-secret")
+    # A Secret of which only the metadata was read has no type.
+    elif secret is not None and secret.type and not auth.is_map and "auth" not in secret.data:
+        yield Verdict("error", "Closed", f"{cause} has no key 'auth'", "put an htpasswd file under that key")
+
+
+def _lost_routes(ingress: Ingress, snapshot: Snapshot, *, signs_in: bool) -> list[str]:
+    """Run the controller's own rules on the Ingresses that share a host with this one."""
+    from h9s.conventions.routing.rules import rules_of
+
+    namespace, name = key_of(ingress)[0], ingress_classes.class_of(ingress)
+    names, classes = {name}, list[IngressClass]()
+    sees_all = snapshot.may_read(Query(IngressClass), Query(Node), Query(Ingress), Query(Service))
+    if sees_all:
+        names, classes = ingress_classes.announced_classes(snapshot.find(Node)), snapshot.find(IngressClass)
+    rivals = {
+        key_of(each): each
+        for host in {rule.host for rule in ingress.spec.rules}
+        for each in snapshot.find(Ingress, "" if sees_all else namespace, ("host", host))
+    } | {key_of(ingress): ingress}
+    keys = {(key[0], backend.service.name) for key, each in rivals.items() for backend in backends_of(each)}
+    services = [service for key in keys if (service := snapshot.get(Service, *key))]
+    reasons, namespaces, domain = {"BadPath", "DuplicatePath", "ClosedHost"}, None, DEFAULT_DOMAIN
+    # A sign-in service may be in any namespace.
+    if signs_in and snapshot.sees(Query(Service), Query(Namespace)):
+        services, namespaces = snapshot.find(Service), snapshot.find(Namespace)
+        reasons.add("BadAuthURL")
+        for network in snapshot.find(ClusterNetwork) if snapshot.may_read(Query(ClusterNetwork)) else ():
+            domain = network.spec.cluster_domain or domain
+    by_key = {key_of(each): each for each in services}
+    rules = rules_of(rivals.values(), classes, by_key, names=names, namespaces=namespaces, domain=domain)
+    return [
+        each.message for each in rules.problems if each.ingress == key_of(ingress) and each.reason in reasons
+    ]

@@ -1,0 +1,105 @@
+"""An Ingress is not ready unless requests get through it."""
+
+import pytest
+
+from h9s._pb.config_pb2 import Secret
+from h9s._pb.core_pb2 import Node
+from h9s._pb.networking_pb2 import Ingress, IngressClass
+from h9s.conventions.ingresses import CLOSED_BECAUSE, NGINX_PREFIX
+from h9s.diagnosis.alerts import problem_of
+from h9s.diagnosis.rules import diagnose
+from tests.unit.diagnosis.objects import READY, made, node, snapshot_of
+from tests.unit.diagnosis.test_rules import SERVICE, SILENT, SLICE
+
+WORKS = {"type": "IngressControllerReady", "status": "True"}
+SERVER = node("n1", conditions=[READY, WORKS])
+OTHER_CLASS = made(IngressClass, "other", spec={"controller": "example.com/other"})
+NOBODY = {"denylist-source-range": "0.0.0.0/0,::/0"}
+PASSWORDS = {"auth-type": "basic", "auth-secret": "users"}
+
+
+def ingress(annotations=None, *, name="front", path="/", **spec):
+    """Its status has an address."""
+    route = {
+        "path": path,
+        "pathType": "Prefix",
+        "backend": {"service": {"name": "shop", "port": {"number": 80}}},
+    }
+    return made(
+        Ingress,
+        name,
+        metadata={"annotations": {NGINX_PREFIX + key: text for key, text in (annotations or {}).items()}},
+        spec={"rules": [{"host": "shop.test", "http": {"paths": [route]}}], **spec},
+        status={"loadBalancer": {"ingress": [{"ip": "192.0.2.9"}]}},
+    )
+
+
+def judged(subject, *others, hidden=()):
+    snapshot = snapshot_of([subject, SERVICE, SLICE, *others], hidden=hidden)
+    verdict = diagnose(subject, snapshot)
+    assert (problem_of(subject, snapshot) is not None) == verdict.is_unwell
+    return verdict
+
+
+@pytest.mark.parametrize("conditions", [[READY], [SILENT, WORKS], [READY, WORKS | {"status": "Unknown"}]])
+def test_an_address_in_the_status_does_not_make_it_ready(conditions):
+    verdict = judged(ingress(), node("n1", conditions=conditions))
+    assert (verdict.label, verdict.evidence) == (
+        "Not served",
+        ("its status still has the address 192.0.2.9",),
+    )
+
+
+def test_only_the_controllers_of_its_own_class_count():
+    lost = node("n2", conditions=[SILENT, WORKS])
+    lost.metadata.annotations["h9s.io/ingress-classes-80"] = "inner"
+    assert "last ran on n2" in judged(ingress(ingressClassName="inner"), SERVER, lost).cause
+    assert judged(ingress(ingressClassName="howbe"), OTHER_CLASS).label == "Not served"
+    assert judged(ingress({"auth-tls-secret": "ca"}, ingressClassName="other"), OTHER_CLASS).label == "Ready"
+
+
+@pytest.mark.parametrize(
+    ("annotations", "others", "cause"),
+    [
+        (NOBODY, [], "all its requests get 403"),
+        ({"denylist-source-range": "0.0.0.0/1,128.0.0.0/1"}, [], "403"),
+        ({"denylist-source-range": "10.0.0.0/8", "allowlist-source-range": "10.1.0.0/16"}, [], "403"),
+        ({"allowlist-source-range": "office"}, [], "all requests get 503"),
+        ({"auth-tls-secret": "ca"}, [], "auth-tls-secret cannot protect them"),
+        ({}, [ingress({"auth-tls-secret": "ca"}, name="api", path="/api")], "'api' has auth-tls-secret"),
+        ({"auth-url": "http://sso.infra.svc/check"}, [], "requests for shop.test get 503"),
+        (PASSWORDS, [], "the Secret “users” does not exist"),
+        (PASSWORDS, [made(Secret, "users", type="Opaque", data={"htpasswd": ""})], "has no key 'auth'"),
+        ({}, [ingress(name="earlier")], "shop.test/ is already used"),
+    ],
+)
+def test_one_that_lets_no_request_through_is_unwell(annotations, others, cause):
+    verdict = judged(ingress(annotations), SERVER, *others)
+    assert verdict.is_unwell
+    assert cause in verdict.cause
+
+
+@pytest.mark.parametrize(
+    "annotations", [{}, PASSWORDS, {"denylist-source-range": "10.0.0.0/8"}, {"proxy-body-size": "big"}]
+)
+def test_one_that_lets_some_clients_in_is_ready(annotations):
+    users = made(Secret, "users", type="Opaque", data={"auth": "YTpi"})
+    assert judged(ingress(annotations), SERVER, users, ingress(name="later")).label == "Ready"
+
+
+def test_a_closed_path_is_a_problem_only_if_its_owner_has_not_closed_it():
+    closed = ingress(NOBODY, path="/admin")
+    assert judged(closed, SERVER)[:2] == ("idle", "Closed")
+    closed.metadata.labels["h9s.io/stack"] = "shop"
+    closed.metadata.annotations[CLOSED_BECAUSE] = "its middleware is unknown"
+    assert judged(closed, hidden=[Node])[:3] == (
+        "warning",
+        "Closed",
+        "all its requests get 403, since its middleware is unknown",
+    )
+
+
+def test_without_an_address_it_is_not_called_ready_to_who_cannot_see_the_nodes():
+    fresh = ingress()
+    fresh.ClearField("status")
+    assert judged(fresh, hidden=[Node]).label == "Unknown"
