@@ -16,7 +16,7 @@ from h9s.errors import H9sError
 
 E = TypeVar("E", bound=H9sError)
 
-#: An event's annotation is this prefix and the name of a field.
+#: An event's annotation is this prefix and the name of a field. Neither ever changes.
 PREFIX = "details.h9s.io/"
 _LONGEST_FIELD = 1000
 

@@ -15,6 +15,7 @@ from h9s.diagnosis.verdict import State, Verdict, command, condition, listed
 
 #: A scheduler or a controller answers much sooner.
 PATIENCE_SECONDS = 60
+_OWN_SCHEDULER = ("", "default-scheduler")
 _CHECK_SCHEDULER = "see whether a scheduler runs: `howbectl cluster status`"
 
 
@@ -68,7 +69,7 @@ def _untried(pod: Pod, snapshot: Snapshot) -> Verdict:
         pod.metadata.creation_timestamp, PATIENCE_SECONDS
     ):
         return Verdict("busy", "Pending")
-    if (name := pod.spec.scheduler_name) not in ("", "default-scheduler"):
+    if (name := pod.spec.scheduler_name) not in _OWN_SCHEDULER:
         cause = f"it waits for the scheduler “{name}”"
         return Verdict("warning", "Pending", cause, "start that scheduler, or remove schedulerName")
     return Verdict("warning", "Pending", "no scheduler has looked at it", _CHECK_SCHEDULER)
@@ -96,4 +97,6 @@ def _tried(pod: Pod, snapshot: Snapshot) -> Verdict:
         return verdict._replace(next_step=f"it fits on {result} now; if it stays pending, {_CHECK_SCHEDULER}")
     nodes = () if result.cause else tuple((each.node, failed_constraints(each)) for each in result.rejections)
     step = change_after(result, pod, state)
-    return verdict._replace(cause=plain_summary(result), next_step=step, nodes=nodes)
+    # Another scheduler has its own reasons.
+    cause = plain_summary(result) if result.rejections and pod.spec.scheduler_name in _OWN_SCHEDULER else ""
+    return verdict._replace(cause=cause, next_step=step, nodes=nodes)

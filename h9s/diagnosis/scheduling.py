@@ -200,8 +200,8 @@ def _mend(pod: Pod, reason: Reason) -> str:
             return f"upgrade {_NODE}"
         case "nodeSelector":
             labels = reason.subject
-            for label in labels.split(","):
-                spec.node_selector.pop(label.partition("=")[0], None)
+            for pair in labels.split(","):
+                spec.node_selector.pop(pair.partition("=")[0], None)
             return f"take {labels} out of the pod's nodeSelector (or label {_NODE} so)"
         case "nodeAffinity":
             spec.affinity.ClearField("node_affinity")

@@ -139,7 +139,7 @@ class ClusterCopy:
         #: By uid: the objects whose last change by a component has failed, with the reason.
         self.refusals: dict[str, tuple[ApiObject, Details]] = {}
         #: The same for unexpected errors, which the end of a trial does not take back.
-        self.crashes: dict[str, tuple[ApiObject, str]] = {}
+        self.crashes: dict[str, tuple[ApiObject, Details]] = {}
         #: The keys that a trial has written, in that order.
         self._changed: dict[str, None] = {}
         #: Under True: the pods without a node.
@@ -244,9 +244,10 @@ class ClusterCopy:
             if obj is None or isinstance(error, MemoryError):
                 raise
             if isinstance(error, H9sError):
-                self.refusals[obj.metadata.uid] = (obj, error.message)
+                self.refusals[obj.metadata.uid] = (obj, Details.of_error(error))
             else:
-                self.crashes[obj.metadata.uid] = self.refusals[obj.metadata.uid] = (obj, repr(error))
+                crash = obj, Details(text=repr(error))
+                self.crashes[obj.metadata.uid] = self.refusals[obj.metadata.uid] = crash
 
     def _subject(self, controller: Controller[Any], key: Any) -> ApiObject | None:
         """Return the object that a controller's key stands for, or else its namespace."""

@@ -71,7 +71,7 @@ class Planner:
         # What the change itself runs into is among its findings.
         stuck = {uid: each for uid, each in self._copy.refusals.items() if uid in refused_before}
         for obj, why in (stuck | self._copy.crashes).values():
-            response.stuck.append(finding(obj, Verdict("idle", "Refused", f"stays as it is: {why}")))
+            response.stuck.append(finding(obj, Verdict("idle", "Refused", f"stays as it is: {why.text}")))
         response.notes.extend((*self._unasked(), *[CONTESTED] * self._is_contested))
         for outcome in (response.change, *response.losses):
             if outcome.findings:

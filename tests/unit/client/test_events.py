@@ -3,6 +3,7 @@ import asyncio
 import pytest
 
 from h9s._pb import core_pb2, meta_pb2
+from h9s.api.details import Check, Details
 from h9s.client import EventRecorder, RetryPolicy
 from h9s.errors import InvalidError, NotFoundError, TimeoutExpiredError
 from h9s.monitoring.metrics import REGISTRY
@@ -200,3 +201,14 @@ async def test_a_flush_that_fails_keeps_everything():
         api.leader = "a:1"
         await recorder.flush()
     assert [event.count for event in events(api)] == [1]
+
+
+@virtual
+async def test_events_that_differ_only_in_their_details_are_not_repeats():
+    api, both = FakeApi(), {Details(container=name, check=Check.LIVENESS) for name in "ab"}
+    async with new_client(api) as client:
+        recorder = EventRecorder(client, "howbelet")
+        for details in both:
+            recorder.record(target(), "Warning", "Unhealthy", "it has failed", details)
+        await recorder.flush()
+    assert set(map(Details.of_event, events(api))) == both

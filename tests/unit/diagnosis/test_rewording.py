@@ -46,7 +46,7 @@ def answers(objects, originals):
 @pytest.mark.parametrize("wording", ["Etwas ging schief", MISLEADING])
 def test_reworded_messages_give_the_same_causes_advice_and_alerts(wording):
     for objects, _ in CASES:
-        reworded, originals = copy.deepcopy(objects), {}
+        reworded, originals = copy.deepcopy(objects), dict[str, str]()
         for each in reworded:
             reword(each, wording, originals)
         assert answers(reworded, originals) == answers(objects, {})

@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from h9s.api.details import Details, Fault
 from h9s.clock import SystemClock
 from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.docker.images import Images
@@ -244,3 +245,22 @@ async def test_the_digest_of_an_image_is_known_in_both_image_stores_after_its_ta
         "shop"
     )
     assert digest_of(found, "shop:1") == expected
+
+
+@pytest.mark.parametrize(
+    ("answer", "fault"),
+    [
+        (UNREACHABLE, Fault.REGISTRY_UNREACHABLE),
+        (DENIED, Fault.PULL_DENIED),
+        (EXPIRED, Fault.PULL_DENIED),
+        ("no basic auth credentials", Fault.PULL_DENIED),
+        ("manifest for r.example/denied:1 not found: manifest unknown", Fault.IMAGE_NOT_FOUND),
+        ("toomanyrequests: You have reached your pull rate limit", Fault.RATE_LIMITED),
+        ("failed to unpack r.example/denied:1: no space left on device", ""),
+    ],
+)
+async def test_the_answer_of_a_registry_is_classified(answer, fault):
+    images = images_of(Registry(says(answer), has_image=False))
+    with pytest.raises(ImagePullError) as raised:
+        await images.ensure("r.example/denied:1", "Always")
+    assert Details.of_error(raised.value).fault == fault

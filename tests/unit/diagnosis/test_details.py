@@ -1,0 +1,58 @@
+"""What the components really raise and record reaches a diagnosis as fields."""
+
+from contextlib import closing
+from fractions import Fraction
+
+import pytest
+
+from h9s._pb.config_pb2 import ResourceQuota
+from h9s._pb.core_pb2 import Pod
+from h9s.api.details import Details, Fault
+from h9s.apiserver.admission.quotas import require_not_exceeded
+from h9s.apiserver.rpc.error_mapping import detail_of
+from h9s.client.grpc_errors import to_error
+from h9s.controllers.refusals import failed_create
+from h9s.diagnosis.rules import diagnose
+from h9s.errors import ForbiddenError
+from h9s.kubelet.docker.engine_answers import start_error
+from tests.unit.diagnosis.objects import event, made, snapshot_of
+from tests.unit.diagnosis.test_rewording import reword
+from tests.unit.diagnosis.test_rules import DB
+from tests.unit.kubelet.world import World
+
+
+@pytest.mark.parametrize(
+    ("container", "volumes", "missing"),
+    [
+        ({"envFrom": [{"secretRef": {"name": "db"}}]}, [], "Secret"),
+        ({}, [{"name": "v", "configMap": {"name": "db"}}], "ConfigMap"),
+        ({}, [{"name": "v", "persistentVolumeClaim": {"claimName": "db"}}], "PersistentVolumeClaim"),
+    ],
+)
+def test_a_howbelet_names_the_object_that_a_pod_lacks(container, volumes, missing):
+    mounts = [{"name": each["name"], "mountPath": "/v"} for each in volumes]
+    app = {"name": "app", "image": "shop:2", "volumeMounts": mounts, **container}
+    stuck = made(Pod, "a", spec={"nodeName": "n1", "containers": [app], "volumes": volumes})
+    with closing(World(stuck)) as world:
+        world.settle()
+        stuck.status.CopyFrom(world.status)
+    reword(stuck, "no", {})
+    recorded = event("a", "no", **world.recorder.details[-1]._asdict())
+    assert diagnose(stuck, snapshot_of([stuck, recorded])).cause == f"the {missing} “db” does not exist"
+
+
+def test_the_name_of_a_quota_travels_from_the_apiserver_through_a_controller():
+    quota = made(ResourceQuota, "small", spec={"hard": {"pods": "1"}}, status={"used": {"pods": "2"}})
+    with pytest.raises(ForbiddenError) as raised:
+        require_not_exceeded(quota, {"pods": Fraction(1)})
+    note = failed_create(DB, to_error(detail_of(raised.value)), "no")
+    verdict = diagnose(
+        DB, snapshot_of([DB, event("db", note.message, note.reason, **note.details._asdict())])
+    )
+    assert verdict.cause == "its pods cannot be created: the quota “small” allows only pods=1"
+
+
+def test_dockers_words_for_a_missing_command_are_classified():
+    details = Details.of_error(start_error('runc: exec: "srve": executable file not found in $PATH: unknown'))
+    assert (details.fault, details.value) == (Fault.COMMAND_NOT_FOUND, "srve")
+    assert not Details.of_error(start_error('runc: exec: "/srv": permission denied')).fault
