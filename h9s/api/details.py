@@ -32,6 +32,8 @@ class Fault(StrEnum):
     NOT_ADMITTED = "NotAdmitted"
 
     WEBHOOK_FAILED = "WebhookFailed"
+    #: A backup target would refuse any other upload from the same machine too.
+    TARGET_UNUSABLE = "TargetUnusable"
     REQUEST_MISSING = "RequestMissing"
     #: `value` is the command.
     COMMAND_NOT_FOUND = "CommandNotFound"

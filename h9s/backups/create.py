@@ -150,7 +150,7 @@ class Creation:
             problem = error.message
             if isinstance(error, DamagedError):
                 await give_up_repository(self._target, self._backup.status.repository)
-            elif is_targets_fault(problem):
+            elif is_targets_fault(error):
                 self._given_up[node] = problem
         for part in group.parts:
             # A node says how it went, and nothing else.

@@ -155,7 +155,7 @@ class Target:
                         raise RefusedError(
                             f"{error.message}. If that process has ended, run "
                             f"`restic -r {shlex.quote(repository.access.url)} unlock --remove-all`"
-                        ) from None
+                        ) from error
                     await asyncio.sleep(min(_LOCK_CHECK_SECONDS, timeout))
 
     async def _noting_holders(self, repository: Repository, work: Callable[[Repository], Awaitable[T]]) -> T:

@@ -89,6 +89,7 @@ def _problem(verdict: Verdict, cause: str = "", *, is_final: bool = False, progr
 def _of_replicas(workload: Replicated, snapshot: Snapshot) -> Problem | None:
     wanted, ready, updated, _ = counts_of(workload)
     own = pods_of(workload, snapshot)
+    ready = max(ready - sum(pods.is_ready(pod) and snapshot.is_down(pod.spec.node_name) for pod in own), 0)
     # A DaemonSet's pods cannot move, and the lost node has a message of its own.
     lost = {
         pod.spec.node_name

@@ -85,7 +85,8 @@ def _closed(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdict]:
         paths = [each.path for rule in ingress.spec.rules for each in rule.http.paths]
         is_meant = not is_router and paths and all(each.strip("/*") for each in paths)
         level: Level = "idle" if is_meant else "warning"
-        yield Verdict(level, "Closed", f"all its requests get 403, since {why}", "" if is_meant else step)
+        requests = "requests" if "::/0" in asked.backend.denied else "requests over IPv4"
+        yield Verdict(level, "Closed", f"all its {requests} get 403, since {why}", "" if is_meant else step)
     if asked.backend.auth:
         yield from _without_users(ingress, asked.backend.auth, snapshot)
     for message in _lost_routes(ingress, snapshot, signs_in=asked.backend.external_auth is not None):

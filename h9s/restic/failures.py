@@ -9,6 +9,7 @@ import json
 import re
 from collections.abc import Sequence
 
+from h9s.api.details import NO_DETAILS, Details, Fault
 from h9s.errors import (
     ConflictError,
     DamagedError,
@@ -27,39 +28,45 @@ _MISSING = r"no such file|does not exist|not found|\(404\)"
 TARGET_FULL = "the target is full"
 #: A pack that is too short if it happens again and again; otherwise a connection that broke.
 CUT_OFF = "unexpected EOF"
+UNUSABLE = Details(Fault.TARGET_UNUSABLE)
 #: The first that matches a line counts.
-_CAUSES: tuple[tuple[str, type[H9sError], str], ...] = (
-    (r"^wrong password or no key", UnauthenticatedError, "the password is wrong"),
+_CAUSES: tuple[tuple[str, type[H9sError], str, Details], ...] = (
+    (r"^wrong password or no key", UnauthenticatedError, "the password is wrong", NO_DETAILS),
     (
         r"^cannot dump file: .*(not found in snapshot|should be a)",
         RefusedError,
         "there is no such file or folder",
+        NO_DETAILS,
     ),
-    (r"repository is already locked", ConflictError, "the target is locked"),
-    (r"^subprocess ssh: (?!warning)", RefusedError, "ssh has failed"),
+    (r"repository is already locked", ConflictError, "the target is locked", UNUSABLE),
+    (r"^subprocess ssh: (?!warning)", RefusedError, "ssh has failed", UNUSABLE),
     (
         r"x509: certificate signed by unknown authority",
         RefusedError,
         "the target is not trusted: give its authority with --ca-file",
+        UNUSABLE,
     ),
     (
         r"access denied|signature we calculated|access key|\(40[13]\)",
         RefusedError,
         "the target refuses the keys",
+        UNUSABLE,
     ),
-    (rf"unable to open config file.*({_MISSING})", NotFoundError, "there is no repository"),
+    (rf"unable to open config file.*({_MISSING})", NotFoundError, "there is no repository", UNUSABLE),
     (
         rf"^(Save\(|unable to (create lock|save)|create repository)(?!.*restic-(temp|cache)).*({_FULL})",
         RefusedError,
         TARGET_FULL,
+        UNUSABLE,
     ),
-    (_FULL, DiskFullError, "a disk is full"),
+    (_FULL, DiskFullError, "a disk is full", NO_DETAILS),
     (
         r"ciphertext verification|invalid data returned|wrong data returned|hash does not match|"
         r"file is too short|"
         rf"not found in (repository|index)|unknown blob|no matching ID|<data/.*({_MISSING}|{CUT_OFF})",
         DamagedError,
         "the target has damaged data",
+        NO_DETAILS,
     ),
 )
 _RETRY = re.compile(r"(.*?) returned error, retrying after \S+:")
@@ -87,17 +94,17 @@ def retried_operation(complaint: str) -> str:
 
 def known_cause(complaints: Sequence[str]) -> H9sError | None:
     """The error for a cause that waiting would not remove."""
-    for pattern, error, cause in _CAUSES:
+    for pattern, error, cause, details in _CAUSES:
         for complaint in complaints:
             if re.search(pattern, complaint, re.IGNORECASE):
-                return error(f"{cause} ({_short(complaint)})")
+                return details.on(error(f"{cause} ({_short(complaint)})"))
     return None
 
 
-def failure(complaints: Sequence[str], otherwise: str) -> H9sError:
+def failure(complaints: Sequence[str], otherwise: str, details: Details = NO_DETAILS) -> H9sError:
     """The error for a restic that has failed."""
     detail = f" ({_short(complaints[0])})" if complaints else ""
-    return known_cause(complaints) or RefusedError(otherwise + detail)
+    return known_cause(complaints) or details.on(RefusedError(otherwise + detail))
 
 
 def unreadable(complaint: str) -> H9sError:
@@ -105,11 +112,9 @@ def unreadable(complaint: str) -> H9sError:
     return RefusedError(f"restic has left out files ({_short(complaint)})")
 
 
-def is_targets_fault(message: str) -> bool:
-    """Whether an error's message says that any other upload from that machine would fail too."""
-    return bool(
-        re.match(r"(node '[^']*': )?(the target (is|hangs|keeps|refuses)|there is no repo|ssh has)", message)
-    )
+def is_targets_fault(error: H9sError) -> bool:
+    """Whether any other upload from that machine would fail too."""
+    return Details.of_error(error).fault == Fault.TARGET_UNUSABLE
 
 
 def _short(complaint: str) -> str:

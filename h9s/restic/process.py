@@ -122,7 +122,7 @@ class Run:
                 idle_seconds, last_read, last_computed = 0.0, read, computed
             if idle_seconds > timeout:
                 raise failures.failure(
-                    self.complaints, f"the target hangs: nothing has moved for {timeout} s"
+                    self.complaints, f"the target hangs: nothing has moved for {timeout} s", failures.UNUSABLE
                 )
 
     async def _read_output(self, process: asyncio.subprocess.Process) -> None:
@@ -154,7 +154,7 @@ class Run:
                 if is_hopeless or (len(times) > 2 and times[-1] - times[0] > self.repository.timeout_seconds):
                     # Some servers have no other answer for a full disk than for any fault.
                     guess = ", and may be full" * operation.startswith("Save(")
-                    raise failures.failure([complaint], f"the target keeps failing{guess}")
+                    raise failures.failure([complaint], f"the target keeps failing{guess}", failures.UNUSABLE)
 
 
 def _usage(pid: int) -> tuple[int, int, float]:

@@ -22,6 +22,7 @@ from h9s._pb.cluster_backups_pb2 import BackupTarget, BackupTargetSpec
 from h9s.backups import target as targets
 from h9s.clock import SystemClock
 from h9s.errors import DamagedError, NotFoundError, RefusedError, UnauthenticatedError, UnsupportedError
+from h9s.restic.failures import is_targets_fault
 from h9s.restic.repository import Repository
 from tests.backup_programs import conda_program, system_program
 from tests.backup_targets import PASSWORD, damage_largest_pack, quick_repository, quick_target, repository_at
@@ -83,8 +84,9 @@ async def test_each_failure_names_its_cause(place, tmp_path, monkeypatch):
 async def test_a_target_that_hangs_is_given_up():
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"rest:http://127.0.0.1:{silent.getsockname()[1]}/"
-        with pytest.raises(RefusedError, match="the target hangs: nothing has moved for 2 s"):
+        with pytest.raises(RefusedError, match="the target hangs: nothing has moved for 2 s") as raised:
             await repository_at(url, timeout_seconds=round(expiring(2))).master_key()
+    assert is_targets_fault(raised.value)
 
 
 async def test_a_rest_server_gets_its_password_and_no_message_has_it():
@@ -103,9 +105,11 @@ async def test_a_rest_server_gets_its_password_and_no_message_has_it():
         server.shutdown()
     assert seen[0] == "Basic YW5uOnNlc2FtZS9A"
     assert "sesame" not in raised.value.message
+    assert is_targets_fault(raised.value)
     with pytest.raises(RefusedError, match="invalid port") as raised:
         await repository_at("rest:http://127.0.0.1:80O0/", environment=keys).master_key()
     assert "sesame" not in raised.value.message
+    assert is_targets_fault(raised.value)
 
 
 @pytest.fixture

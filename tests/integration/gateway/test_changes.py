@@ -457,16 +457,17 @@ async def test_diagnoses_tell_a_hidden_object_from_a_missing_one(https, bob):
     for namespace, role in (("a", "view"), ("b", "edit")):
         await create_service(https, namespace)
         await bind(https, namespace, role)
+    hidden = ["ingressclasses", "nodes"]
     async with stream(bob, DIAGNOSED, diagnoses="true") as reader:
-        assert (await reader.diagnosis(ingresses["a"], "Ready"))["unseen"] == ["secrets"]
-        assert "unseen" not in await reader.diagnosis(ingresses["b"], "No certificate")
+        assert (await reader.diagnosis(ingresses["a"], "Unknown"))["unseen"] == [*hidden, "secrets"]
+        assert (await reader.diagnosis(ingresses["b"], "No certificate"))["unseen"] == hidden
         assert ingresses["default"]["metadata"]["uid"] not in reader.diagnoses
 
     async def asked(path):
         async with bob.session.get(f"/apis/h9s.io/v1/{path}") as response:
             return await response.json()
 
-    assert (await asked("namespaces/a/diagnoses/ingress.front"))["unseen"] == ["secrets"]
+    assert (await asked("namespaces/a/diagnoses/ingress.front"))["unseen"] == [*hidden, "secrets"]
     assert "ingress.front" in names_in(await asked("namespaces/b/diagnoses"))
     for path in ("diagnoses", "namespaces/default/diagnoses/ingress.front", "namespaces/a/diagnoses/node.n1"):
         assert (await asked(path))["code"] == 403

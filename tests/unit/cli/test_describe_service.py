@@ -7,6 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from h9s._pb import core_pb2, network_pb2, services_pb2
+from h9s.api.details import PREFIX, Check, Details
 from h9s.diagnosis.readiness import no_match_hint, why_not_ready
 from h9s.syntax import int_or_string
 from tests.unit.cli.conftest import Howbectl
@@ -77,6 +78,8 @@ def test_every_endpoint_with_its_pod_and_why_it_is_not_ready(
         type="Warning",
     )
     said.involved_object.uid = ill.metadata.uid
+    details = Details(container="app", check=Check.READINESS, text="HTTP status 503")
+    said.metadata.annotations.update(details.written(PREFIX))
     cluster.put(said)
     text = howbectl("describe service web").stdout
     assert "Endpoints (1 of 3 ready):\n" in text

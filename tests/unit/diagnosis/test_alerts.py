@@ -107,6 +107,11 @@ def test_a_daemon_set_that_matches_no_node_is_a_problem():
     assert causes([made(apps_pb2.DaemonSet, "agent")]) == {"DaemonSet shop/agent": "no node matches it"}
 
 
+def test_a_pod_on_a_lost_node_does_not_count_as_ready_whatever_its_status_says():
+    found = causes(deployment(pod("a", "web-1"), node("n1", conditions=[LOST]), ready=1))
+    assert found["Deployment shop/web"].startswith("0 of 1 pods are ready; its pod is out of reach")
+
+
 def test_a_cron_job_is_as_well_as_its_last_job():
     cron_job = made(batch_pb2.CronJob, "backup")
     ended = {"state": {"terminated": {"exitCode": 2}}}
