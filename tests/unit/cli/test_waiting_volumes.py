@@ -44,6 +44,7 @@ def test_a_volume_that_is_not_made_yet(cluster, howbectl, age, words):
 def test_a_pod_that_starts_is_not_passed_over_but_not_unwell_for_scripts(cluster, howbectl, line):
     pod = named(Pod, "web", "default", spec={"node_name": "n1"}, status={"phase": "Pending"})
     pod.status.container_statuses.add(name="web").state.waiting.reason = "ContainerCreating"
+    pod.metadata.creation_timestamp.seconds = START - 30
     cluster.put(pod)
     first, _, second = howbectl(line).lines
     assert (first, second) == (

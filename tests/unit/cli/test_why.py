@@ -13,7 +13,7 @@ from h9s.cli.commands import rollout
 from h9s.cli.printers.verdicts import verdict_text
 from h9s.client.client import Client
 from h9s.errors import ForbiddenError
-from tests.unit.diagnosis.objects import asking, deployment, made, node, pending
+from tests.unit.diagnosis.objects import asking, deployment, event, made, node, pending
 
 CAUSE = "  Cause:      Its pod finds no node: the only node has too little free cpu."
 STEP = "Lower the pod's cpu request from 500m to 200m (or free 300m of cpu on n2); then it fits on n2."
@@ -25,7 +25,10 @@ def _crowded(cluster):
     web.metadata.labels.update({"h9s.io/stack": "shop", "h9s.io/service": "web"})
     other = asking("other", requests={"cpu": "1800m"}, nodeName="n2")
     other.metadata.namespace = "default"
-    for each in (web, *below, other, node("n2")):
+    other.status.phase = "Running"
+    other.status.conditions.add(type="Ready", status="True")
+    told = event("new", "Insufficient cpu", "FailedScheduling", text="the only node has too little free cpu")
+    for each in (web, *below, other, told, node("n2")):
         cluster.put(each)
 
 
