@@ -16,6 +16,7 @@ from typing import Any, ClassVar, Generic, NoReturn, TypeVar, cast
 import prometheus_client
 
 from h9s._pb import api_pb2
+from h9s.api.details import Details
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import from_object
 from h9s.client import Client, EventRecorder, WorkQueue
@@ -238,7 +239,8 @@ class ControlLoop(Generic[K]):
         """Record an event for an error that a retry will hardly fix."""
         event_object = None if is_retriable(error) else self._controller.event_object(key)
         if event_object is not None:
-            self._recorder.record(event_object, "Warning", "ReconcileFailed", error.message)
+            details = Details.of_error(error)
+            self._recorder.record(event_object, "Warning", "ReconcileFailed", error.message, details)
 
     def _record(self, event_notes: Iterable[EventNote], written: Sequence[api_pb2.Object]) -> None:
         for note in event_notes:

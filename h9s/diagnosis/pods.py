@@ -117,7 +117,11 @@ def _with_evidence(pod: Pod, snapshot: Snapshot) -> Verdict:
 
 def _warnings(pod: Pod, snapshot: Snapshot) -> list[Event]:
     """Without those that are over, or that the pod's status repeats."""
-    skipped = ("FailedScheduling", "NodeNotReady") if pod.spec.node_name else ()
+    node = pod.spec.node_name
+    skipped = {"FailedScheduling", "NodeNotReady"} if node else set()
+    if node and not (pods.is_on_lost_node(pod) or snapshot.is_down(node)):
+        # Its advice would replace data that is back.
+        skipped.add("VolumeInBackup")
     return [each for each in snapshot.warnings(pod) if each.reason not in skipped]
 
 

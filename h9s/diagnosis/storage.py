@@ -13,6 +13,7 @@ from h9s.api.details import Details, Fault
 from h9s.conventions import volume_records
 from h9s.conventions.heartbeats import GIVE_UP_SECONDS, give_up_time
 from h9s.conventions.last_copies import ready_names
+from h9s.diagnosis import messages
 from h9s.diagnosis.full_volumes import with_fullness
 from h9s.diagnosis.host_folders import lost_folder
 from h9s.diagnosis.snapshot import Query, Snapshot
@@ -68,6 +69,8 @@ def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
     ):
         return Verdict("idle", "Waiting", "it gets its volume when a pod that uses it is scheduled")
     if events and events[0].type == "Warning":
+        if (details := Details.of_event(events[0])).fault == Fault.QUOTA_EXCEEDED:
+            said, step = messages.refusal(said, details, claim)
         return Verdict("error", "Pending", said, step, quoted(events))
     if snapshot.is_recent(claim.metadata.creation_timestamp, _BINDING_SECONDS):
         return Verdict("busy", "Pending", said)

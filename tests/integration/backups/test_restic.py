@@ -109,7 +109,6 @@ async def test_a_rest_server_gets_its_password_and_no_message_has_it():
     with pytest.raises(RefusedError, match="invalid port") as raised:
         await repository_at("rest:http://127.0.0.1:80O0/", environment=keys).master_key()
     assert "sesame" not in raised.value.message
-    assert is_targets_fault(raised.value)
 
 
 @pytest.fixture

@@ -78,6 +78,7 @@ DB = made(StatefulSet, "db", spec={"replicas": 1})
 TEMPLATE = {"template": {"metadata": {"labels": {"app": "web"}}}}
 CLAIM = made(PersistentVolumeClaim, "data", spec={"storageClassName": "ssd"})
 VOLUMES = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
+OVER_QUOTA = {"fault": Fault.QUOTA_EXCEEDED, "kind": "ResourceQuota", "name": "q", "value": "storage=1Mi"}
 UNBOUND = pending('persistentvolumeclaim "data" is not bound yet', volumes=VOLUMES)
 
 
@@ -117,6 +118,12 @@ def told(seconds, details):
 def denied(fault, **details):
     found = event("web", "Error creating: no", "FailedCreate", fault=fault, **details)
     return [refused("no"), found]
+
+
+def unbindable():
+    found = event("new", "no", "FailedBinding", **OVER_QUOTA)
+    found.count = 2
+    return found
 
 
 def autoscaler(condition, fault):
@@ -195,6 +202,12 @@ CASES = [
     ([DB, stranded(), told(599, ON_ITS_NODE)], "error/.* its volume is there => start n1$"),
     ([DB, stranded(), told(600, ON_ITS_NODE)], "error/.* => start n1; give up the data$"),
     (denied(Fault.WEBHOOK_FAILED), "error/Blocked: .* => bring the webhook's Service back"),
+    (
+        [made(PersistentVolumeClaim, "big"), event("big", "no", **OVER_QUOTA)],
+        "error/.* => .* raise the quota",
+    ),
+    ([asking(), unbindable()], "error/.* may not give it a node: the quota “q” .* => .* raise the quota"),
+    ([creating(5), event("a", "restore it", "VolumeInBackup")], "busy/Starting:  => $"),
     # Older versions write no details, and newer ones may write others.
     ([waiting("ErrImagePull", "access denied")], "error/No image: access denied => check the image's name"),
     (failing("ErrImagePull", "Novel"), "error/No image: it fails => check"),
