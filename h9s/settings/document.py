@@ -113,7 +113,9 @@ def machine_values(found: InForce) -> dict[tuple[str, ...], Any]:
     values: dict[tuple[str, ...], Any] = {}
     for report in found.machines:
         shared = from_message(MachineDefaults, report.shared)
-        config = {name: shown(field, shared[field]) for name, field in shared.fields.items()}
+        # A machine reports the options of the Ingress only while that is on.
+        names = shared.fields if report.shared.ingress else ("vip", "ingress")
+        config = {name: shown(field, shared[field]) for name, field in shared.fields.items() if name in names}
         config |= {"worker": report.worker, "stateSnapshots": json_mapping.write(report.state_snapshots)}
         files = {"config.yaml": config, "apiserver.yaml": json_mapping.write(report.apiserver)}
         values.update(leaves(files, (MACHINES, report.name)))

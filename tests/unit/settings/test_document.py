@@ -69,6 +69,14 @@ def test_the_printed_document_has_no_credentials_and_changes_nothing(text):
     assert (changes.lines, changes.warnings, changes.objects) == ([], [], in_force(oidc=oidc).objects)
 
 
+def test_a_machine_has_only_what_it_reports_under_the_names_of_its_files():
+    (document,) = yaml_text.documents(as_yaml(in_force()))
+    assert document["machines"]["m1"] == {
+        "config.yaml": {"vip": "192.0.2.9", "ingress": False, "worker": False},
+        "apiserver.yaml": {"historyMaxBytes": 5},
+    }
+
+
 def test_credentials_stay_until_they_are_replaced():
     stored = stored_by("oidc: {clientId: 007, clientSecret: (hidden)}", table.Oidc)
     assert (stored.data["client-id"], stored.data["client-secret"]) == (b"007", b"s3cret")
