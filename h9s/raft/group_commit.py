@@ -217,7 +217,9 @@ class GroupCommit:
             self._drop_abandoned()
         while self._pending and self._may_propose():
             group = self._next_group()
-            self._batch_wait.proposed(len(group))
+            # Holders of Leases do not write again at once, so the next entry need not wait for them.
+            are_renewals = group[0].transaction.shares_revision and group[-1].transaction.shares_revision
+            self._batch_wait.proposed(1 if are_renewals else len(group))
             self._propose_entry(group)
 
     def _drop_abandoned(self) -> None:

@@ -82,3 +82,9 @@ def test_a_holder_that_has_ended_must_not_have_come_back():
     _, checked, _ = leases.renew(wall=1.5, take=[ADDRESS])
     assert checked.verb == api_pb2.Operation.CHECK
     assert checked.preconditions.mod_revision == 2
+
+
+def test_a_renewal_may_wait_for_others_but_a_takeover_does_not():
+    leases = AddressLeases("m1")
+    assert [each.renewal for each in leases.renew(wall=1.0)] == [True]
+    assert [each.renewal for each in leases.renew(wall=1.0, take=["192.0.2.1"])] == [False, False]
