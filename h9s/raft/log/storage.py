@@ -132,6 +132,9 @@ class _PreallocatedFile:
         if preallocate_bytes > size_bytes:
             os.posix_fallocate(descriptor, size_bytes, preallocate_bytes - size_bytes)
         os.fsync(descriptor)
+        # Recovery has read the file, so Linux may cache it in pieces of up to 2 MiB (large folios). Each
+        # small write would make a whole piece dirty.
+        os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
 
     def append(self, data: bytes | memoryview) -> None:
         view = memoryview(data)
