@@ -72,7 +72,7 @@ class PerComponent(Collector, Generic[M]):
 
     def __init__(self, cls: type[M], *arguments: Any, **options: Any) -> None:
         """The other arguments are those of `cls`."""
-        self._create = partial(cls, *arguments, **options, registry=None)
+        self._create = partial(cls, *arguments, **options | {"registry": None})
         self._metrics: dict[str, M] = {}
         REGISTRY.register(self)
 

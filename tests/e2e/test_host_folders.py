@@ -40,8 +40,6 @@ def site(tmp_path_factory):
             f"backup target add away {target} --password-file {folder}/pw --trial-days 0 --schedule never"
         )
         yield site
-        site.coordinator.terminate()
-        site.coordinator.wait()
     finally:
         take_down(Layout(folder / "state"))
 

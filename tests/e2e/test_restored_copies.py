@@ -59,5 +59,3 @@ async def test_a_restored_copy_reaches_its_original_only_if_told(project, docker
     finally:
         for command in ("backup target rm away", f"delete namespace {copy} --wait=false"):
             await project.howbectl.run(*command.split())
-        site.coordinator.terminate()
-        site.coordinator.wait()

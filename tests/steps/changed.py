@@ -117,6 +117,7 @@ AREAS_OF: Mapping[str, str] = {
     "cluster/lab/guests": f"guests {_VOLUMES}",
     "cluster/monitoring": "network",
     "cluster/registry.py": "images five-stacks",
+    "cluster/releases.py": "formats upgrade",
     "cluster/shared.py": "nodes kubernetes power-cut",
     "cluster/sim": f"sim store {_SOAK}",
     "cluster/slowness.py": "network machines power-cut",

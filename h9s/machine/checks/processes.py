@@ -78,7 +78,7 @@ def _find(proc: Path) -> Iterator[ProgramProcess]:
         # The first word may be the interpreter.
         names = [Path(word).name for word in arguments[:2]]
         program = next((name for name in names if name in _PROGRAMS), None)
-        if program is not None:
+        if program is not None and arguments[0] != TITLE:
             own = arguments[names.index(program) + 1 :]
             yield ProgramProcess(program, pid, _config(own), tuple(own))
 

@@ -6,6 +6,7 @@ import random
 import signal
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -152,9 +153,9 @@ def redirects(port):
 def test_components_that_share_a_process_keep_their_names_logs_and_metrics(start, ports):
     supervised = start(**ports)
     for name, port in ports.items():
-        found = block_until(lambda port=port: redirects(port))
+        found = block_until(partial(redirects, port))
         assert found == [f'h9s_client_redirects_total{{client="{name}"}} 1.0']
-    (pid,) = {block_until(lambda name=name: supervised.component(name)).pid for name in ports}
+    (pid,) = {block_until(partial(supervised.component, name)).pid for name in ports}
     assert Path(f"/proc/{pid}/comm").read_text() == "shared\n"
     assert (
         subprocess.check_output(["ps", "-o", "args=", str(pid)], text=True).strip()

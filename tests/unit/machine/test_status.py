@@ -99,6 +99,7 @@ def test_processes_that_somebody_started_are_found(tmp_path):
     process(proc, 12, "/usr/bin/python3", "/opt/howbe-apiserver", "serve", "--config", state / "r1/a.yaml")
     process(proc, 9, "/opt/howbelet", "--join", "10.0.0.1:7403")
     process(proc, 10, "vi", "notes", "howbelet")
+    process(proc, 11, "h9s:", "howbelet")
     first, second = find_processes(proc=proc)
     assert (first.program, first.pid, first.local_cluster) == ("howbelet", 9, None)
     assert (second.program, second.pid, second.local_cluster) == ("howbe-apiserver", 12, state)

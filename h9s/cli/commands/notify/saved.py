@@ -57,7 +57,8 @@ async def _describe(client: Client, secret: Secret, *, looks: int) -> None:
     setting = Notifications.of(secret)
     options = f"--name {setting.cluster}, --after {human_duration(setting.after)}"
     click.echo(printable(f"saved: messages go to {Webhook(setting.url).host} ({options})"))
-    servers = len((await client.cluster_status()).replicas)
+    # The replicas of `h9s up` are on one machine, which has one notifier.
+    servers = len({each.api_address.rpartition(":")[0] for each in (await client.cluster_status()).replicas})
     while len(senders := await _senders(client, secret)) < max(servers, 1) and looks:
         looks -= 1
         await asyncio.sleep(_INTERVAL)
