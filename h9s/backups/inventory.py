@@ -23,7 +23,7 @@ from h9s.placement.volume_matching import node_affinity_terms
 
 _NEVER_COVERED = (
     "images from registries, logs, and what containers write outside their volumes",
-    "the history of objects, and the machines' settings in /etc/h9s",
+    "the history of objects, and the settings in /etc/h9s that are not the cluster's defaults",
 )
 #: The names of a stack's volumes, which change when a mount is added above them.
 _POSITION = re.compile(r"volume-[0-9]+")

@@ -2,6 +2,7 @@
 
 import pytest
 
+from cluster.lab.bare.installation import install
 from cluster.lab.machines import MachineError
 from cluster.slowness import scaled
 from h9s.host.layout import Ports
@@ -76,6 +77,7 @@ def test_it_says_so_and_leaves_the_restored_cluster_alone(lab):
     shell(NEW, "howbectl exec after -- ls /mark")
     block_until(is_worker_well)
 
+    install(lab, [OLD])
     join = shell(NEW, "h9s join-command").splitlines()[0]
     assert join.endswith("--token-file -")
     assert took_over in shell(OLD, f"{join} --node-name returned")
