@@ -201,7 +201,8 @@ def main(
         raise
     shutil.rmtree(folder)
     # These measure their peer whenever that is there.
-    peer |= benchmark in ("gateway", "backup") and any(result.peer is not None for result in results)
+    peer |= benchmark == "backup" and any(result.peer is not None for result in results)
+    peer |= benchmark == "gateway" and results[0].peer is not None
     if commit:
         results = [*results, *beside(commit, results, theirs)]
     report = Report(benchmark, machine, asdict(settings) | {"peer": peer}, results)
