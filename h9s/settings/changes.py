@@ -7,14 +7,15 @@ import json
 import re
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, cast
 
 from h9s.api.manifests.source_positions import MarkedDict
+from h9s.conventions.acme import ACME_LABEL
 from h9s.errors import FieldError, InvalidError, RefusedError
 from h9s.settings import document, places
 from h9s.settings.document import MACHINES, VERSION, InForce, shown
 from h9s.settings.schema import FLAG, HIDDEN, LIST, MAPPING, Field, Group
-from h9s.settings.table import GROUPS
+from h9s.settings.table import GROUPS, Acme
 from h9s.syntax.suggestions import suggestion
 
 _MAX_ERRORS = 20
@@ -36,6 +37,7 @@ class Changes:
         self._errors: list[FieldError] = []
         if not isinstance(given, dict):
             raise InvalidError("expected a mapping of sections, as `howbectl cluster settings` prints it")
+        self._is_printed = VERSION in given
         for name in given:
             with self._at(name):
                 if name == MACHINES:
@@ -51,7 +53,7 @@ class Changes:
             )
         if self._errors:
             raise refusal(self._errors)
-        if VERSION in given:
+        if self._is_printed:
             self._warn_of_deleted_lines(given)
 
     @contextmanager
@@ -79,6 +81,10 @@ class Changes:
         if place not in self.objects:
             raise InvalidError(f"{self._found.problems[section]}. To apply the rest, leave this section out")
         current = self._found.values.get(section, {})
+        forbids_acme = group is Acme and given == {"allowed": False} and not self._is_printed
+        if forbids_acme and not any(ACME_LABEL in each.metadata.labels for each in self.objects[place]):
+            # A missing label is printed as false too, but only the label keeps servers from turning ACME on.
+            current = {"": Acme(cast("bool", None))}
         if given is None and place.is_optional:
             if current or section in self._found.problems:
                 self.objects[place].clear()
@@ -103,6 +109,8 @@ class Changes:
                 _require_known(key, group.fields, "setting")
         for field in group.fields.values():
             with self._at(f"{path}.{field.name}"):
+                if field.credential and field.name not in given and group.section in self._found.problems:
+                    raise InvalidError("cannot be kept, since the stored section is wrong: write it, or null")
                 values[field.attribute] = _new_value(field, given, before)
         if len(self._errors) > errors or (new := group(**values)) == old:
             return

@@ -161,9 +161,11 @@ def _row_lines(rows: Sequence[Row]) -> Iterator[str]:
             if row.path[: depth + 1] != last[: depth + 1]:
                 yield textwrap.indent(yaml_text.dump({key: {}}).removesuffix(" {}\n"), "  " * depth)
         text = yaml_text.dump({row.path[-1]: row.value}).removesuffix("\n")
-        if isinstance(row.value, str) and "\n" in text and not _PEM.fullmatch(row.value):
+        items = row.value if isinstance(row.value, list) else [row.value]
+        if any(isinstance(it, str) and not it.isprintable() and not _PEM.fullmatch(it) for it in items):
             # Other blocks may have empty lines or an end marker, which indenting them would spoil.
-            text = f"{row.path[-1]}: " + yaml.safe_dump(row.value, default_style='"', width=2**30).rstrip()
+            quoted = yaml.safe_dump(row.value, default_style='"', default_flow_style=True, width=2**30)
+            text = f"{row.path[-1]}: {quoted.rstrip()}"
         remark = "  # fixed" if row.is_fixed else "  # default" if row.is_default else ""
         yield textwrap.indent(text + remark, "  " * (len(row.path) - 1))
         last = row.path

@@ -84,6 +84,9 @@ def write(values: Group, changed: Sequence[Field], objects: list[Any], name: str
             if field.type is NUMBER and values[field] >= 2**31:
                 raise InvalidError(f"{field.name} is too large")
             message.ClearField(field.attribute)
+        if isinstance(values, table.MachineDefaults):
+            # They are compared with the machines' reports, which leave out every default.
+            changed = [field for field in changed if values[field] != field.default]
         message.MergeFrom(type(message)(**{field.attribute: values[field] for field in changed}))
     elif place.layout == "class annotations":
         stored.metadata.annotations.update({field.key: field.type.show(values[field]) for field in changed})
@@ -150,13 +153,15 @@ def _is_marked(one: Any) -> bool:
     return bool(one.metadata.annotations.get(mark) == "true" if mark else one.global_default)
 
 
-def _set_default_class(place: Place, classes: Sequence[Any], name: str) -> None:
+def _set_default_class(place: Place, classes: list[Any], name: str) -> None:
     names = sorted({each.metadata.name for each in classes} - priorities.SYSTEM_CLASSES.keys())
     if name and name not in names:
         choice = f", or choose one of {', '.join(names)}" if names else ""
         raise InvalidError(
             f"no {place.kind.__name__} {name[:253]!r} can be the default: create it first{choice}"
         )
+    # The new default is written last, or the apiserver would warn that there are two.
+    classes.sort(key=lambda each: each.metadata.name == name)
     for each in classes:
         is_default = each.metadata.name == name
         if place.kind not in _DEFAULT_MARKS:

@@ -318,7 +318,7 @@ def may_see_certificates(caller: Identity) -> bool:
 def authorize_backup(caller: Identity) -> None:
     """Backup: it contains everything, also join tokens."""
     if caller.role not in _ADMINISTRATORS:
-        raise forbidden(caller, "back the cluster up")
+        raise forbidden(caller, "save a state snapshot")
 
 
 def authorize_members(caller: Identity) -> None:

@@ -2,6 +2,7 @@
 
 import copy
 import re
+from dataclasses import replace
 
 import pytest
 from hypothesis import example, given, settings
@@ -9,12 +10,15 @@ from hypothesis import strategies as st
 
 from h9s._pb.apiserver_pb2 import ApiserverConfiguration
 from h9s._pb.cluster_backups_pb2 import BackupTarget, BackupTargetSpec
-from h9s._pb.cluster_settings_pb2 import MachineDefaults, MachineReport
+from h9s._pb.cluster_settings_pb2 import ClusterSettings, MachineDefaults, MachineReport
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.core_pb2 import Namespace
 from h9s._pb.meta_pb2 import ObjectMeta
+from h9s._pb.pod_classes_pb2 import PriorityClass
 from h9s.api.manifests import yaml_text
+from h9s.api.objects import from_any
+from h9s.client.settings import writes_between
 from h9s.controllers.storage.classes import local_path_class, replicated_class
 from h9s.errors import InvalidError, RefusedError
 from h9s.settings import places, table
@@ -166,3 +170,51 @@ def test_acme_is_allowed_by_its_lease_unless_the_label_forbids_it():
     assert places.read(table.Acme, [Namespace(), Lease()]) == {"": table.Acme(True)}
     labelled = Namespace(metadata=ObjectMeta(labels={"h9s.io/acme": "false"}))
     assert places.read(table.Acme, [labelled, Lease()]) == {"": table.Acme(False)}
+
+
+def test_acme_can_be_forbidden_before_a_server_turns_it_on():
+    unset = [Namespace(metadata=ObjectMeta(name="h9s-system"))]
+    changes = changes_of("acme: {allowed: false}", acme=unset)
+    assert changes.lines == ["acme.allowed: null -> false"]
+    forbidden = changes.objects[table.Acme.place]
+    assert forbidden[0].metadata.labels == {"h9s.io/acme": "false"}
+    assert not changes_of("acme: {allowed: false}", acme=forbidden).lines
+    assert not changes_of(as_yaml(in_force(acme=unset)), acme=unset).lines
+
+
+@pytest.mark.parametrize(
+    ("section", "values", "credential"),
+    [
+        ("acmeDNS", {"provider": "cloudflare", "ttl": 60}, "options"),
+        ("oidc", {"issuer": "https://id.example.com", "clientId": "h9s"}, "clientSecret"),
+    ],
+)
+def test_repairing_a_section_drops_its_credential_only_if_asked(section, values, credential):
+    found = replace(in_force(), values={}, problems={section: "one entry is wrong"})
+    with pytest.raises(InvalidError, match=f"{section}.{credential}: cannot be kept"):
+        Changes({section: values}, found)
+    assert Changes({section: {**values, credential: None}}, found).lines
+
+
+@pytest.mark.parametrize("text", ["a\n\n", "a\nb", " a\n# b\u2028c\x85", "\n"])
+def test_no_report_of_a_worker_spoils_the_document(text):
+    shared = MachineDefaults(ingress=True, ingress_classes=[text], trusted_proxies=["b", text])
+    found = replace(in_force(), machines=[MachineReport(name="w1", shared=shared)])
+    (document,) = yaml_text.documents(as_yaml(found))
+    assert not Changes(document, found).lines
+
+
+def test_the_former_default_class_is_written_before_the_new_one():
+    classes = [PriorityClass(metadata=ObjectMeta(name=name), global_default=name == "b") for name in "ab"]
+    changes = changes_of("priority: {defaultClass: a}", priority=classes)
+    writes = writes_between(in_force(priority=classes).objects, changes.objects)
+    assert [from_any(each.object).metadata.name for each in writes] == ["b", "a"]
+
+
+def test_a_machine_default_that_is_reset_equals_what_machines_report():
+    stored = ClusterSettings(metadata=ObjectMeta(name="cluster"))
+    stored.spec.machine_defaults.access_log = False
+    changes = changes_of("machineDefaults: {accessLog: null}", machineDefaults=[stored])
+    (reset,) = changes.objects[table.MachineDefaults.place]
+    assert reset.spec.HasField("machine_defaults")
+    assert reset.spec.machine_defaults == MachineDefaults()
