@@ -76,10 +76,9 @@ class Details(NamedTuple):
     check: str = ""
     #: The reason with which the container waits because of this.
     waiting: str = ""
-    #: Clauses that are only ever quoted: the cause alone, what to do, and a way out that loses data.
+    #: Clauses that are only ever quoted: the cause alone, and what to do.
     text: str = ""
     advice: str = ""
-    last_resort: str = ""
 
     @classmethod
     def of_event(cls, event: Event) -> Details:

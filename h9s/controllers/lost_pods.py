@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import host_folders, pods, storage
+from h9s.api import host_folders, pods
 from h9s.api.details import Details
 from h9s.api.objects import controller_of
 from h9s.api.stacks import SERVICE_LABEL
@@ -15,14 +15,6 @@ from h9s.placement.node import observed_node
 from h9s.placement.node_affinity import matches_any
 from h9s.placement.pod_requirements import requirements_of
 from h9s.placement.volume_matching import node_affinity_terms
-
-
-def is_only_on(volume: volumes_pb2.PersistentVolume, node: str, nodes: Iterable[core_pb2.Node]) -> bool:
-    """Whether no other node than this one can use the volume."""
-    terms = node_affinity_terms(volume)
-    return terms is not None and [node] == [
-        one.metadata.name for one in nodes if matches_any(terms, one.metadata.name, one.metadata.labels)
-    ]
 
 
 def can_move(
@@ -97,15 +89,10 @@ def _held_by_volume(
     if not held:
         return None
     claims = [volume.spec.claim_ref.name for volume in held]
-    restore = (
-        f"restore a snapshot that another node has (`howbectl volume restore -n {namespace} SNAPSHOT "
-        "--node NODE`) or a backup (`howbectl backup ls`), or "
-    )
     return Details(
         text=f"its volume ({', '.join(claims)}) is on that machine, so the pod cannot run on another node",
-        advice=f"start {node} again",
-        last_resort=f"if it is lost for good, {restore * all(map(storage.is_local_path, held))}give up the "
-        f"data (`howbectl delete node {node}`, then `howbectl delete pvc -n {namespace} {' '.join(claims)}`)",
+        # The node may have been away for seconds. `howbectl why` adds the ways out that lose data later.
+        advice=f"start {node} again; if it is lost for good, see docs/storage.md",
     )
 
 
@@ -119,5 +106,5 @@ def outlook(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolu
 
 def message_of(details: Details) -> str:
     """Return the cause and the ways out as sentences, for the pod's status."""
-    ways_out = filter(None, (details.advice, details.last_resort))
-    return ". ".join((details.text, *(each[0].upper() + each[1:] for each in ways_out)))
+    advice = details.advice
+    return f"{details.text}. {advice[0].upper()}{advice[1:]}" if advice else details.text

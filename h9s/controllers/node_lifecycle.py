@@ -32,6 +32,7 @@ from h9s.controllers.node_evictions import (
 )
 from h9s.conventions.last_copies import can_do_without
 from h9s.conventions.single_pods import may_be_replaced
+from h9s.placement.volume_matching import is_only_on
 
 
 class NodeLifecycleController(Controller[str]):
@@ -177,7 +178,7 @@ class NodeLifecycleController(Controller[str]):
         self, node: str, members: Iterable[core_pb2.Pod]
     ) -> tuple[volumes_pb2.PersistentVolume, ...]:
         local = (one for one in self._volumes_of(members) if not replication.is_replicated(one))
-        return tuple(one for one in local if lost_pods.is_only_on(one, node, self._cluster.nodes.items()))
+        return tuple(one for one in local if is_only_on(one, node, self._cluster.nodes.items()))
 
     def _observe(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> None:
         node = new if new is not None else old

@@ -6,8 +6,6 @@ tries again is none.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
-
 from h9s._pb.apps_pb2 import DaemonSet
 from h9s._pb.batch_pb2 import CronJob, Job
 from h9s._pb.config_pb2 import Secret
@@ -19,26 +17,15 @@ from h9s.api.kinds import ApiObject
 from h9s.diagnosis.ingresses import ingress_problem
 from h9s.diagnosis.network import of_secret
 from h9s.diagnosis.nodes import FAULTS, of_node
-from h9s.diagnosis.pods import of_pod, trouble_of
+from h9s.diagnosis.pods import of_pod, stale_ready_count, trouble_of
 from h9s.diagnosis.rules import diagnose
 from h9s.diagnosis.snapshot import Snapshot, UnreadError
 from h9s.diagnosis.storage import of_claim
-from h9s.diagnosis.verdict import State, Verdict, condition, is_deleted, look_closer
+from h9s.diagnosis.verdict import State, Verdict, condition, is_deleted, look_closer, warning
 from h9s.diagnosis.workloads import Replicated, counts_of, of_job, pods_of, telling_jobs
 
 
-@dataclass(frozen=True)
-class Problem:
-    """`is_final`: waiting does not mend it. `progress`: changes while a rollout gets on."""
-
-    cause: str
-    is_final: bool = False
-    progress: int = 0
-    next_step: str = ""
-    evidence: tuple[str, ...] = ()
-
-
-def problem_of(obj: ApiObject, snapshot: Snapshot) -> Problem | None:
+def problem_of(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
     """Of a node, a claim, a Secret, an Ingress, or a workload that no other one controls.
 
     Raises only UnreadError."""
@@ -47,49 +34,46 @@ def problem_of(obj: ApiObject, snapshot: Snapshot) -> Problem | None:
     except UnreadError:
         raise
     except Exception as error:  # noqa: BLE001 - one odd object must not end the messages about all others
-        return Problem(f"its diagnosis failed: {error!r}", next_step=look_closer(obj))
+        return warning(f"its diagnosis failed: {error!r}", look_closer(obj))
 
 
-def _judge(obj: ApiObject, snapshot: Snapshot) -> Problem | None:
+def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
     match obj:
         case Node() if not condition(obj, "Ready", "True"):
-            return _problem(of_node(obj, snapshot))
+            return of_node(obj, snapshot)
         case Node() if faults := [
             each for each in obj.status.conditions if (each.type, each.status) in FAULTS
         ]:
-            return _problem(of_node(obj, snapshot), "; ".join(each.message or each.type for each in faults))
+            cause = "; ".join(each.message or each.type for each in faults)
+            return of_node(obj, snapshot)._replace(cause=cause)
         case PersistentVolumeClaim() if copies := condition(obj, replication.CONDITION):
             state = "" if copies.status == "True" else f"its volume is {copies.reason}"
             cause = ": ".join(filter(None, (state, copies.message)))
-            return _problem(of_claim(obj, snapshot), cause) if cause else None
+            return of_claim(obj, snapshot)._replace(cause=cause) if cause else None
         case Secret() if (verdict := of_secret(obj, snapshot)).is_unwell:
-            return _problem(verdict, is_final=True)
+            return verdict._replace(is_final=True)
         case _ if is_deleted(obj):
             return None
         case Pod() if (verdict := of_pod(obj, snapshot)).state not in (State.RUNNING, State.COMPLETED):
-            return _problem(verdict, verdict.cause or "it is not ready", is_final=pods.is_terminal(obj))
+            return verdict._replace(cause=verdict.cause or "it is not ready", is_final=pods.is_terminal(obj))
         # The workloads behind an Ingress have messages of their own.
         case Ingress() if (found := ingress_problem(obj, snapshot)) and found.is_unwell:
-            return _problem(found)
+            return found
         case DaemonSet() if (verdict := diagnose(obj, snapshot)).state is State.NO_NODES:
-            return _problem(verdict)
+            return verdict
         case Job():
             return _of_job(obj, snapshot)
         case CronJob():
             for job in telling_jobs(obj, snapshot):
                 if problem := _of_job(job, snapshot):
-                    return replace(problem, cause=f"Job {job.metadata.name}: {problem.cause}")
+                    return problem._replace(cause=f"Job {job.metadata.name}: {problem.cause}")
     return _of_replicas(obj, snapshot) if isinstance(obj, Replicated) else None
 
 
-def _problem(verdict: Verdict, cause: str = "", *, is_final: bool = False, progress: int = 0) -> Problem:
-    return Problem(cause or verdict.cause, is_final, progress, verdict.next_step, verdict.evidence)
-
-
-def _of_replicas(workload: Replicated, snapshot: Snapshot) -> Problem | None:
+def _of_replicas(workload: Replicated, snapshot: Snapshot) -> Verdict | None:
     wanted, ready, updated, _ = counts_of(workload)
     own = pods_of(workload, snapshot)
-    ready = max(ready - sum(pods.is_ready(pod) and snapshot.is_down(pod.spec.node_name) for pod in own), 0)
+    ready = max(ready - stale_ready_count(own, snapshot), 0)
     # A DaemonSet's pods cannot move, and the lost node has a message of its own.
     lost = {
         pod.spec.node_name
@@ -104,13 +88,13 @@ def _of_replicas(workload: Replicated, snapshot: Snapshot) -> Problem | None:
     # The cause of a workload that starts begins with the same numbers.
     cause = verdict.cause if verdict.detail is None else verdict.detail
     summary = f"{ready} of {wanted - len(lost)} pods are ready{cause and '; '}{cause}"
-    return _problem(verdict, summary, progress=updated)
+    return verdict._replace(cause=summary, progress=updated)
 
 
-def _of_job(job: Job, snapshot: Snapshot) -> Problem | None:
+def _of_job(job: Job, snapshot: Snapshot) -> Verdict | None:
     verdict = of_job(job, snapshot)
     if condition(job, "Failed", "True"):
-        return _problem(verdict, f"it has failed: {verdict.cause}", is_final=True)
+        return verdict._replace(cause=f"it has failed: {verdict.cause}", is_final=True)
     if verdict.state in (State.COMPLETED, State.SUSPENDED, State.RETRYING, State.NOT_READY):
         return None
-    return _problem(verdict) if verdict.is_unwell or (verdict.cause and not pods_of(job, snapshot)) else None
+    return verdict if verdict.is_unwell or (verdict.cause and not pods_of(job, snapshot)) else None

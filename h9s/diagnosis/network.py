@@ -8,7 +8,7 @@ from h9s._pb.apps_pb2 import DaemonSet, ReplicaSet
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.networking_pb2 import Ingress, IngressBackend, IngressClass, NetworkPolicy, NetworkPolicyPort
-from h9s._pb.services_pb2 import EndpointSlice, EndpointSlicePort, Service
+from h9s._pb.services_pb2 import Endpoint, EndpointSlice, EndpointSlicePort, Service
 from h9s.api import pods, services, stacks
 from h9s.api.fields import FieldRequirement
 from h9s.api.labels import Selector
@@ -20,7 +20,7 @@ from h9s.diagnosis.pending import PATIENCE_SECONDS
 from h9s.diagnosis.pods import trouble_of
 from h9s.diagnosis.readiness import no_match_hint
 from h9s.diagnosis.snapshot import Query, Snapshot
-from h9s.diagnosis.verdict import STATELESS, Verdict, command, listed, worst
+from h9s.diagnosis.verdict import STATELESS, State, Verdict, command, listed, worst
 from h9s.diagnosis.workloads import REPLICATED, counts_of, of_workload
 from h9s.errors import InvalidError
 
@@ -57,19 +57,23 @@ def _of_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
     if not snapshot.sees(Query(EndpointSlice, namespace)):
         return Verdict("idle", "Unknown", "you may not see its endpoints")
     slices = snapshot.find(EndpointSlice, namespace, ("label", services.SERVICE_NAME_LABEL, name))
-    serving = [
-        piece
-        for piece in slices
-        if any(each.conditions.ready or not each.conditions.HasField("ready") for each in piece.endpoints)
-    ]
+    serving = [piece for piece in slices if any(map(_is_ready, piece.endpoints))]
     if not serving:
         return _without_endpoints(service, snapshot)
+    nodes = sorted({each.node_name for piece in serving for each in piece.endpoints if _is_ready(each)})
+    if all(node and snapshot.is_down(node) for node in nodes):
+        cause = f"its endpoints are only on nodes that are not ready: {listed(nodes)}"
+        return Verdict("warning", State.NODE_LOST, cause, f"see `howbectl why node/{nodes[0]}`")
     ports = {port.name: port for piece in serving for port in piece.ports}
     for port in service.spec.ports:
         if (target := port.target_port.string_value) and port.name not in ports:
             step = f"name a port of the containers so, or correct targetPort: {command('edit', service)}"
             return Verdict("warning", "Port missing", f"its pods have no port named “{target}”", step)
     return _behind_policies(service, list(ports.values()), snapshot)
+
+
+def _is_ready(endpoint: Endpoint) -> bool:
+    return endpoint.conditions.ready or not endpoint.conditions.HasField("ready")
 
 
 def _selected(service: Service, snapshot: Snapshot) -> list[Pod]:

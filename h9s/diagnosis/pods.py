@@ -9,14 +9,13 @@ from typing import NamedTuple
 from h9s._pb.core_pb2 import Container, ContainerStateTerminated, ContainerStatus, Event, Node, Pod
 from h9s.api import components, conditions, pods, stacks
 from h9s.api.details import CHECK_NAMES, NO_DETAILS, Check, Details
-from h9s.conventions.heartbeats import GIVE_UP_SECONDS
 from h9s.diagnosis import messages
 from h9s.diagnosis.deletion import of_deleted
 from h9s.diagnosis.nodes import of_node
 from h9s.diagnosis.pending import of_pending
 from h9s.diagnosis.readiness import last_failure, why_not_ready
 from h9s.diagnosis.snapshot import Query, Snapshot, identity_of
-from h9s.diagnosis.storage import claim_in_the_way
+from h9s.diagnosis.storage import claim_in_the_way, last_resort
 from h9s.diagnosis.verdict import (
     LEVELS,
     Log,
@@ -77,6 +76,13 @@ def of_pod(pod: Pod, snapshot: Snapshot) -> Verdict:
     if _runs_calmly(pod) and not snapshot.is_down(pod.spec.node_name):
         return _RUNNING
     return snapshot.remembered(identity_of(pod), lambda: _with_evidence(pod, snapshot))
+
+
+def stale_ready_count(group: Sequence[Pod], snapshot: Snapshot) -> int:
+    """Count the pods whose status still says that they are ready, although their node is not."""
+    return sum(
+        pods.is_active(pod) and pods.is_ready(pod) and snapshot.is_down(pod.spec.node_name) for pod in group
+    )
 
 
 def trouble_of(group: Sequence[Pod], snapshot: Snapshot) -> Verdict | None:
@@ -197,13 +203,10 @@ def _node_lost(pod: Pod, snapshot: Snapshot, cause: str) -> Verdict:
 
 
 def _stranded(pod: Pod, snapshot: Snapshot) -> Verdict:
-    """The node's controller has worked out what can be done."""
-    for event in [each for each in snapshot.warnings(pod) if each.reason == "NodeNotReady"][:1]:
-        if (details := Details.of_event(event)).advice:
-            is_early = snapshot.is_recent(event_time(event), GIVE_UP_SECONDS)
-            step = "; ".join(filter(None, (details.advice, "" if is_early else details.last_resort)))
-            return _node_lost(pod, snapshot, details.text)._replace(next_step=step)
-    return _node_lost(pod, snapshot, pod.status.message)
+    """The node's controller has worked out what can be done without losing data."""
+    details = snapshot.details(pod, "NodeNotReady")
+    verdict = _node_lost(pod, snapshot, details.text or pod.status.message)
+    return verdict._replace(next_step=last_resort(pod, snapshot) or details.advice or verdict.next_step)
 
 
 def _disrupted(pod: Pod, verdict: Verdict) -> Verdict:

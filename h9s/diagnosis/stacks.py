@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
 
@@ -13,7 +13,7 @@ from h9s.api import conditions, pods
 from h9s.api.kinds import ApiObject
 from h9s.api.stacks import MODE, ROLLBACK, ROLLED_BACK, SERVICE_LABEL, STACK_LABEL, ended_pods
 from h9s.diagnosis import rollouts
-from h9s.diagnosis.pods import delay_of
+from h9s.diagnosis.pods import delay_of, stale_ready_count
 from h9s.diagnosis.rules import diagnose, listed_objects
 from h9s.diagnosis.snapshot import Snapshot
 from h9s.diagnosis.verdict import State, Subject, Verdict, look_closer, worst
@@ -52,10 +52,10 @@ def _of_members(stack: Subject, snapshot: Snapshot) -> Verdict:
         verdict, title = diagnose(obj, snapshot), f"{type(obj).__name__} {obj.metadata.name}"
         if isinstance(obj, Workload):
             title = f"service {_service_of(obj)}"
-            states.append(f"{title}: {replicas_of(obj)}, {verdict.label}")
+            states.append(f"{title}: {replicas_of(obj, snapshot)}, {verdict.label}")
             verdict = _rolled_back(obj) or verdict if not verdict.is_unwell else verdict
             # A one-off that serves is a Job that never completes.
-            if verdict.level == "busy" and is_up(obj, _stack_pods(obj, snapshot)):
+            if verdict.level == "busy" and is_up(obj, snapshot):
                 continue
         found.append(verdict.through(obj, cause=f"{title}: {verdict.cause or verdict.label.lower()}"))
     if not (found or states):
@@ -70,28 +70,25 @@ def mode_of(workload: Workload) -> str:
     return workload.metadata.annotations.get(MODE) or "replicated"
 
 
-def replicas_of(workload: Workload) -> str:
+def replicas_of(workload: Workload, snapshot: Snapshot) -> str:
     """Return `2/3`: ready pods of those that are wanted; of a Job, completed ones."""
+    stale = stale_ready_count(_own_pods(workload, snapshot), snapshot)
     if isinstance(workload, Job) and workload.status.active and mode_of(workload) == "one-off":
-        return f"{workload.status.ready}/{workload.spec.completions or 1}"
+        return f"{max(workload.status.ready - stale, 0)}/{workload.spec.completions or 1}"
     if isinstance(workload, Job):
         return f"{workload.status.succeeded}/{workload.spec.completions or 1} completed"
     if isinstance(workload, DaemonSet):
-        return f"{workload.status.number_ready}/{workload.status.desired_number_scheduled}"
-    ready, wanted = workload.status.ready_replicas, workload.spec.replicas
-    if ended := len(ended_pods(workload.status.conditions)):
-        return (
-            f"{ended}/{wanted} completed"
-            if ended == ready
-            else f"{ready - ended}/{wanted}, {ended} completed"
-        )
+        return f"{max(workload.status.number_ready - stale, 0)}/{workload.status.desired_number_scheduled}"
+    ended, wanted = len(ended_pods(workload.status.conditions)), workload.spec.replicas
+    ready = max(workload.status.ready_replicas - ended - stale, 0)
+    if ended:
+        return f"{ready}/{wanted}, {ended} completed" if ready else f"{ended}/{wanted} completed"
     return f"{ready}/{wanted}"
 
 
-def is_up(workload: Workload, stack_pods: Iterable[Pod]) -> bool:
+def is_up(workload: Workload, snapshot: Snapshot) -> bool:
     """Whether a service runs as it was deployed, or has completed."""
-    own = [pod for pod in stack_pods if _runs_for(pod, workload)]
-    return _outcome(workload, own)[0] and not _runs_nowhere(workload)
+    return _outcome(workload, snapshot)[0] and not _runs_nowhere(workload)
 
 
 def _runs_nowhere(workload: Workload) -> bool:
@@ -100,9 +97,9 @@ def _runs_nowhere(workload: Workload) -> bool:
 
 def service_state(workload: Workload, snapshot: Snapshot) -> ServiceState:
     """Judge a service that is being deployed, for which a rollback is a failure."""
-    own = [pod for pod in _stack_pods(workload, snapshot) if _runs_for(pod, workload)]
+    own = _own_pods(workload, snapshot)
     own.sort(key=lambda pod: -pod.metadata.creation_timestamp.seconds)
-    runs, failure = _outcome(workload, own)
+    runs, failure = _outcome(workload, snapshot)
     if problem := _rolled_back(workload):
         runs, failure = False, problem.cause
     elif runs and _runs_nowhere(workload):
@@ -114,16 +111,19 @@ def service_state(workload: Workload, snapshot: Snapshot) -> ServiceState:
         elif failure:
             problem = Verdict("error", "Failed", failure, look_closer(workload))
     restarts = sum(each.restart_count for pod in own for each in pod.status.container_statuses)
-    return ServiceState(_service_of(workload), replicas_of(workload), runs, bool(failure), problem, restarts)
+    return ServiceState(
+        _service_of(workload), replicas_of(workload, snapshot), runs, bool(failure), problem, restarts
+    )
 
 
 def _service_of(obj: ApiObject) -> str:
     return obj.metadata.labels.get(SERVICE_LABEL, "")
 
 
-def _stack_pods(workload: Workload, snapshot: Snapshot) -> list[Pod]:
+def _own_pods(workload: Workload, snapshot: Snapshot) -> list[Pod]:
     namespace, name = workload.metadata.namespace, workload.metadata.labels.get(STACK_LABEL, "")
-    return snapshot.find(Pod, namespace, ("label", STACK_LABEL, name), labels=f"{STACK_LABEL}={name}")
+    found = snapshot.find(Pod, namespace, ("label", STACK_LABEL, name), labels=f"{STACK_LABEL}={name}")
+    return [pod for pod in found if _runs_for(pod, workload)]
 
 
 def _rolled_back(workload: Workload) -> Verdict | None:
@@ -144,16 +144,18 @@ def _runs_for(pod: Pod, workload: Workload) -> bool:
     return not pods.is_terminal(pod)
 
 
-def _outcome(workload: Workload, own: Sequence[Pod]) -> tuple[bool, str]:
+def _outcome(workload: Workload, snapshot: Snapshot) -> tuple[bool, str]:
     """Return whether it is up, and why it never will be."""
+    own = _own_pods(workload, snapshot)
+    stale = stale_ready_count(own, snapshot)
     if isinstance(workload, Job):
         failed = conditions.get(workload.status.conditions, "Failed")
         failure = failed.message or failed.reason if failed is not None and failed.status == "True" else ""
         # A one-off may be a server, which never completes.
-        runs = mode_of(workload) == "one-off" and not failure and any(map(pods.is_ready, own))
+        runs = mode_of(workload) == "one-off" and not failure and sum(map(pods.is_ready, own)) > stale
         return runs or conditions.is_true(workload.status.conditions, "Complete"), failure
     # The status of a workload lags behind that of its pods.
-    are_ready = all(pods.is_ready(pod) or pods.is_on_lost_node(pod) for pod in own)
+    are_ready = not stale and all(pods.is_ready(pod) or pods.is_on_lost_node(pod) for pod in own)
     try:
         is_rolled_out = rollouts.progress(workload).done
     except RefusedError as error:

@@ -91,6 +91,36 @@ def claim_in_the_way(pod: Pod, snapshot: Snapshot) -> Verdict | None:
     return None
 
 
+def last_resort(pod: Pod, snapshot: Snapshot) -> str:
+    """Return how to go on without the pod's volumes that only its lost node has. That loses data, so the
+    result is "" until the node has had its time to return."""
+    name, namespace = pod.spec.node_name, pod.metadata.namespace
+    node = snapshot.get(Node, "", name)
+    if not (node and snapshot.is_down(name)) or snapshot.is_before(give_up_time(node)):
+        return ""
+    # Not at the top: most commands end sooner without.
+    from h9s.placement.volume_matching import is_only_on
+
+    held = {
+        claim_name: volume
+        for claim_name in filter(None, (each.persistent_volume_claim.claim_name for each in pod.spec.volumes))
+        if (claim := snapshot.get(PersistentVolumeClaim, namespace, claim_name))
+        and (volume := snapshot.get(PersistentVolume, "", claim.spec.volume_name))
+        and not replication.is_replicated(volume)
+        and is_only_on(volume, name, snapshot.find(Node))
+    }
+    if not held:
+        return ""
+    deletion = f"`howbectl delete node {name}`, then `howbectl delete pvc -n {namespace} {' '.join(held)}`"
+    step = f"give up the data ({deletion})"
+    if all(map(storage.is_local_path, held.values())):
+        step = (
+            f"restore a snapshot that another node has (`howbectl volume restore -n {namespace} SNAPSHOT "
+            f"--node NODE`) or a backup (`howbectl backup ls`), or {step}"
+        )
+    return f"start {name} again; if it is lost for good, {step}"
+
+
 def of_volume(volume: PersistentVolume, snapshot: Snapshot) -> Verdict:
     """A replicated one is as well as its copies."""
     phase = volume.status.phase

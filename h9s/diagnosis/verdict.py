@@ -1,4 +1,4 @@
-"""The one type of finding of `why`, `doctor`, `plan` and the web page, and the wording that rules share."""
+"""The one type of finding of `why`, `doctor`, `plan`, notifications and the web page, and shared wording."""
 
 from __future__ import annotations
 
@@ -96,6 +96,10 @@ class Verdict(NamedTuple):
     detail: str | None = None
     #: Whether it only waits for another service of its stack.
     is_dependent: bool = False
+    #: Whether waiting does not mend it, so that a notification is sent at once.
+    is_final: bool = False
+    #: A number that grows while a rollout gets on, which puts off a notification.
+    progress: int = 0
 
     def __str__(self) -> str:
         return ": ".join(filter(None, (self.cause or self.label, self.next_step)))

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Set
 from dataclasses import dataclass
 
-from h9s.diagnosis.alerts import Problem
-from h9s.diagnosis.verdict import Subject
+from h9s.diagnosis.verdict import Subject, Verdict
 
 #: The kinds of subjects that are no objects.
 CLUSTER, CERTIFICATE = "Cluster", "Certificate"
@@ -18,7 +17,7 @@ _SHORT_WAIT = 30.0
 class Observation:
     """One look at the cluster. `kinds`: the kinds of subjects that could be looked at."""
 
-    problems: Mapping[Subject, Problem]
+    problems: Mapping[Subject, Verdict]
     existing: Set[Subject]
     kinds: Set[str]
 
@@ -70,11 +69,11 @@ class AlertTracker:
         # A lost node explains what follows it.
         return sorted(alerts, key=lambda alert: (alert.subject.namespace, alert.subject))
 
-    def _since(self, subject: Subject, problem: Problem, now: float) -> tuple[float, int]:
+    def _since(self, subject: Subject, problem: Verdict, now: float) -> tuple[float, int]:
         known = self._unwell_since.get(subject)
         return known if known is not None and problem.progress <= known[1] else (now, problem.progress)
 
-    def _wait(self, subject: Subject, problem: Problem) -> float:
+    def _wait(self, subject: Subject, problem: Verdict) -> float:
         if problem.is_final:
             return 0.0
         return self._short if subject.kind in ("Node", CLUSTER) else self._after

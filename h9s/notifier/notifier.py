@@ -17,8 +17,7 @@ from h9s._pb import config_pb2, meta_pb2
 from h9s.client.client import Client
 from h9s.client.election import NAMESPACE
 from h9s.client.retry import is_retriable
-from h9s.diagnosis.alerts import Problem
-from h9s.diagnosis.verdict import Subject
+from h9s.diagnosis.verdict import Subject, fault
 from h9s.errors import AlreadyExistsError, ConflictError, DiskFullError, H9sError, NotFoundError
 from h9s.notifier.alerts import CLUSTER, Alert, AlertTracker, Observation
 from h9s.notifier.observer import Observer
@@ -92,7 +91,7 @@ class Notifier:
         return ""
 
     async def _report_cluster(self, failure: str) -> None:
-        seen = Observation({self._cluster: Problem(failure)} if failure else {}, {self._cluster}, {CLUSTER})
+        seen = Observation({self._cluster: fault(failure, "")} if failure else {}, {self._cluster}, {CLUSTER})
         alerts = self._cluster_tracker.due(seen, firing=self._cluster_firing, now=self._now())
         if alerts:
             await self._deliver(alerts)

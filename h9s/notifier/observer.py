@@ -12,11 +12,12 @@ from h9s.api import backups
 from h9s.api.kinds import kind_of
 from h9s.client.certificate_expiry import Certificates, read_certificates
 from h9s.client.client import Client
-from h9s.diagnosis.alerts import Problem, problem_of
+from h9s.conventions.heartbeats import give_up_time
+from h9s.diagnosis.alerts import problem_of
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.rules import WORKLOAD_KINDS, listed_objects, top_level
 from h9s.diagnosis.storage import BACK_UP, of_waiting_volumes
-from h9s.diagnosis.verdict import Subject, subject_of
+from h9s.diagnosis.verdict import Subject, Verdict, subject_of, warning
 from h9s.notifier.alerts import CERTIFICATE, Observation
 from h9s.notifier.kept_lists import KeptLists
 from h9s.presentation.backup_status import ages
@@ -54,7 +55,7 @@ class Observer:
         judged = top_level(objects)
         problems = zip(judged, await reader.ask_each(problem_of, judged), strict=True)
         found = {subject_of(obj): problem for obj, problem in problems if problem}
-        found |= await _waiting_volumes([each for each in objects if isinstance(each, Node)], reader)
+        found |= await _waiting_volumes([each for each in objects if isinstance(each, Node)], reader, now)
         self._note_refusals(reader)
         for target in objects:
             if isinstance(target, BackupTarget):
@@ -90,30 +91,30 @@ class Observer:
         self._unreadable = {kind.kind for kind in refused}
 
 
-async def _waiting_volumes(nodes: list[Node], reader: Reader) -> dict[Subject, Problem]:
-    """The subjects are called NODE/volumes: the node's own alert may be sent before any volume waits."""
+async def _waiting_volumes(nodes: list[Node], reader: Reader, now: float) -> dict[Subject, Verdict]:
+    """Each subject is reported once, and the node's own alert is sent too early to advise giving up its
+    copies. So that advice has the subject NODE/volumes, which is left out until the advice is due."""
+    due = [node for node in nodes if now >= give_up_time(node)]
     return {
-        subject_of(node)._replace(name=f"{node.metadata.name}/volumes"): Problem(
-            verdict.cause, next_step=verdict.next_step
-        )
-        for node, verdict in zip(nodes, await reader.ask_each(of_waiting_volumes, nodes), strict=True)
+        subject_of(node)._replace(name=f"{node.metadata.name}/volumes"): verdict
+        for node, verdict in zip(due, await reader.ask_each(of_waiting_volumes, due), strict=True)
         if verdict
     }
 
 
-def _backup_problems(target: BackupTarget, now: float) -> dict[Subject, Problem]:
+def _backup_problems(target: BackupTarget, now: float) -> dict[Subject, Verdict]:
     """The subjects are called TARGET/TOPIC, so that one problem of a target does not hide the next."""
     return {
-        subject_of(target)._replace(name=f"{target.metadata.name}/{topic}"): Problem(
-            f"{ages(target, now)}; {cause}", is_final=topic in ("complete", "proven"), next_step=BACK_UP
-        )
+        subject_of(target)._replace(name=f"{target.metadata.name}/{topic}"): warning(
+            f"{ages(target, now)}; {cause}", BACK_UP
+        )._replace(is_final=topic in ("complete", "proven"))
         for topic, cause in backups.problems(target, now).items()
     }
 
 
-def certificate_problems(certificates: Certificates, *, now: float) -> dict[Subject, Problem]:
+def certificate_problems(certificates: Certificates, *, now: float) -> dict[Subject, Verdict]:
     """The cluster's own certificates that somebody must renew."""
     return {
-        Subject(CERTIFICATE, "", each.holder): Problem(each.warning(now), is_final=True)
+        Subject(CERTIFICATE, "", each.holder): warning(each.warning(now), "")._replace(is_final=True)
         for each in certificates.ending(now)
     }

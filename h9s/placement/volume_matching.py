@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from h9s._pb import volumes_pb2
+from h9s._pb import core_pb2, volumes_pb2
 from h9s.api import host_folders, storage
 from h9s.api.labels import Selector
 from h9s.errors import InvalidError
-from h9s.placement.node_affinity import Requirement, Term, Terms, read_terms
+from h9s.placement.node_affinity import Requirement, Term, Terms, matches_any, read_terms
 from h9s.syntax import quantity
 
 
@@ -55,6 +55,14 @@ def volumes_for_claim(
         (each for each in volumes if is_reserved_for(each, claim) or is_candidate(each, claim)),
         key=lambda each: (not is_reserved_for(each, claim), capacity(each), each.metadata.name),
     )
+
+
+def is_only_on(volume: volumes_pb2.PersistentVolume, node: str, nodes: Iterable[core_pb2.Node]) -> bool:
+    """Whether no other node than this one can use the volume."""
+    terms = node_affinity_terms(volume)
+    return terms is not None and [node] == [
+        one.metadata.name for one in nodes if matches_any(terms, one.metadata.name, one.metadata.labels)
+    ]
 
 
 def node_affinity_terms(volume: volumes_pb2.PersistentVolume) -> Terms | None:

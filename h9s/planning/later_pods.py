@@ -73,7 +73,7 @@ class LaterPods:
             volume.ClearField("ephemeral")
         node = spec.node_name or self._copy.scheduling.try_pod(pod)
         if not isinstance(node, str):
-            may_preempt = spec.priority > 0 and "Insufficient" in node.summary()
+            may_preempt = spec.priority > 0 and any(each.shortage for each in node.counted())
             return None if may_preempt else self._workloads.misfit(pod)
         if node not in self._nodes.ready:
             return Verdict("warning", "CannotStart", f"its pod is bound to {node}, which is not ready")

@@ -13,12 +13,13 @@ from h9s.api import conditions, pods, stacks
 from h9s.api.details import Fault
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import controller_of
-from h9s.controllers.lost_pods import can_move, is_only_on, tied_folder
+from h9s.controllers.lost_pods import can_move, tied_folder
 from h9s.conventions.drain_guards import is_guard
 from h9s.diagnosis.scheduling import change_after, failed_constraints, room_for_rollout
 from h9s.diagnosis.verdict import Level, Verdict
 from h9s.placement.schedule import Unschedulable
 from h9s.placement.state import SCHEDULER_NAMES
+from h9s.placement.volume_matching import is_only_on
 from h9s.planning.cluster_copy import ClusterCopy
 from h9s.planning.findings import finding
 from h9s.planning.nodes import Nodes

@@ -128,7 +128,7 @@ _NOTIFICATIONS = """\
 | a node is not ready, is under pressure or has a failing component; the cluster does not answer | 30 s |
 | a certificate of the cluster has 30 days left; one of a TLS Secret 14 days, or a fifth of a short life | \
 at once |
-| replicated volumes cannot start without a lost node; the message names the command for them | 30 s |
+| replicated volumes wait for a lost node; the message names `volume promote --lost-node` | 10 minutes |
 | one of these is well again | 30 s |
 
 The message is JSON: `text` for the chat, `cluster`, and `alerts` with `status`, `kind`, `namespace`, `name`

@@ -25,12 +25,14 @@ from h9s.cli.session import Session
 from h9s.cli.stacks import tables
 from h9s.cli.stacks.waiting import wait_for_services
 from h9s.diagnosis.reading import Reader
+from h9s.diagnosis.stacks import is_up
 from h9s.diagnosis.verdict import one_line
 from h9s.errors import ForbiddenError, UsageError
 from h9s.programs.command_line import combined
 from h9s.stacks.members import (
     WORKLOAD_KINDS,
     Stack,
+    Workload,
     list_labelled,
     no_such_stack,
     plain_name,
@@ -256,9 +258,9 @@ def _list(session: Session, quiet: bool, output: str) -> None:
     """List the stacks of all namespaces, or of the one that -n names."""
 
     async def read(client: Client, namespace: str) -> list[list[str]]:
-        workloads = await list_labelled(client, WORKLOAD_KINDS, namespace, STACK_LABEL)
-        pods = await client.list(Pod, namespace, label_selector=STACK_LABEL)
-        return tables.stack_rows(list(filter(was_deployed, workloads)), pods.items, session.now)
+        found = await list_labelled(client, WORKLOAD_KINDS, namespace, STACK_LABEL)
+        workloads = [each for each in found if isinstance(each, Workload) and was_deployed(each)]
+        return tables.stack_rows(workloads, await Reader(client).ask_each(is_up, workloads), session.now)
 
     async def work(client: Client) -> list[list[str]]:
         try:
@@ -285,7 +287,7 @@ def _services(session: Session, name: str, quiet: bool, output: str) -> None:
         members = await read_members(client, stack, (*WORKLOAD_KINDS, Service))
         if not members:
             raise await no_such_stack(client, stack)
-        return tables.service_rows(members)
+        return await Reader(client).ask(tables.service_rows, members)
 
     _print_rows(session.run(work), quiet=quiet, output=output)
 

@@ -9,7 +9,8 @@ from h9s._pb.core_pb2 import Pod, PodTemplateSpec
 from h9s._pb.services_pb2 import Service
 from h9s.api.kinds import ApiObject
 from h9s.api.stacks import SERVICE_LABEL, for_container
-from h9s.diagnosis.stacks import is_up, mode_of, replicas_of
+from h9s.diagnosis.snapshot import Snapshot
+from h9s.diagnosis.stacks import mode_of, replicas_of
 from h9s.diagnosis.verdict import Verdict, one_line
 from h9s.presentation.columns.column import cell_text
 from h9s.presentation.columns.pods import pod_ready, pod_restarts, pod_status
@@ -18,22 +19,20 @@ from h9s.stacks.ports import published_ports
 from h9s.syntax.durations import human_duration
 
 
-def stack_rows(objects: Sequence[ApiObject], pods: Sequence[Pod], now: float) -> list[list[str]]:
+def stack_rows(workloads: Sequence[Workload], are_up: Sequence[bool], now: float) -> list[list[str]]:
     """One row for each stack that has a workload."""
-    stacks: defaultdict[tuple[str, str], list[Workload]] = defaultdict(list)
-    for each in objects:
-        if isinstance(each, Workload):
-            stacks[stack_of(each), each.metadata.namespace].append(each)
+    stacks: defaultdict[tuple[str, str], list[tuple[Workload, bool]]] = defaultdict(list)
+    for each, is_up in zip(workloads, are_up, strict=True):
+        stacks[stack_of(each), each.metadata.namespace].append((each, is_up))
     rows = [["NAME", "SERVICES", "UP", "NAMESPACE", "AGE"]]
-    for (name, namespace), workloads in sorted(stacks.items()):
-        own = [pod for pod in pods if (stack_of(pod), pod.metadata.namespace) == (name, namespace)]
-        up = sum(is_up(each, own) for each in workloads)
-        created = min(each.metadata.creation_timestamp.seconds for each in workloads)
-        rows.append([name, str(len(workloads)), str(up), namespace, human_duration(now - created)])
+    for (name, namespace), services in sorted(stacks.items()):
+        up = sum(is_up for _, is_up in services)
+        created = min(each.metadata.creation_timestamp.seconds for each, _ in services)
+        rows.append([name, str(len(services)), str(up), namespace, human_duration(now - created)])
     return rows
 
 
-def service_rows(members: Sequence[ApiObject]) -> list[list[str]]:
+def service_rows(members: Sequence[ApiObject], snapshot: Snapshot) -> list[list[str]]:
     """One row for each service."""
     ports: defaultdict[str, list[str]] = defaultdict(list)
     for each in members:
@@ -43,7 +42,7 @@ def service_rows(members: Sequence[ApiObject]) -> list[list[str]]:
         [
             name,
             mode_of(each),
-            replicas_of(each),
+            replicas_of(each, snapshot),
             image,
             ", ".join(ports[name]),
         ]

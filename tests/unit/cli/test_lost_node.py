@@ -135,10 +135,14 @@ def test_why_and_the_notification_name_the_command(cluster, howbectl, record, wa
     store(cluster, record, ready="n2")
     for line in ("why node n1", "why pvc db", "why"):
         assert (f"`howbectl {COMMAND}`" in howbectl(line).stdout) == waits
+    assert notified(cluster) == [("Node n1/volumes", True)] * waits
+
+
+def notified(cluster: FakeCluster) -> list[tuple[str, bool]]:
+    """Return the subjects of the alerts about waiting volumes, and whether each names the command."""
     nodes = [cluster.stored(Node, name) for name in ("n1", "n2")]
-    alerts = with_client(cluster, lambda client: _waiting_volumes(nodes, Reader(client)))
-    said = [(str(subject), COMMAND in problem.next_step) for subject, problem in alerts.items()]
-    assert said == [("Node n1/volumes", True)] * waits
+    alerts = with_client(cluster, lambda client: _waiting_volumes(nodes, Reader(client), client.clock.wall()))
+    return [(str(subject), COMMAND in problem.next_step) for subject, problem in alerts.items()]
 
 
 @pytest.mark.parametrize(("ago", "is_advised"), [(4, False), (599, False), (600, True)])
@@ -149,6 +153,8 @@ def test_a_node_has_ten_minutes_before_anybody_advises_to_give_up_its_copy(
     assert "1 replicated volume cannot start" in howbectl("why node n1").stdout
     for line in ("why node n1", "why pvc db", "why", "volume describe db"):
         assert ("volume promote" in howbectl(line).stdout) == is_advised
+    # A subject is reported only once, so an earlier alert would keep the command from ever being sent.
+    assert notified(cluster) == [("Node n1/volumes", True)] * is_advised
 
 
 def test_the_controller_looks_again_when_that_advice_is_due(cluster, clock):

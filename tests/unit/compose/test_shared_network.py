@@ -8,6 +8,7 @@ from h9s.cli.stacks.tables import service_rows
 from h9s.compose import convert
 from tests.unit.compose.projects import Converted, read, refusal, web
 from tests.unit.compose.test_extras import host_config, pod_of
+from tests.unit.diagnosis.objects import snapshot_of
 
 FILE = """\
 services:
@@ -43,7 +44,7 @@ def test_both_run_in_one_pod_under_both_names_and_each_keeps_its_own_settings():
     assert pod_of(converted, "last").metadata.annotations["h9s.io/depends-on"] == "vpn=service_started"
     conversion = convert(read(FILE), stack="shop", namespace="shop")
     assert "web" not in conversion.order
-    assert [(row[0], row[3]) for row in service_rows(conversion.objects)[-2:]] == [
+    assert [(row[0], row[3]) for row in service_rows(conversion.objects, snapshot_of([]))[-2:]] == [
         ("vpn", "vpn"),
         ("web", "app"),
     ]

@@ -6,8 +6,8 @@ from h9s._pb import core_pb2, volumes_pb2
 from h9s.api import host_folders, pods, stacks, storage
 from h9s.api.components import RUNTIME_READY
 from h9s.api.objects import from_any
-from h9s.controllers import lost_pods
 from h9s.controllers.node_evictions import decide
+from h9s.placement.volume_matching import is_only_on
 from tests.unit.controllers.test_node_lifecycle import Harness, deleted, make_node, make_observed, make_pod
 
 
@@ -39,14 +39,8 @@ def volume_on(*nodes, namespace="default", provisioner=storage.LOCAL_PATH):
         (owned(""), volume_on("n1"), "no owner", "can replace"),
         (owned("StatefulSet"), volume_on("n1"), "is off and run `howbectl delete node n1`", "can replace"),
         (owned("StatefulSet", claim="data"), volume_on("n1"), "volume (data) is on that machine", "replace"),
-        (owned("ReplicaSet", claim="data"), volume_on("n1"), "howbectl volume restore", "replace"),
-        (owned("ReplicaSet", claim="data"), volume_on("n1"), "howbectl backup ls", "replace"),
-        (
-            owned("Job", claim="data"),
-            volume_on("n1", provisioner=""),
-            "delete pvc -n default data",
-            "restore",
-        ),
+        (owned("ReplicaSet", claim="data"), volume_on("n1"), "Start n1 again", "restore"),
+        (owned("Job", claim="data"), volume_on("n1", provisioner=""), "docs/storage.md", "delete"),
     ],
 )
 def test_status_and_event_say_what_follows(pod, volume, said, unsaid):
@@ -106,4 +100,4 @@ def test_a_pod_that_was_deleted_before_is_told_once():
 
 @pytest.mark.parametrize(("nodes", "is_held"), [(["n1"], True), (["n1", "n2"], False), ([], False)])
 def test_a_volume_holds_a_pod_only_if_no_other_node_can_use_it(nodes, is_held):
-    assert lost_pods.is_only_on(volume_on(*nodes), "n1", [make_node("n1"), make_node("n2")]) is is_held
+    assert is_only_on(volume_on(*nodes), "n1", [make_node("n1"), make_node("n2")]) is is_held

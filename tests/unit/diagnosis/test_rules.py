@@ -16,13 +16,16 @@ from h9s._pb.networking_pb2 import Ingress, IngressClass, NetworkPolicy
 from h9s._pb.policy_pb2 import PodDisruptionBudget
 from h9s._pb.services_pb2 import EndpointSlice, Service
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
+from h9s.api import stacks, storage
 from h9s.api.details import Check, Details, Fault
 from h9s.api.kinds import KINDS
 from h9s.controllers import lost_pods
 from h9s.conventions.pod_templates import REVISION_ANNOTATION, REVISION_LABEL
 from h9s.diagnosis.rules import diagnose
 from h9s.diagnosis.snapshot import identity_of
+from h9s.diagnosis.stacks import is_up, service_state
 from tests.unit.cli.fake_cluster import START, FixedClock
+from tests.unit.controllers.test_lost_pods import volume_on
 from tests.unit.diagnosis.objects import (
     LOST,
     READY,
@@ -153,6 +156,24 @@ def stranded():
     return found
 
 
+def with_local_volume(seconds, *, provisioner=storage.LOCAL_PATH, home="n1"):
+    """A StatefulSet whose node has been away for so long. There are no events, as after their expiry."""
+    lost, silent = stranded(), node("n1", conditions=[SILENT])
+    lost.spec.volumes.add().persistent_volume_claim.claim_name = "data"
+    silent.status.conditions[0].last_transition_time.seconds = START - seconds
+    volume = volume_on(home, namespace="shop", provisioner=provisioner)
+    volume.metadata.name = "pv"
+    return [DB, lost, silent, volume, made(PersistentVolumeClaim, "data", spec={"volumeName": "pv"})]
+
+
+def served_from(*nodes):
+    endpoints = [{"nodeName": name} for name in nodes]
+    piece = made(
+        EndpointSlice, "shop-1", metadata={"labels": dict(SLICE.metadata.labels)}, endpoints=endpoints
+    )
+    return [SERVICE, piece, node("n1", conditions=[SILENT]), node("n2")]
+
+
 def rolling(old, new):
     """A Deployment with a pod of each version, of which one is ready."""
     old.metadata.owner_references[0].uid = "web-0"
@@ -170,7 +191,7 @@ def initializing(**spec):
     return made(Pod, "db-0", "db", spec=spec, status=status)
 
 
-ON_ITS_NODE = Details(text="its volume is there", advice="start n1", last_resort="give up the data")
+ON_ITS_NODE = Details(text="its volume is there", advice="start n1")
 #: Objects, and what is said of the first: `level/label: cause => next step`.
 CASES = [
     (
@@ -199,8 +220,20 @@ CASES = [
     ([UNBOUND], "error/Unschedulable: .* PersistentVolumeClaim “data” does not exist"),
     (autoscaler("AbleToScale", Fault.NOT_FOUND), "error/No target"),
     (autoscaler("ScalingActive", Fault.REQUEST_MISSING), "warning/No metrics: .* => give each container"),
-    ([DB, stranded(), told(599, ON_ITS_NODE)], "error/.* its volume is there => start n1$"),
-    ([DB, stranded(), told(600, ON_ITS_NODE)], "error/.* => start n1; give up the data$"),
+    ([DB, stranded(), told(5, ON_ITS_NODE)], "error/.* its volume is there => start n1$"),
+    (with_local_volume(599), "error/Node lost: .* => start the machine .* on n1$"),
+    (
+        with_local_volume(600),
+        "error/.* => start n1 again; .* volume restore .* backup ls.* give up the data .* pvc -n shop data",
+    ),
+    (
+        with_local_volume(86_400, provisioner=""),
+        "error/.* => start n1 again; if it is lost for good, give up",
+    ),
+    (with_local_volume(600, home="n2"), "error/Node lost: .* => start the machine .* on n1$"),
+    (served_from("n1"), "warning/Node lost: its endpoints are only on nodes that are not ready: n1"),
+    (served_from("n1", "n2"), "ok/Ready"),
+    (served_from("n1", ""), "ok/Ready"),
     (denied(Fault.WEBHOOK_FAILED), "error/Blocked: .* => bring the webhook's Service back"),
     (
         [made(PersistentVolumeClaim, "big"), event("big", "no", **OVER_QUOTA)],
@@ -423,6 +456,33 @@ def test_a_change_outdates_only_what_depends_on_it():
     snapshot.advance(START + 3600)
     snapshot.put(waiting("ErrImagePull"))
     assert set(snapshot.outdated) == set(map(identity_of, objects[:3]))
+
+
+@pytest.mark.parametrize(("ready", "replicas"), [(READY, "1/1"), (SILENT, "0/1")])
+@pytest.mark.parametrize(
+    ("cls", "parts"),
+    [
+        (
+            Deployment,
+            {
+                "spec": {"replicas": 1},
+                "status": dict.fromkeys(
+                    ("replicas", "readyReplicas", "updatedReplicas", "availableReplicas"), 1
+                ),
+            },
+        ),
+        (Job, {"metadata": {"annotations": {stacks.MODE: "one-off"}}, "status": {"active": 1, "ready": 1}}),
+    ],
+)
+def test_a_service_of_a_stack_is_up_only_if_the_node_of_its_pod_is_ready(cls, parts, ready, replicas):
+    workload, its_pod = made(cls, "web", **parts), pod("a", "web")
+    for each in (workload, its_pod):
+        each.metadata.labels.update({stacks.STACK_LABEL: "shop", stacks.SERVICE_LABEL: "web"})
+    snapshot = snapshot_of([workload, its_pod, node("n1", conditions=[ready])])
+    state = service_state(workload, snapshot)
+    assert is_up(workload, snapshot) == state.is_up == (ready is READY)
+    assert state.replicas == replicas
+    assert ("n1 is not ready" in str(state.problem)) == (ready is SILENT)
 
 
 def test_room_that_a_preempting_pod_holds_is_not_free():

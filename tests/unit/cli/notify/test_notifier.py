@@ -6,8 +6,7 @@ import random
 from h9s._pb import config_pb2, meta_pb2
 from h9s.clock import LoopClock
 from h9s.config import ClientConfig
-from h9s.diagnosis.alerts import Problem
-from h9s.diagnosis.verdict import Subject
+from h9s.diagnosis.verdict import Subject, Verdict
 from h9s.notifier.alerts import Observation
 from h9s.notifier.notifier import Notifier
 from h9s.notifier.webhook import DeliveryError, sentence
@@ -15,7 +14,7 @@ from h9s.testing.virtual_loop import run_virtual
 from tests.unit.cli.fake_cluster import FakeCluster
 
 WEB, NODE = Subject("Deployment", "shop", "web"), Subject("Node", "", "n1")
-CRASHES = Problem("it crashes")
+CRASHES = Verdict("error", "Fault", "it crashes")
 UNWELL, WELL = "Deployment shop/web is unwell: it crashes", "Deployment shop/web is well again"
 
 
@@ -74,7 +73,7 @@ async def test_a_problem_that_stays_is_sent_once_and_so_is_its_end(world):
     world.problems = {WEB: CRASHES}
     assert await world.sent_within(115) == []
     assert await world.sent_within(20) == [UNWELL]
-    world.problems = {WEB: Problem("another cause")}
+    world.problems = {WEB: Verdict("error", "Fault", "another cause")}
     assert await world.sent_within(600) == []
     world.problems = {}
     assert await world.sent_within(45) == [WELL]
@@ -85,7 +84,7 @@ async def test_a_problem_that_stays_is_sent_once_and_so_is_its_end(world):
 async def test_short_problems_short_recoveries_and_rollouts_send_nothing(world):
     world.start()
     for progress in (None, 0, None, 0, 1, 2, 3):
-        world.problems = {} if progress is None else {WEB: Problem("it crashes", progress=progress)}
+        world.problems = {} if progress is None else {WEB: CRASHES._replace(progress=progress)}
         assert await world.sent_within(100) == []
     assert await world.sent_within(40) == [UNWELL]
     world.problems = {}
@@ -97,7 +96,7 @@ async def test_short_problems_short_recoveries_and_rollouts_send_nothing(world):
 @in_world
 async def test_a_lost_node_is_sent_sooner_and_its_removal_ends_the_alert(world):
     world.start()
-    world.problems = {NODE: Problem("silent")}
+    world.problems = {NODE: Verdict("error", "Fault", "silent")}
     assert await world.sent_within(45) == ["Node n1 is lost: silent"]
     world.problems, world.kinds = {}, {"Deployment"}
     assert await world.sent_within(600) == [], "what cannot be read is not known to be well"
@@ -121,7 +120,7 @@ async def test_several_notifiers_and_restarts_repeat_nothing(world):
 
 @in_world
 async def test_another_notifier_takes_over_from_one_that_dies_while_it_sends(world):
-    world.problems, world.webhook_hangs = {WEB: Problem("it crashes", is_final=True)}, True
+    world.problems, world.webhook_hangs = {WEB: CRASHES._replace(is_final=True)}, True
     first = world.start()
     assert await world.sent_within(5) == []
     first.cancel()
@@ -147,7 +146,7 @@ async def test_another_notifier_takes_over_from_one_that_does_not_reach_the_webh
         await asyncio.sleep(10)
         raise DeliveryError("it has not answered")
 
-    world.problems = {WEB: Problem("it crashes", is_final=True)}
+    world.problems = {WEB: CRASHES._replace(is_final=True)}
     world.start(time_out)
     assert await world.sent_within(5) == []
     world.start()
