@@ -31,7 +31,8 @@ from h9s.syntax.durations import DAY
 if TYPE_CHECKING:
     from h9s.backups.keeper import Keeper
 
-#: Longer than the scheduler's: to lose it is to begin a backup again. Their renewals coincide.
+#: Longer than the scheduler's, because a backup starts again if the Lease is lost. The interval is a multiple
+#: of the scheduler's, so that their renewals share a write.
 TIMINGS = LeaseTimings(duration=20.0, renew_deadline=16.0, renew_interval=4.0, longest_duration=40.0)
 _ADVICE_SECONDS = 15.0
 

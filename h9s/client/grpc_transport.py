@@ -54,7 +54,8 @@ CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.initial_reconnect_backoff_ms", 100),
     (_CONNECT_LIMIT, 1000),
     ("grpc.max_reconnect_backoff_ms", 500),
-    # Detect a server that is stopped or cut off within little more than a second, on streams too.
+    # Detect a server that is cut off within little more than a second, on streams too. The kernel of a frozen
+    # server still acknowledges pings, so only the time limits of calls and watches find that one soon.
     ("grpc.keepalive_time_ms", 500),
     ("grpc.keepalive_timeout_ms", 700),
     ("grpc.http2.max_pings_without_data", 0),

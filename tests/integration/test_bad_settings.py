@@ -10,9 +10,8 @@ import yaml
 from click.testing import CliRunner
 
 from h9s import pki
-from h9s.client import control_loops
 from h9s.errors import H9sError
-from h9s.programs.daemon import _innermost
+from h9s.programs.daemon import DaemonCommand, _innermost
 from tests.waiting import TIMEOUT_SECONDS
 
 CA, OTHER = pki.create_ca("test"), pki.create_ca("other")
@@ -40,8 +39,9 @@ def told(monkeypatch):
             except BaseExceptionGroup as group:
                 raise _innermost(group) from None
 
-        runner = control_loops if daemon in ("scheduler", "controllers") else module
-        monkeypatch.setattr(runner, "run_daemon", run_daemon)
+        runner = "h9s.programs.daemon" if isinstance(module.main, DaemonCommand) else module.__name__
+        monkeypatch.setattr(f"{runner}.run_daemon", run_daemon)
+        monkeypatch.setattr("h9s.programs.daemon.renice", lambda _: None)
         result = CliRunner().invoke(module.main, list(map(str, arguments)))
         error = result.exception
         assert isinstance(error, SystemExit | H9sError), repr(error)

@@ -24,7 +24,7 @@ from h9s.store.state_machine import RENEWALS_LEVEL
 logger = logging.getLogger(__name__)
 
 _CHECK_SECONDS = 4
-#: Checks are counted instead of time, so that a leader that was stalled blames nobody.
+#: Checks are counted instead of time, so that a leader does not end Leases because it was stalled itself.
 _CHECKS_UNTIL_SILENT = 9
 #: The Lease of a process that has been silent for so long is deleted: its machine is gone for good.
 _FORGET_SECONDS = 3600
