@@ -27,6 +27,7 @@ from h9s.host.layout import MACHINE_CONTROLLER, PROXY
 from h9s.host.plan import PROGRAMS, Component
 from h9s.monitoring.certificates import problem_of
 from h9s.monitoring.metrics import SCOPE, Scope
+from h9s.programs import heap
 from h9s.programs.daemon import Daemon, configure_logging, freeze_startup_objects, run_together
 
 logger = logging.getLogger(__name__)
@@ -50,6 +51,7 @@ def preload(components: Iterable[Component]) -> None:
     problem_of(sample, sample.certificate, now=0.0)
     # A garbage collection writes to every object that it sees, and would end the sharing of its memory.
     freeze_startup_objects()
+    heap.prepare_for_forks()
 
 
 def fork(work: Callable[[], object], *, failure: str) -> int:

@@ -28,6 +28,7 @@ import uvloop
 
 from h9s.clock import thread_seconds
 from h9s.errors import H9sError, UsageError
+from h9s.programs import heap
 from h9s.programs.journal import with_priority
 
 logger = logging.getLogger(__name__)
@@ -210,6 +211,7 @@ async def _supervise(main: Callable[[], Coroutine[Any, Any, None]], name: str) -
     previous_hook = sys.unraisablehook
     sys.unraisablehook = fail_unraisable
     freeze_startup_objects()
+    heap.trim_regularly(loop)
     sys.setswitchinterval(_switch_seconds())
     try:
         await task

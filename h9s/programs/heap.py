@@ -1,0 +1,42 @@
+"""Keeps the heap of the GNU C library small. With another C library, these functions do nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+
+_LIBC = ctypes.CDLL(None)
+_IS_GNU = hasattr(_LIBC, "gnu_get_libc_version")
+#: See mallopt(3).
+_M_ARENA_MAX = -8
+_SMALLEST_BLOCK_BYTES = 32
+_TRIM_SECONDS = 30.0
+
+
+class _Statistics(ctypes.Structure):
+    """See mallinfo(3)."""
+
+    _fields_ = (("others", 8 * ctypes.c_int), ("free", ctypes.c_int), ("free_at_end", ctypes.c_int))
+
+
+def prepare_for_forks() -> None:
+    """Let the processes that are forked from now on share as much of the heap as they can."""
+    if not _IS_GNU:
+        return
+    # By default, each of gRPC's threads gets a heap of its own, which hardly ever shrinks.
+    _LIBC.mallopt(_M_ARENA_MAX, 1)
+    # Loading modules leaves small gaps in hundreds of pages. Each process would fill them, and so copy
+    # those pages.
+    _LIBC.mallinfo.restype = _Statistics
+    found = _LIBC.mallinfo()
+    for _ in range((found.free - found.free_at_end) // _SMALLEST_BLOCK_BYTES):
+        _LIBC.malloc(1)
+    _LIBC.malloc_trim(0)
+
+
+def trim_regularly(loop: asyncio.AbstractEventLoop) -> None:
+    """Return free pages to the system for as long as the loop runs. Otherwise, a process keeps all the
+    memory that it needed at its busiest."""
+    if _IS_GNU:
+        _LIBC.malloc_trim(0)
+        loop.call_later(_TRIM_SECONDS, trim_regularly, loop)
