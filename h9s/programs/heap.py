@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import ctypes
+import resource
 
 _LIBC = ctypes.CDLL(None)
 _IS_GNU = hasattr(_LIBC, "gnu_get_libc_version")
@@ -11,6 +12,8 @@ _IS_GNU = hasattr(_LIBC, "gnu_get_libc_version")
 _M_ARENA_MAX = -8
 _SMALLEST_BLOCK_BYTES = 32
 _TRIM_SECONDS = 30.0
+#: Trimming a larger process could hold up its event loop for a tenth of a second.
+_LARGEST_TRIMMED_KIB = 200 * 1024
 
 
 class _Statistics(ctypes.Structure):
@@ -35,8 +38,8 @@ def prepare_for_forks() -> None:
 
 
 def trim_regularly(loop: asyncio.AbstractEventLoop) -> None:
-    """Return free pages to the system for as long as the loop runs. Otherwise, a process keeps all the
+    """Return free pages to the system for as long as the process is small. Otherwise, it keeps all the
     memory that it needed at its busiest."""
-    if _IS_GNU:
+    if _IS_GNU and resource.getrusage(resource.RUSAGE_SELF).ru_maxrss < _LARGEST_TRIMMED_KIB:
         _LIBC.malloc_trim(0)
         loop.call_later(_TRIM_SECONDS, trim_regularly, loop)

@@ -16,6 +16,7 @@ from tests.steps.table import BASIC, GATE, STEPS
 
 #: In place of the scripts' own: an environment that needs no installation, and a machine without a network.
 _ENVIRONMENT = """
+root=/nowhere
 fail() { echo "error: $*" >&2; exit 1; }
 ensure_environment() { :; }
 run_module() { echo "$@"; }
@@ -40,7 +41,8 @@ def test_help_needs_no_network(command: str, tmp_path: Path):
     shutil.copy(ROOT / "scripts" / script, tmp_path)
     (tmp_path / "_environment.sh").write_text(_ENVIRONMENT)
     (tmp_path / "_network.sh").write_text(_NETWORK)
-    shutil.copy(ROOT / "scripts/_browser.sh", tmp_path)
+    for name in ("_browser.sh", "_backups.sh"):
+        shutil.copy(ROOT / "scripts" / name, tmp_path)
 
     def run(*words: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run([tmp_path / script, *words], capture_output=True, text=True, check=False)
@@ -74,6 +76,8 @@ def run_test_script(
     for what in ("backups", "browser", "compose", "docker", "network"):
         with (scripts / f"_{what}.sh").open("a") as file:
             file.write(f"provide_{what}() {{ echo provide_{what} >>{tools}/calls; }}\n")
+            # The real one would install a package on this machine.
+            file.write("provide_registry() { :; }\n")
     environment = {"PATH": "/usr/bin:/bin", "HOME": "/home/user", "H9S_PYTHON": str(tools / "python")}
     done = subprocess.run(
         [scripts / "test", *arguments],

@@ -31,7 +31,7 @@ def exposed():
     found = {each.name: set(each.samples[0].labels) for each in text_string_to_metric_families(states.text())}
     for collector in REGISTRY._collector_to_names:
         for family in collector.describe() if hasattr(collector, "describe") else ():
-            labels = set(getattr(collector, "_labelnames", ()))
+            labels = set(getattr(getattr(collector, "own", collector), "_labelnames", ()))
             found.update({family.name + suffix: labels for suffix in SUFFIXES.get(family.type, ())})
     return found
 
