@@ -72,7 +72,7 @@ def write_restored_server(
 
     new = ClusterSettings(metadata=old.metadata, spec=old.spec)
     if not new.metadata.uid:
-        new.metadata.name, new.metadata.uid = NAME, new_uid(rng)
+        new.metadata.name, new.metadata.uid, new.metadata.generation = NAME, new_uid(rng), 1
         new.metadata.creation_timestamp.seconds = int(clock.wall())
     new.spec.machine_defaults.CopyFrom(_new_defaults(defaults, taken, settings))
     new.spec.machine_defaults.SetInParent()
