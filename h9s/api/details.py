@@ -37,6 +37,8 @@ class Fault(StrEnum):
     REQUEST_MISSING = "RequestMissing"
     #: `value` is the command.
     COMMAND_NOT_FOUND = "CommandNotFound"
+    #: The howbelet stops `container` although it has not failed, for example for a restore.
+    INTERRUPTED = "Interrupted"
 
     REGISTRY_UNREACHABLE = "RegistryUnreachable"
     RATE_LIMITED = "RateLimited"

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from h9s._pb.core_pb2 import Container, ContainerStateTerminated, ContainerStatus, Event, Node, Pod
 from h9s.api import components, conditions, pods, stacks
-from h9s.api.details import CHECK_NAMES, NO_DETAILS, Check, Details
+from h9s.api.details import CHECK_NAMES, NO_DETAILS, Check, Details, Fault
 from h9s.diagnosis import messages
 from h9s.diagnosis.deletion import of_deleted
 from h9s.diagnosis.nodes import of_node
@@ -171,7 +171,7 @@ def _judge(pod: Pod, snapshot: Snapshot) -> Verdict:
         if obstacle := _obstacle(pod, each, snapshot):
             return obstacle
     for each in containers:
-        if _keeps_restarting(each.status, snapshot):
+        if _keeps_restarting(each.status, snapshot) and not _was_interrupted(pod, each.status, snapshot):
             return _crash(pod, each, snapshot)._replace(level="warning", label=State.RESTARTING)
     return _RUNNING if pods.is_ready(pod) else _unready(pod, containers, snapshot)
 
@@ -296,6 +296,15 @@ def _keeps_restarting(status: ContainerStatus, snapshot: Snapshot) -> bool:
     last_run = last.finished_at.seconds - last.started_at.seconds
     stable = min(max(2 * last_run, _LEAST_STABLE), _MOST_STABLE)
     return last_run < _MOST_STABLE and snapshot.is_recent(status.state.running.started_at, stable)
+
+
+def _was_interrupted(pod: Pod, status: ContainerStatus, snapshot: Snapshot) -> bool:
+    """Whether the howbelet has stopped the container's previous run although that had not failed."""
+    for event in snapshot.events(pod, "reason=Killing"):
+        if event.reason == "Killing" and (stop := Details.of_event(event)).container == status.name:
+            began = status.last_state.terminated.started_at
+            return stop.fault == Fault.INTERRUPTED and event_time(event).seconds >= began.seconds
+    return False
 
 
 def _crash(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict:

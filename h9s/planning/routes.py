@@ -14,7 +14,7 @@ from h9s._pb.services_pb2 import Service
 from h9s.api import pods, services
 from h9s.api.objects import Key, controller_of, key_of
 from h9s.conventions.ingress_backends import NOT_FOLLOWED, backends_of, find_port
-from h9s.conventions.ingress_classes import is_ours
+from h9s.conventions.ingress_classes import announced_classes, is_ours, why_unserved
 from h9s.conventions.pod_templates import template_of
 from h9s.diagnosis.verdict import Level, Verdict
 from h9s.planning.cluster_copy import ClusterCopy
@@ -46,7 +46,7 @@ class Routes:
     def __init__(self, copy: ClusterCopy, namespaces: Collection[str]) -> None:
         self._copy, self._cluster, self._namespaces = copy, copy.cluster, namespaces
         self._before = {key_of(service): backing for service, backing in self._backings()}
-        self._known = set(self._bad_backends())
+        self._known = set(self._ingress_problems())
 
     def findings(self) -> Iterator[PlanFinding]:
         """A Service whose workload only lacks pods is left to the finding of that workload."""
@@ -60,11 +60,9 @@ class Routes:
                 state = "stops answering" if before.serves else "does not answer"
                 cause = f"{state}: no ready pod has {labels}"
                 yield finding(service, Verdict(level, "NoEndpoints", cause, "check its selector"))
-        for key, why in self._bad_backends():
-            if (key, why) not in self._known and (ingress := self._cluster.cache.of(Ingress).get(*key)):
-                yield finding(
-                    ingress, Verdict("error", "NoEndpoints", f"leads nowhere: {why}", "check its backend")
-                )
+        for key, verdict in self._ingress_problems():
+            if (key, verdict) not in self._known and (ingress := self._cluster.cache.of(Ingress).get(*key)):
+                yield finding(ingress, verdict)
 
     def _backings(self) -> Iterator[tuple[Service, _Backing]]:
         by_label: defaultdict[tuple[str, tuple[str, str]], set[tuple[_Labels, bool]]] = defaultdict(set)
@@ -90,12 +88,18 @@ class Routes:
             if obj.metadata.namespace in self._namespaces and not is_part and (template := template_of(obj)):
                 yield obj.metadata.namespace, frozenset(template.metadata.labels.items()), False
 
-    def _bad_backends(self) -> Iterator[tuple[Key, str]]:
+    def _ingress_problems(self) -> Iterator[tuple[Key, Verdict]]:
+        classes, names = self._copy.read(IngressClass), announced_classes(self._cluster.nodes.items())
         for ingress in self._cluster.cache.of(Ingress).items():
+            key = key_of(ingress)
+            # A change of a class reaches all namespaces.
+            for error in why_unserved(ingress, classes, names):
+                cause = f"is not served: {error.message}"
+                yield key, Verdict("error", "Blocked", cause, f"change {error.path}")
             if ingress.metadata.namespace in self._namespaces:
                 wanted = (each.service for each in backends_of(ingress) if each.HasField("service"))
                 for why in sorted({self._problem(ingress, each) for each in wanted} - {""}):
-                    yield key_of(ingress), why
+                    yield key, Verdict("error", "NoEndpoints", f"leads nowhere: {why}", "check its backend")
 
     def _problem(self, ingress: Ingress, wanted: IngressServiceBackend) -> str:
         service = self._cluster.services.get(ingress.metadata.namespace, wanted.name)

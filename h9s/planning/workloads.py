@@ -210,6 +210,9 @@ class Workloads:
                 pod for pod in members if pod.metadata.uid not in unready and not pods.is_terminal(pod)
             ]
             wanted = len(counted) or min(had, 1)
+            if is_asked and not (wanted or obj.status.desired_number_scheduled):
+                advice = "Label a node, or correct its nodeSelector, affinity or tolerations."
+                return _hindrance("DoesNotFit", "does not start: no node matches it", advice)
 
         if had and not has and not wanted:
             return Verdict("idle", "Stops", "stops, as asked")

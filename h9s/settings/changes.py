@@ -19,6 +19,8 @@ from h9s.settings.table import GROUPS, Acme
 from h9s.syntax.suggestions import suggestion
 
 _MAX_ERRORS = 20
+#: Without ": " after a key, YAML takes the value, which may be a credential, for a part of the key.
+_JOINED_VALUE = re.compile(r"[:=/\s].*", re.DOTALL)
 
 
 class Changes:
@@ -62,7 +64,7 @@ class Changes:
         try:
             yield
         except InvalidError as error:
-            self._errors.append(FieldError(path[:300], error.message))
+            self._errors.append(FieldError(_JOINED_VALUE.sub("...", path[:300]), error.message))
             if len(self._errors) >= _MAX_ERRORS:
                 raise refusal(self._errors[:_MAX_ERRORS]) from None
 
@@ -206,6 +208,7 @@ def _is_word(value: Any) -> bool:
 
 def _merged_options(given: dict[str, Any], options: dict[str, str]) -> tuple[tuple[str, str], ...]:
     for key in given:
+        _require_bare_key(key)
         name = key.replace("-", "_")
         if _value(given, key) is None:
             options.pop(name, None)
@@ -239,7 +242,13 @@ def _mapping(given: Any, *, or_null: bool = False) -> dict[str, Any]:
     return given
 
 
+def _require_bare_key(key: str) -> None:
+    if _JOINED_VALUE.search(key):
+        raise InvalidError("write a colon and a space between a key and its value")
+
+
 def _require_known(name: str, known: Collection[str], what: str) -> None:
+    _require_bare_key(name)
     if name not in known:
         raise InvalidError(f"unknown {what}" + (suggestion(name, known) or f"; there are {', '.join(known)}"))
 

@@ -20,6 +20,7 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s.api import cluster_settings, storage
 from h9s.api.custom_kinds import CustomKinds
+from h9s.api.details import Details
 from h9s.api.kinds import APPLICATIONS_LEVEL, EXTENSIONS_LEVEL, REPLICATION_LEVEL, ApiObject, Kind, kind_of
 from h9s.api.manifests.unsupported_fields import IgnoredField
 from h9s.api.objects import controller_of, decode, encode
@@ -226,7 +227,14 @@ class Admission:
             if before is None and after is not None:
                 quotas.require_requests(current, after)
             if change := quotas.difference(current, before, after):
-                self._charge(self._keys.read(key, index), change, enforce=enforce)
+                try:
+                    self._charge(self._keys.read(key, index), change, enforce=enforce)
+                except quotas.QuotaExceededError as error:
+                    if changed.metadata.generate_name:
+                        # Its name would differ with each attempt.
+                        raise
+                    named = quotas.QuotaExceededError(_forbidden(changed, error.message).message)
+                    raise Details.of_error(error).on(named) from None
 
     def _charge(self, key: TrackedKey, change: ResourceList, *, enforce: bool) -> None:
         quota = cast("config_pb2.ResourceQuota", key.decode(RESOURCE_QUOTA))

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cache
 
 from h9s._pb import api_pb2, plans_pb2_grpc
+from h9s._pb.cluster_pb2 import ClusterStatusResponse
 from h9s._pb.plans_pb2 import PlanFinding, PlanRequest, PlanResponse
 from h9s.api.kinds import KINDS
 from h9s.apiserver.auth.attributes import Attributes
@@ -32,6 +34,7 @@ _NODES_OF_ONE_PROCESS = 12
 #: Each holds a copy of the cluster while it waits.
 _MAX_AT_ONCE, _MAX_OF_ONE_USER = 8, 4
 _MOST_STUCK = 5
+_CATCH_UP_SECONDS = 0.5
 _HIDDEN = "objects that you may not list are affected"
 _Op = api_pb2.Operation
 _VERBS = (_Op.CREATE, _Op.UPDATE, _Op.DELETE, _Op.EVICT)
@@ -89,7 +92,7 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
             stored += part
             await asyncio.sleep(0)
         sees = all(self.authorizer.allows(caller, Attributes.of_kind("list", of, "")) for of in (NODE, POD))
-        status = self.store.status().SerializeToString()
+        status = (await confirmed_status(self.store.status)).SerializeToString()
         snapshot = Snapshot(stored, view.revision, status, self.clock.wall(), shows_nodes=sees)
         shares = (
             [slice(nodes // 2), slice(nodes // 2, None)] if nodes > _NODES_OF_ONE_PROCESS else [slice(None)]
@@ -157,3 +160,19 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
             outcome.pods.extend(pods)
             outcome.findings.extend(findings)
             await asyncio.sleep(0)
+
+
+async def confirmed_status(read: Callable[[], ClusterStatusResponse]) -> ClusterStatusResponse:
+    """Return the leader's status, in which a replica that stays behind is not connected. A frozen replica
+    keeps its connection, and a healthy one may be behind for a moment."""
+    status = read()
+    if behind := _behind(status):
+        await asyncio.sleep(_CATCH_UP_SECONDS)
+        behind &= _behind(read())
+    for replica in status.replicas:
+        replica.connected &= replica.id not in behind
+    return status
+
+
+def _behind(status: ClusterStatusResponse) -> set[str]:
+    return {each.id for each in status.replicas if each.connected and each.lag_entries and not each.caught_up}

@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 
 from h9s._pb import core_pb2
 from h9s.api import pods
-from h9s.api.details import NO_DETAILS, Details
+from h9s.api.details import Details, Fault
 from h9s.api.stacks import STACK_LABEL
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.kubelet import metrics
@@ -157,7 +157,9 @@ class ActionExecutor:
         if pod is not None and container.id not in sync_state.stops:
             name, spec = container.name, container_roles.find(pod, container.name)
             check = readiness.failed_check(pod, spec, container, sync_state) if spec else None
-            details = Details(container=name, check=check) if check else NO_DETAILS
+            details = (
+                Details(container=name, check=check) if check else Details(Fault.INTERRUPTED, container=name)
+            )
             self._recorder.record(pod, "Normal", "Killing", f"Stopping container {name}: {why}", details)
 
     def _run_pre_stop(

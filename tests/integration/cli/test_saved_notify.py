@@ -116,3 +116,11 @@ async def test_a_server_that_starts_without_the_cluster_reports_that(config, tmp
         async with following(tmp_path / "config", tmp_path / "copy"):
             await until(lambda: received)
     assert received[0].startswith("[lab] Cluster lab does not answer")
+
+
+async def test_the_advice_to_try_a_saved_webhook_works(run):
+    async with webhook() as (url, received):
+        document = f"notifications: {{webhook: '{url}'}}"
+        await asyncio.to_thread(run, "cluster settings apply -f -", stdin=document)
+        await asyncio.to_thread(run, table.Notifications.note.split("`")[1].removeprefix("howbectl "))
+    assert received == ["A test message of howbectl notify."]

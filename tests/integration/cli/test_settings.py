@@ -146,7 +146,10 @@ def test_a_user_is_told_what_they_may_not_read_or_change(howbectl, run):
     user = make_user(run, "vera")
     run("create clusterrolebinding vera --clusterrole=view --user=vera")
     shown = howbectl(f"{user} {SHOW}")
-    assert "notifications is not shown" in shown.stderr
+    (warning,) = shown.stderr.splitlines()
+    assert "notifications" in warning
+    assert "notifications is not shown" in shown.stdout
+    assert "notifications is not shown" in howbectl(f"{user} {SHOW} -o json").stderr
     assert yaml.safe_load(shown.stdout).keys() & {"notifications", "rebalancing"} == {"rebalancing"}
     assert run(f"{user} {APPLY}", stdin=shown.stdout) == "settings unchanged\n"
     assert "leave this section out" in howbectl(f"{user} {APPLY}", stdin="notifications: null").stderr

@@ -15,6 +15,7 @@ from h9s.controllers.refusals import failed_create
 from h9s.diagnosis.rules import diagnose
 from h9s.errors import ForbiddenError
 from h9s.kubelet.docker.engine_answers import start_error
+from h9s.kubelet.pods.claim_holds import STOPPED, TRANSFER
 from tests.unit.diagnosis.objects import event, made, snapshot_of
 from tests.unit.diagnosis.test_rewording import reword
 from tests.unit.diagnosis.test_rules import DB
@@ -56,3 +57,20 @@ def test_dockers_words_for_a_missing_command_are_classified():
     details = Details.of_error(start_error('runc: exec: "srve": executable file not found in $PATH: unknown'))
     assert (details.fault, details.value) == (Fault.COMMAND_NOT_FOUND, "srve")
     assert not Details.of_error(start_error('runc: exec: "/srv": permission denied')).fault
+
+
+@pytest.mark.parametrize(("age", "is_unwell"), [(0, False), (30, True)])
+def test_a_stop_for_a_restore_is_no_crash_and_excuses_no_later_one(age, is_unwell):
+    pod = made(Pod, "a", spec={"nodeName": "n1", "containers": [{"name": "app", "image": "shop:2"}]})
+    with closing(World(pod)) as world:
+        for hold in (STOPPED, "", STOPPED, ""):
+            world.settle_for(5)
+            world.change(lambda it, hold=hold: it.metadata.annotations.update({TRANSFER: hold}))
+        world.settle()
+        pod.status.CopyFrom(world.status)
+    (status,) = pod.status.container_statuses
+    assert status.restart_count == 2
+    details = next(each for each in world.recorder.details if each.container)
+    stop = event("a", "no", "Killing", "Normal", **details._asdict())
+    stop.last_timestamp.seconds = status.last_state.terminated.finished_at.seconds - age
+    assert diagnose(pod, snapshot_of([pod, stop], now=world.clock.now)).is_unwell == is_unwell

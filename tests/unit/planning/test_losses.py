@@ -12,6 +12,7 @@ from h9s.api import loaded_images, replication, storage
 from h9s.api.kinds import kind_of
 from h9s.api.objects import encode, key_of, object_key
 from h9s.apiserver.plan_job import Snapshot, make_plan
+from h9s.apiserver.rpc.plans import confirmed_status
 from h9s.client import operations
 from h9s.controllers.storage.classes import replicated_class
 from h9s.raft.members.feature_levels import FEATURE_LEVEL
@@ -128,3 +129,29 @@ def test_what_a_plan_cannot_know_is_said():
     assert "does not ask them" in found.notes[0]
     assert "waits for second" in text(found.change)
     assert "may write to /srv of that machine" in text(found.losses[0])
+
+
+@pytest.mark.parametrize(("host", "expected"), [("n1", {}), ("n9", {"agent": "Degraded DoesNotFit"})])
+def test_a_new_daemon_set_needs_a_node(host, expected):
+    agent = workload("agent", kind="DaemonSet", pod=f"nodeSelector: {{{storage.HOSTNAME_LABEL}: {host}}}")
+    assert said(plan([node(1)], agent).change) == expected
+
+
+@pytest.mark.parametrize(("name", "expected"), [("howbe", {}), ("nginx", {"site": "Outage Blocked"})])
+def test_a_new_ingress_needs_a_class_that_is_served(name, expected):
+    backend = "defaultBackend: {service: {name: web, port: {number: 80}}}"
+    site = make("networking.k8s.io/v1 Ingress", "site", f"spec: {{ingressClassName: {name}, {backend}}}")
+    web = make("v1 Service", "web", "spec: {ports: [{port: 80, protocol: TCP}]}")
+    assert said(plan([node(1, "IngressControllerReady"), web], site).change) == expected
+
+
+async def test_a_server_that_stays_behind_does_not_count():
+    def status(*lags):
+        found = ClusterStatusResponse()
+        for number, lag in enumerate(lags):
+            found.replicas.add(id=f"r{number}", connected=True, lag_entries=lag, caught_up=not lag)
+        return found
+
+    looks = [status(0, 1, 3), status(0, 0, 3)]
+    confirmed = await confirmed_status(lambda: looks.pop(0))
+    assert [each.connected for each in confirmed.replicas] == [True, True, False]

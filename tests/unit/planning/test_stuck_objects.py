@@ -46,7 +46,9 @@ def stuck_beside_a_new_workload(*objects):
 
 
 def test_a_new_claim_gets_the_default_class_and_meets_its_quota():
-    with pytest.raises(ForbiddenError, match="small"):
+    with pytest.raises(
+        ForbiddenError, match='PersistentVolumeClaim "big" is forbidden: resource quota "small"'
+    ):
         plan(stored(QUOTA), CLAIM)
 
 

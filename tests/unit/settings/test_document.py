@@ -108,6 +108,9 @@ def test_credentials_stay_until_they_are_replaced():
         ("network: {upstreamDNS: 192.0.2.1}", "must be a list"),
         ("network: {transport: ''}", "cannot be empty"),
         ("network: null", "network: must be a mapping"),
+        ("notifications: {webhook:http://127.0.0.1:1/s3cret}", "webhook...: write a colon and a space"),
+        ("{webhook=s3cret}", "a colon and a space"),
+        ("acmeDNS: {options: {auth_token:s3cret: x}}", "a colon and a space"),
         ("notifications:", "has no value"),
         ("notifications: {webhook: s3cret}", "must begin with https://"),
         ("notifications: {webhook: [s3cret]}", "must be a single value"),
@@ -218,3 +221,9 @@ def test_a_machine_default_that_is_reset_equals_what_machines_report():
     (reset,) = changes.objects[table.MachineDefaults.place]
     assert reset.spec.HasField("machine_defaults")
     assert reset.spec.machine_defaults == MachineDefaults()
+
+
+def test_resetting_acme_forbids_it_although_its_lease_exists():
+    allowed = [Namespace(metadata=ObjectMeta(name="h9s-system", labels={"h9s.io/acme": "true"})), Lease()]
+    reset = changes_of("acme: {allowed: null}", acme=allowed).objects[table.Acme.place]
+    assert places.read(table.Acme, reset) == {"": table.Acme(False)}

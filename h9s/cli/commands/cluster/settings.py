@@ -32,7 +32,7 @@ def settings_command(session: Session, output: str | None) -> None:
     from h9s.api.manifests import yaml_text
 
     if click.get_current_context().invoked_subcommand is None:
-        text = _document(session)
+        text = _document(session, keeps_comments=output != "json")
         click.echo(
             json.dumps(next(yaml_text.documents(text)), indent=4) if output == "json" else text.rstrip()
         )
@@ -87,11 +87,16 @@ def _edit(session: Session, dry_run: bool) -> None:
     edit_until_accepted(_document(session), write, name="the cluster")
 
 
-def _document(session: Session) -> str:
+def _document(session: Session, *, keeps_comments: bool = True) -> str:
     from h9s.client.settings import read_settings
     from h9s.settings.document import as_yaml
 
     found = session.run(read_settings)
-    for section, problem in found.problems.items():
-        print_warning(f"{section} is not shown: {problem}")
+    if keeps_comments and len(found.problems) > 1:
+        print_warning(
+            f"these sections are not shown, and their comments say why: {', '.join(found.problems)}"
+        )
+    else:
+        for section, problem in found.problems.items():
+            print_warning(f"{section} is not shown: {problem}")
     return as_yaml(found)

@@ -37,7 +37,9 @@ if TYPE_CHECKING:
 )
 @setting_option(Notifications, "after")
 @setting_option(Notifications, "name", "--name", metavar="NAME")
-@click.option("--test", "is_test", is_flag=True, help="Send one message, and end.")
+@click.option(
+    "--test", "is_test", is_flag=True, help="Send one message, and end. Alone, it tries the saved webhook."
+)
 @click.option("--save", is_flag=True, help="Let the cluster's servers send the messages, and end.")
 @click.option("--show", is_flag=True, help="Show the saved setting, and which servers follow it.")
 @click.option("--remove", is_flag=True, help="Remove the saved setting.")
@@ -77,10 +79,14 @@ def notify_command(
     if show or remove:
         session.run(saved.show if show else saved.remove)
         return
-    setting = Notifications((file.read() if file else url or "").strip(), after, name)
+    if file or url:
+        setting = Notifications((file.read() if file else url or "").strip(), after, name)
+    else:
+        setting = Notifications.of(session.run(saved.read))
     webhook = Webhook(setting.url)
     if is_test:
-        asyncio.run(webhook.send(message([], cluster=name) | {"text": "A test message of howbectl notify."}))
+        test = message([], cluster=setting.cluster) | {"text": "A test message of howbectl notify."}
+        asyncio.run(webhook.send(test))
         click.echo(f"the webhook at {webhook.host} has taken a test message")
     if save:
         session.run(lambda client: saved.save(client, setting))
@@ -112,5 +118,5 @@ def _check_options(ctx: click.Context, namespace: str) -> None:
     if given & {"show", "remove"}:
         if len(given) > 1:
             raise UsageError("--show and --remove take no other options")
-    elif given >= {"url", "file"} or not (ctx.params["url"] or ctx.params["file"]):
+    elif given >= {"url", "file"} or not (ctx.params["url"] or ctx.params["file"] or given == {"is_test"}):
         raise click.UsageError("give the URL with one of --webhook, --webhook-file and $H9S_WEBHOOK", ctx)

@@ -35,12 +35,17 @@ async def save(client: Client, setting: Notifications) -> None:
     await _describe(client, secret, looks=_LOOKS)
 
 
-async def show(client: Client) -> None:
-    """Raises CommandError unless there is a setting that a server follows."""
+async def read(client: Client) -> Secret:
+    """Return the Secret with the setting. Raises CommandError if there is none."""
     secret, _ = await client.look_up(Secret, NAME, NAMESPACE)
     if secret is None:
         raise CommandError(_UNSET)
-    await _describe(client, secret, looks=0)
+    return secret
+
+
+async def show(client: Client) -> None:
+    """Raises CommandError unless there is a setting that a server follows."""
+    await _describe(client, await read(client), looks=0)
 
 
 async def remove(client: Client) -> None:

@@ -27,6 +27,7 @@ def test_a_user_without_rights_to_the_cluster_learns_of_n(howbectl, monkeypatch,
         ("--save --webhook-file -", "must be one line"),
         ("--save --webhook http://127.0.0.1:1 -n shop", "leave out -n"),
         ("--remove --after 5m", "no other options"),
+        ("--test", "no setting is saved"),
         ("--show", "no setting is saved"),
     ],
 )
