@@ -55,7 +55,7 @@ CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
     (_CONNECT_LIMIT, 1000),
     ("grpc.max_reconnect_backoff_ms", 500),
     # Detect a server that is cut off within little more than a second, on streams too. The kernel of a frozen
-    # server still acknowledges pings, so only the time limits of calls and watches find that one soon.
+    # server still acknowledges pings, so these options do not find that one soon.
     ("grpc.keepalive_time_ms", 500),
     ("grpc.keepalive_timeout_ms", 700),
     ("grpc.http2.max_pings_without_data", 0),
@@ -71,7 +71,12 @@ CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
 
 #: For the daemons of a cluster, which hold watches open all day. Each ping wakes both sides. They still leave
 #: a lost server before its node counts as lost or a Lease expires, and single calls have their own limits.
-_DAEMON_OPTIONS: tuple[tuple[str, Any], ...] = (("grpc.keepalive_time_ms", 2000),)
+_DAEMON_OPTIONS: tuple[tuple[str, Any], ...] = (
+    ("grpc.keepalive_time_ms", 2000),
+    # Reports and heartbeats get no answers, so only a ping shows that their server is frozen. By default gRPC
+    # waits a minute for the answer to one.
+    ("grpc.http2.ping_timeout_ms", 5000),
+)
 
 #: For howbelets, of which there may be thousands. Their pings show both sides that the other one is alive: a
 #: server of h9s pings only clients that are silent for longer than this.
@@ -90,6 +95,7 @@ BULK_OPTIONS: tuple[tuple[str, Any], ...] = (
 #: For single questions that have no other server to turn to: only the call's own time limit ends them.
 UNHURRIED_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.keepalive_timeout_ms", 60_000),
+    ("grpc.http2.ping_timeout_ms", 60_000),
     (_CONNECT_LIMIT, 60_000),
 )
 
