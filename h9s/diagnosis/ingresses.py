@@ -59,14 +59,19 @@ def _without_controller(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdic
     )
     if any(map(ingress_classes.serves, nodes)) or (may_be_taken and ingress.status.load_balancer.ingress):
         return
-    cause = "no ingress controller runs"
+    label, cause = "Not served", "no ingress controller runs"
     step = "start one: `h9s up`, `h9s server` and `h9s agent` have the option --ingress"
     if names := [each.metadata.name for each in nodes]:
-        cause = f"no ingress controller is known to work; one last ran on {listed(names)}"
+        # HAProxy outlives its controller, and a machine that is cut off from the servers may still serve.
+        label = "No controller"
+        cause = (
+            f"no ingress controller is known to work; one last ran on {listed(names)}, "
+            "where HAProxy may still answer with old routes and endpoints"
+        )
         step = f"run `h9s doctor` on {names[0]}, or {step}"
     addresses = listed([each.ip or each.hostname for each in ingress.status.load_balancer.ingress])
     evidence = (f"its status still has the address {addresses}",) if addresses else ()
-    yield Verdict("warning", "Not served", cause, step, evidence)
+    yield Verdict("warning", label, cause, step, evidence)
 
 
 def _closed(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdict]:

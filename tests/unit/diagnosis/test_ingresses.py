@@ -41,11 +41,20 @@ def judged(subject, *others, hidden=()):
     return verdict
 
 
-@pytest.mark.parametrize("conditions", [[READY], [SILENT, WORKS], [READY, WORKS | {"status": "Unknown"}]])
-def test_an_address_in_the_status_does_not_make_it_ready(conditions):
+@pytest.mark.parametrize(
+    ("conditions", "label"),
+    [
+        ([READY], "Not served"),
+        ([SILENT, WORKS], "No controller"),
+        ([READY, WORKS | {"status": "Unknown"}], "No controller"),
+    ],
+)
+def test_an_address_in_the_status_does_not_make_it_ready(conditions, label):
     verdict = judged(ingress(), node("n1", conditions=conditions))
+    assert verdict.is_unwell
+    assert ("may still answer" in verdict.cause) == (label == "No controller")
     assert (verdict.label, verdict.evidence) == (
-        "Not served",
+        label,
         ("its status still has the address 192.0.2.9",),
     )
 
