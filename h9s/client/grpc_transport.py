@@ -89,6 +89,7 @@ PATIENT_OPTIONS: tuple[tuple[str, Any], ...] = (
 BULK_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.keepalive_time_ms", 2000),
     ("grpc.keepalive_timeout_ms", 5000),
+    ("grpc.http2.ping_timeout_ms", 60_000),
     (_CONNECT_LIMIT, 3000),
 )
 
