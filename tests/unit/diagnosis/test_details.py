@@ -12,10 +12,10 @@ from h9s.apiserver.admission.quotas import require_not_exceeded
 from h9s.apiserver.rpc.error_mapping import detail_of
 from h9s.client.grpc_errors import to_error
 from h9s.controllers.refusals import failed_create
+from h9s.conventions.stack_volumes import STOPPED, TRANSFER
 from h9s.diagnosis.rules import diagnose
 from h9s.errors import ForbiddenError
 from h9s.kubelet.docker.engine_answers import start_error
-from h9s.kubelet.pods.claim_holds import STOPPED, TRANSFER
 from tests.unit.diagnosis.objects import event, made, snapshot_of
 from tests.unit.diagnosis.test_rewording import reword
 from tests.unit.diagnosis.test_rules import DB
