@@ -69,7 +69,9 @@ class PodCgroups:
             if "yes" in await self._systemctl("show", "--value", "--property=DefaultDependencies", *names):
                 await self._systemctl("daemon-reload")
         except OSError as error:
-            logger.warning(_NO_ORDER, str(error) or "systemd does not answer")
+            logger.warning(
+                _NO_ORDER, "systemd does not answer" if isinstance(error, TimeoutError) else str(error)
+            )
 
     async def limit(self, uid: str, size: Size) -> str:
         """Give the pod its cgroup, and return that as the engine wants it named. Raises OSError unless the

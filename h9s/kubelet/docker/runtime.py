@@ -243,7 +243,9 @@ class DockerRuntime:
         try:
             parent = await self._pod_cgroups.limit(uid, size)
         except OSError as error:
-            self._unbounded[uid] = str(error) or "systemd does not answer"
+            self._unbounded[uid] = (
+                "systemd does not answer" if isinstance(error, TimeoutError) else str(error)
+            )
             return ""
         self._unbounded.pop(uid, None)
         return parent
