@@ -110,9 +110,15 @@ def is_alive(record: dict[str, Any]) -> bool:
 
 
 def observed_container(
-    container_id: ContainerId, directory: Path, config: dict[str, Any], *, shim_is_alive: bool, clock: Clock
+    container_id: ContainerId,
+    directory: Path,
+    config: dict[str, Any],
+    *,
+    shim_is_alive: bool | None,
+    clock: Clock,
 ) -> ObservedContainer:
-    """One run of a container, from its directory. `shim_is_alive` was determined before.
+    """One run of a container, from its directory. `shim_is_alive` was determined before, and is None if
+    no shim had started by then.
 
     If the shim has died without writing an exit code, kill the container and write one.
     """
@@ -129,7 +135,7 @@ def observed_container(
         grace_seconds=config["grace_seconds"],
         created_at=config["at"],
     )
-    if read_json(directory / "shim.json") is None:
+    if shim_is_alive is None:
         return created
     ended, started = read_json(directory / "exit.json"), read_json(directory / "start.json")
     started_at = started["at"] if started is not None else None

@@ -375,10 +375,10 @@ class ProcessRuntime:
             raise GoneError(f"there is no container {container_id}")
         return directory
 
-    def _watch_shim(self, pod_uid: str, directory: Path) -> bool:
-        """Send an event when the container's shim ends. Returns whether it runs."""
+    def _watch_shim(self, pod_uid: str, directory: Path) -> bool | None:
+        """Send an event when the container's shim ends. Returns whether it runs, or None before its start."""
         shim = read_json(directory / "shim.json")
-        return shim is not None and self._watcher.watch(shim, lambda: self._events.put_nowait(pod_uid))
+        return None if shim is None else self._watcher.watch(shim, lambda: self._events.put_nowait(pod_uid))
 
     def _signal(self, directory: Path, number: int, *, to_group: bool = False) -> None:
         started = read_json(directory / "start.json")
@@ -387,7 +387,8 @@ class ProcessRuntime:
 
     async def _clean_up(self, pod: PodDirectory) -> None:
         """Remove the pod's directory if it has no sandbox and no container any more."""
-        if pod.path.exists() and not any(pod.sandboxes()) and not any(pod.containers()):
+        has_containers = any((directory / "config.json").exists() for *_, directory in pod.containers())
+        if pod.path.exists() and not any(pod.sandboxes()) and not has_containers:
             with suppress(OSError):
                 await asyncio.to_thread(remove_tree, pod.path)
 

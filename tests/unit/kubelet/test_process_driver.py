@@ -5,6 +5,7 @@ import itertools
 import os
 import sys
 import threading
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -13,7 +14,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from h9s.clock import SystemClock
-from h9s.kubelet.pods.observed import PodIdentity
+from h9s.kubelet.pods.observed import PodIdentity, State
 from h9s.kubelet.process import exec_attach, images, shim
 from h9s.kubelet.process.addresses import Addresses, candidates
 from h9s.kubelet.process.logs import LineFormatter, read_log
@@ -239,6 +240,41 @@ async def test_a_directory_that_no_file_system_can_have_fails_its_container(tmp_
     with pytest.raises(CreateContainerError, match="null"):
         await runtime.create_container(config)
     await runtime.close()
+
+
+@pytest.fixture
+async def created(tmp_path):
+    """A runtime with a container that has not started, and that container's directory."""
+    runtime = ProcessRuntime(tmp_path / "node", addresses=tmp_path / "addresses", clock=SystemClock())
+    pod = PodIdentity("uid-1", "default", "web")
+    sandbox_id = await runtime.create_sandbox(SandboxConfig(pod, 0, "web"))
+    await runtime.create_container(ContainerConfig(pod, "main", 0, sandbox_id, "app", "none:app", ("sh",)))
+    yield runtime, tmp_path / "node" / "uid-1" / "containers" / "main.0"
+    await runtime.close()
+
+
+async def test_a_shim_that_starts_during_an_observation_is_not_taken_for_dead(created, monkeypatch):
+    runtime, directory = created
+    read_text = Path.read_text
+
+    def start_shim_after_reading(path, **options):
+        try:
+            return read_text(path, **options)
+        finally:
+            if path == directory / "shim.json":
+                write_json(path, shim.process_record(os.getpid()))
+
+    monkeypatch.setattr(Path, "read_text", start_shim_after_reading)
+    states = [(await runtime.observe("uid-1")).containers[0].state for _ in range(2)]
+    assert states == [State.CREATED, State.RUNNING]
+
+
+async def test_a_shim_that_ends_during_a_removal_does_not_keep_the_pods_files(created, tmp_path):
+    runtime, directory = created
+    await runtime.remove_container("uid-1.main.0")
+    write_json(directory / "exit.json", {"exit_code": 137})
+    await runtime.remove_sandbox("uid-1.0")
+    assert not (tmp_path / "node" / "uid-1").exists()
 
 
 async def test_removing_a_pods_files_does_not_block_the_event_loop(tmp_path, monkeypatch):
