@@ -1,7 +1,7 @@
 """An asyncio event loop on virtual time: waiting takes no time, and every run is the same.
 
 Where the real loop would sleep until the next timer, this one sets its clock to it. There are no
-file descriptors, threads or signals; code that needs them does not belong on it. Determinism also
+file descriptors, threads or signals: work for an executor is done at once. Determinism also
 asks of the code that it does not iterate over sets of tasks (`asyncio.wait`).
 """
 
@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from concurrent.futures import Executor, Future
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -24,6 +25,18 @@ class LivelockError(RuntimeError):
 
 #: Turns of the loop at one moment, far beyond what honest work takes.
 _MOST_TURNS_AT_ONCE = 100_000
+
+
+class InlineExecutor(Executor):
+    """Does the work at once, without a thread."""
+
+    def submit(self, work: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+        done: Future[Any] = Future()
+        try:
+            done.set_result(work(*args, **kwargs))
+        except Exception as error:  # noqa: BLE001  the caller gets it
+            done.set_exception(error)
+        return done
 
 
 class VirtualTimeLoop(asyncio.BaseEventLoop):
@@ -52,6 +65,10 @@ class VirtualTimeLoop(asyncio.BaseEventLoop):
             raise LivelockError(f"time has stood still at {self._now:.6f} s for {_MOST_TURNS_AT_ONCE} turns")
         self._now += timeout
         return []
+
+    def run_in_executor(self, _: Any, work: Any, *args: Any) -> asyncio.Future[Any]:  # type: ignore[override]
+        """Do the work at once, because the clock would run ahead of a thread."""
+        return super().run_in_executor(InlineExecutor(), work, *args)
 
     def _process_events(self, event_list: list[object]) -> None:
         """There are no descriptors, hence no events."""

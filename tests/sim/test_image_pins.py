@@ -110,9 +110,6 @@ def play(monkeypatch, tmp_path):
     """Runs a story, by default on nodes of this version."""
     worlds: list[World] = []
 
-    async def without_thread(function, *arguments):
-        return function(*arguments)
-
     def howbelet(client, runtime, **options):
         name = options["settings"].node_name
         if not worlds or not worlds[0].is_upgraded:
@@ -122,7 +119,6 @@ def play(monkeypatch, tmp_path):
         return made
 
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
-    monkeypatch.setattr(asyncio, "to_thread", without_thread)
     monkeypatch.setattr(sim_nodes, "Howbelet", howbelet)
 
     def run(story, *, upgrade=True):

@@ -9,7 +9,6 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import NoReturn
 
-from cluster.sim.whole.loop import InlineExecutor
 from h9s._pb.placement_pb2 import Taint
 from h9s.client import Client
 from h9s.clock import Clock
@@ -17,6 +16,7 @@ from h9s.kubelet.howbelet import Howbelet
 from h9s.kubelet.pods.observed import PodIdentity, State
 from h9s.kubelet.settings import HowbeletSettings, WorkerSettings
 from h9s.testing.fake_runtime import FakeRuntime
+from h9s.testing.virtual_loop import InlineExecutor
 
 
 @dataclass(frozen=True)

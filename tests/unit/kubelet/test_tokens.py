@@ -69,16 +69,6 @@ def _without_root(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(linux_mounts, "may_mount", lambda: False)
 
 
-@pytest.fixture(autouse=True)
-def _without_threads(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Virtual time would run on while a thread writes a volume."""
-
-    async def call(function: Any, *arguments: Any) -> Any:
-        return function(*arguments)
-
-    monkeypatch.setattr(asyncio, "to_thread", call)
-
-
 def admitted(**spec: Any) -> core_pb2.Pod:
     pod = make_pod(service_account_name="robot", **spec)
     token_volume.add(pod.spec)

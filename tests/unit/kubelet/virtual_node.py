@@ -18,6 +18,7 @@ from h9s.kubelet.settings import HowbeletSettings, WorkerSettings
 from h9s.kubelet.status.timestamps import timestamp
 from h9s.testing.fake_api import FakeApi
 from h9s.testing.fake_runtime import FakeRuntime
+from h9s.testing.virtual_loop import InlineExecutor
 from tests.unit.client.virtual import new_batching_client, until
 
 SETTINGS = HowbeletSettings(
@@ -49,6 +50,7 @@ class Node:
             data_dir=self.data_dir,
             settings=replace(SETTINGS, **settings),
             read_gauges=self.read_gauges,
+            disk=InlineExecutor(),
         )
         info = replace(await self.runtime.prepare(), warning=warning)
         self._task = asyncio.create_task(self.howbelet.run(info))

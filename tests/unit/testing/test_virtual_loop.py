@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import time
 
 import pytest
 
@@ -183,3 +184,14 @@ def test_many_tasks_interleave_alike_in_every_run():
         return seen
 
     assert run_virtual(main) == run_virtual(main)
+
+
+def test_the_clock_does_not_run_ahead_of_work_that_was_given_to_a_thread():
+    async def main():
+        async with asyncio.timeout(1):
+            await asyncio.to_thread(time.sleep, 0.05)
+            with pytest.raises(ValueError, match="invalid literal"):
+                await asyncio.to_thread(int, "x")
+        return now()
+
+    assert run_virtual(main) == 0.0

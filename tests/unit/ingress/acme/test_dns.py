@@ -18,8 +18,6 @@ from tests.unit.client.virtual import until, virtual
 from tests.unit.ingress.acme.worlds import cluster, site
 from tests.unit.ingress.objects import ingress, rule
 
-pytestmark = pytest.mark.usefixtures("without_threads")
-
 BOTH = ("*.home.example", "home.example")
 
 

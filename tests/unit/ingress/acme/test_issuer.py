@@ -15,8 +15,6 @@ from h9s.monitoring.metrics import REGISTRY
 from tests.unit.client.virtual import until, virtual
 from tests.unit.ingress.acme.worlds import cluster, site
 
-pytestmark = pytest.mark.usefixtures("without_threads")
-
 
 async def set_hosts(world, name, *hosts):
     changed = await world.client.get(networking_pb2.Ingress, name)

@@ -17,8 +17,6 @@ from h9s.ingress.acme.tls_secrets import certificate_id
 from tests.unit.client.virtual import virtual
 from tests.unit.ingress.acme.worlds import cluster, site
 
-pytestmark = pytest.mark.usefixtures("without_threads")
-
 
 async def issue(world, start, end):
     """The authority wants it renewed between these seconds from now. Returns its id."""

@@ -33,14 +33,6 @@ class Dns:
         return len(self.questions) >= self.since
 
 
-@pytest.fixture
-def in_this_thread(monkeypatch):
-    async def call(function, *arguments):
-        return function(*arguments)
-
-    monkeypatch.setattr(asyncio, "to_thread", call)
-
-
 def run(work):
     with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
         return runner.run(work())
@@ -52,7 +44,6 @@ async def started(watch):
     return task, names
 
 
-@pytest.mark.usefixtures("in_this_thread")
 def test_a_dns_that_starts_along_with_the_node_is_waited_for(tmp_path):
     async def work():
         dns = Dns(since=5)
@@ -65,7 +56,6 @@ def test_a_dns_that_starts_along_with_the_node_is_waited_for(tmp_path):
     run(work)
 
 
-@pytest.mark.usefixtures("in_this_thread")
 def test_without_a_dns_pods_wait_a_little_and_go_on_as_on_the_machine(tmp_path):
     async def work():
         dns = Dns(since=1000)
@@ -83,7 +73,6 @@ def test_without_a_dns_pods_wait_a_little_and_go_on_as_on_the_machine(tmp_path):
     run(work)
 
 
-@pytest.mark.usefixtures("in_this_thread")
 def test_a_dns_that_has_answered_once_counts_as_there(tmp_path):
     async def work():
         mark = tmp_path / "mark"
@@ -115,7 +104,6 @@ def test_the_dns_is_not_probed_on_another_machine():
     assert not answers("127.77.1.1", "cluster.local", port=1)
 
 
-@pytest.mark.usefixtures("in_this_thread")
 @pytest.mark.parametrize(
     ("since", "policy", "reasons"),
     [(300, "ClusterFirst", []), (1000, "ClusterFirst", ["MissingClusterDNS"]), (1000, "Default", [])],

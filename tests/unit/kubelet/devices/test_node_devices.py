@@ -30,14 +30,9 @@ def plugged(monkeypatch):
     async def find_gpus():
         return [Device(name, name) for name in ("GPU-a", "GPU-b")], ""
 
-    async def without_thread(function, *arguments):
-        # Virtual time would run ahead of a thread.
-        return function(*arguments)
-
     def find_files(patterns):
         return {SERIAL: [Device(name, name, 20) for name in names]}, set()
 
-    monkeypatch.setattr(asyncio, "to_thread", without_thread)
     monkeypatch.setattr(discovery, "find_device_files", find_files)
     monkeypatch.setattr(discovery, "has_nvidia_driver", lambda: True)
     monkeypatch.setattr(discovery, "find_gpus", find_gpus)

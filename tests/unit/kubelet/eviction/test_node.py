@@ -6,8 +6,6 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from h9s._pb import core_pb2
 from h9s.api import conditions
 from h9s.kubelet.eviction.decisions import Level, Reading
@@ -18,15 +16,6 @@ from h9s.kubelet.volume_snapshots.captures import Captures
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node
 from tests.unit.kubelet.world import make_pod
-
-
-@pytest.fixture(autouse=True)
-def _no_threads(monkeypatch):
-    async def without_thread(function, *arguments):
-        # Virtual time would run ahead of a thread.
-        return function(*arguments)
-
-    monkeypatch.setattr(asyncio, "to_thread", without_thread)
 
 
 class Machine(Node):

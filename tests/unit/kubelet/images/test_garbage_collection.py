@@ -88,11 +88,6 @@ class Node:
             if image not in self.engine.tags():
                 self.engine.add(image)
 
-        async def without_thread(function, *arguments):
-            # Virtual time would run ahead of a thread.
-            return function(*arguments)
-
-        monkeypatch.setattr(asyncio, "to_thread", without_thread)
         monkeypatch.setattr(self.store, "disk_usage", disk_usage)
         monkeypatch.setattr(self.images, "_pull", pull)
         self.restart()
