@@ -15,7 +15,7 @@ from h9s.client.configuration import load_checked
 from h9s.client.control_loops import config_option, metrics_option, nice_option
 from h9s.client.events import EventRecorder
 from h9s.clock import SystemClock, system_random
-from h9s.monitoring.metrics import serve_metrics
+from h9s.monitoring.metrics import try_to_serve_metrics
 from h9s.programs.daemon import Daemon, DaemonCommand
 
 COMPONENT = "backups"
@@ -40,7 +40,7 @@ def main(
 
     async def serve() -> None:
         if metrics_address:
-            serve_metrics(metrics_address)
+            try_to_serve_metrics(metrics_address)
         config = load_checked(client_config)
         async with (
             Client(config, clock=SystemClock(), rng=system_random(), name=COMPONENT) as client,

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import gzip
 import io
+import logging
 import socket
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
@@ -39,6 +40,8 @@ from h9s.concurrency.periods import until_next
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import H9sError, UsageError
 from h9s.monitoring.exposition import CONTENT_TYPE
+
+logger = logging.getLogger(__name__)
 
 M = TypeVar("M", bound=MetricWrapperBase)
 
@@ -138,6 +141,15 @@ def serve_metrics(address: str, *, ready: Check | None = None, more: More | None
     # By default it looks twice a second whether somebody wants to stop it; nobody does.
     serve = partial(server.serve_forever, poll_interval=3600.0)
     threading.Thread(target=serve, name="metrics", daemon=True).start()
+
+
+def try_to_serve_metrics(address: str) -> None:
+    """Like `serve_metrics`, but only warn if it cannot listen. This is for a port that an upgrade has added:
+    nobody checked that it was free when the machine was installed."""
+    try:
+        serve_metrics(address)
+    except UsageError as error:
+        logger.warning("%s; running without metrics until the next restart", error.message)
 
 
 class _Handler(_SilentHandler):

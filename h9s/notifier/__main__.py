@@ -16,7 +16,7 @@ from h9s.client.control_loops import config_option, metrics_option, nice_option
 from h9s.client.retry import DEFAULT_POLICY
 from h9s.clock import SystemClock, system_random
 from h9s.conventions.notifications import NOTIFIER
-from h9s.monitoring.metrics import serve_metrics
+from h9s.monitoring.metrics import try_to_serve_metrics
 from h9s.notifier.follower import Follower
 from h9s.programs.daemon import Daemon, DaemonCommand
 
@@ -41,7 +41,7 @@ def main(client_config: str, identity: str, checkpoint: Path, metrics_address: s
 
     async def serve() -> None:
         if metrics_address:
-            serve_metrics(metrics_address)
+            try_to_serve_metrics(metrics_address)
         config, retry = load_checked(client_config), replace(DEFAULT_POLICY, deadline=_REQUEST_SECONDS)
         async with (
             Client(config, clock=SystemClock(), rng=system_random(), retry=retry, name=NOTIFIER) as client,

@@ -10,6 +10,7 @@ import yaml
 from click.testing import CliRunner
 
 from h9s import pki
+from h9s.config import ClientConfig
 from h9s.errors import H9sError
 from h9s.programs.daemon import DaemonCommand, _innermost
 from tests.waiting import TIMEOUT_SECONDS
@@ -167,3 +168,21 @@ def test_an_address_for_metrics_that_cannot_be_is_named(told, tmp_path, busy, ad
     address = busy if address == "BUSY" else address
     said = told("scheduler", "--client-config", path, "--identity", "x", "--metrics-address", address)
     assert f"cannot serve metrics on '{address}'" in said
+
+
+@pytest.mark.parametrize(
+    ("daemon", "worker", "option"),
+    [("notifier", "Follower", "--checkpoint"), ("backups", "Coordinator", "--apiserver-config")],
+)
+def test_a_port_that_an_upgrade_adds_may_be_taken(
+    told, tmp_path, busy, monkeypatch, caplog, daemon, worker, option
+):
+    async def work(_):
+        raise H9sError("it has begun its work")
+
+    monkeypatch.setattr(f"h9s.{daemon}.__main__.{worker}.run", work)
+    path = tmp_path / "client.yaml"
+    ClientConfig(servers=(busy,), ca=CA.certificate, certificate=NODE.certificate, key=NODE.key).save(path)
+    options = ("--client-config", path, "--identity", "x", option, tmp_path / "file")
+    assert told(daemon, *options, "--metrics-address", busy) == "it has begun its work"
+    assert f"cannot serve metrics on '{busy}'" in caplog.text

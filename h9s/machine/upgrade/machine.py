@@ -12,7 +12,7 @@ from h9s._pb import cluster_pb2, core_pb2
 from h9s.client.client import Client
 from h9s.clock import Clock, SystemClock
 from h9s.errors import H9sError, RefusedError, TimeoutExpiredError, UnavailableError, UsageError
-from h9s.host.layout import Layout
+from h9s.host.layout import BACKUPS, NOTIFIER, Layout
 from h9s.host.plan import PROGRAMS
 from h9s.host.probes import fetch
 from h9s.host.settings import MachineSettings, load_settings
@@ -229,8 +229,10 @@ class MachineUpgrade:
         if missing := missing_components(state, started_after=started_after):
             return missing
         assert state is not None
-        # The version that runs now may have components whose ports this one does not know.
-        for component in (each for each in state.components if each.name in PROGRAMS):
+        # The version that runs now may have components whose ports this one does not know. Two
+        # components also run while another program has their ports.
+        asked = PROGRAMS.keys() - {NOTIFIER, BACKUPS}
+        for component in (each for each in state.components if each.name in asked):
             port = self._settings.ports.metrics(component.name)
             try:
                 await fetch(self._settings.metrics_host, port, "/readyz", timeout=_ANSWER_SECONDS)
