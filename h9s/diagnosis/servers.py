@@ -14,6 +14,7 @@ RECENT_SECONDS = 120
 #: A server stalls if its pauses of at least the first length add up to the second, in seconds. Any machine
 #: has a short pause now and then, but these come close to an election timeout.
 _PAUSE_SECONDS, _STALL_SECONDS = 0.5, 2.0
+LOST_FOR_GOOD = "if most servers are lost for good, see `A majority is lost for good` in docs/operating.md"
 _READY = Verdict("ok", "Ready")
 
 
@@ -35,11 +36,11 @@ def of_servers(answers: Collection[ClusterStatusResponse]) -> dict[Subject, Verd
         if name in silent:
             found[name] = _of_silent(name, left=len(voters - silent), voters=len(voters))
         else:
-            found[name] = of_answer(by_name[name]) if name in by_name else _READY
+            found[name] = _of_answer(by_name[name]) if name in by_name else _READY
     return {Subject(SERVER, "", name): verdict for name, verdict in found.items()}
 
 
-def of_answer(answer: ClusterStatusResponse) -> Verdict:
+def _of_answer(answer: ClusterStatusResponse) -> Verdict:
     """Return the verdict on a server that answers."""
     name, usage = answer.replica_id, answer.usage
     if usage.disk_is_short:
@@ -67,7 +68,7 @@ def _of_silent(name: str, *, left: int, voters: int) -> Verdict:
     step = f"start {name} if it is off, and run `h9s doctor` there"
     if voters and 2 * left <= voters:
         cause += f". With {left} of {voters} servers, nothing can be changed, but pods keep running"
-        return Verdict("error", "No majority", cause, step)
+        return Verdict("error", "No majority", cause, f"{step}; {LOST_FOR_GOOD}")
     return Verdict("warning", "No answer", cause, step)
 
 

@@ -2,55 +2,53 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from h9s.cli.cluster_status import ClusterView
-from h9s.diagnosis.servers import SERVER, of_answer
-from h9s.diagnosis.verdict import Subject, Verdict, fault, warning
+from h9s.diagnosis.servers import LOST_FOR_GOOD, of_servers
+from h9s.diagnosis.verdict import Verdict, fault, warning
 from h9s.machine.checks.clocks import clock_findings
 from h9s.machine.checks.connections import REFUSED, SILENT
 from h9s.machine.checks.finding import elsewhere
 from h9s.machine.checks.servers import ServerAnswer
 
-_LOST = "if they are lost for good, see `A majority is lost for good` in docs/operating.md"
 
-
-def silent_server_finding(answer: ServerAnswer, *, port: str, tls: str, name: str = "") -> Verdict:
-    """Why a server does not answer. `port`: what became of a TCP connection; `tls`: why its certificate is
-    not accepted."""
-    server = " ".join(filter(None, ("the server", name, "at", answer.address)))
+def connection_finding(error: str, *, port: str, tls: str) -> Verdict:
+    """Why a call to a server has failed. `port`: what became of a TCP connection; `tls`: why its certificate
+    is not accepted."""
     if port == SILENT:
         return warning(
-            f"{server} is off or cut off",
-            "switch that machine on; if it runs, allow this port in the firewalls between both",
+            "nothing answers", "if the machine runs, allow this port in the firewalls between both"
         )
     if port == REFUSED:
-        return warning(
-            f"{server} does not run, but its machine does",
-            "run `h9s status` there, and start it with `systemctl start h9s`",
-        )
+        return warning("the machine runs, but no apiserver", "`systemctl start h9s` starts it there")
     if tls:
-        return warning(
-            f"{server} has a certificate that is not accepted here: {tls}",
-            "run `h9s doctor` there too: its clock may be wrong, or it belongs to another cluster",
+        step = "that machine's clock may be wrong, or it belongs to another cluster"
+        return warning(f"the certificate is not accepted here: {tls}", step)
+    return warning(f"connections are taken, but calls fail: {error}", "read `journalctl -u h9s` there")
+
+
+def server_findings(view: ClusterView, connections: Mapping[str, Verdict]) -> Iterator[Verdict]:
+    """What `howbectl why servers` says, followed by what only this machine can tell. `connections`: by
+    address, why a server has not answered it."""
+    verdicts = of_servers([*filter(None, view.answers.values())])
+    for subject, verdict in verdicts.items():
+        if verdict.is_unwell:
+            yield elsewhere(subject, verdict)._replace(level=verdict.level)
+    if view.leader is None and all(each.level != "error" for each in verdicts.values()):
+        yield fault(
+            "this machine reaches no leader", f"start the servers that do not answer; {LOST_FOR_GOOD}"
         )
-    return warning(
-        f"{server} takes connections, but does not answer: {answer.error}",
-        "read its log there: `journalctl -u h9s`",
-    )
-
-
-def quorum_findings(view: ClusterView) -> Iterator[Verdict]:
-    """Whether the cluster takes writes, and whether the servers that answer are well."""
-    if not view.is_healthy:
-        yield fault(view.summary(), f"start the servers that do not answer; {_LOST}")
-    elif view.size == 2:
+    elif view.is_healthy and view.size == 2:
         yield warning(
             "with two servers, the loss of either stops all changes", "add a third: see `h9s join-command`"
         )
-    for answer in filter(None, view.answers.values()):
-        if (verdict := of_answer(answer)).is_unwell:
-            yield elsewhere(Subject(SERVER, "", answer.replica_id), verdict)
+    for address, found in connections.items():
+        # Leaves out old addresses of servers that answer at another one.
+        if address in view.answers:
+            yield found._replace(
+                cause=f"at {address} ({view.members.get(address, 'a server')}), {found.cause}"
+            )
 
 
 def replication_findings(view: ClusterView, replica_id: str) -> Iterator[Verdict]:

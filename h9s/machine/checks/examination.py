@@ -63,11 +63,11 @@ _OVERLAY_PREFIX = "h9v-"
 
 @dataclass(frozen=True)
 class Reached:
-    """What the servers answer. `silent`: for those that do not answer, what became of a TCP connection, and
-    why the certificate is not accepted. `ports`: other ports of the other machines whose API answers."""
+    """What the servers answer. `silent`: by address, why a server does not answer.
+    `ports`: other ports of the other machines whose API answers."""
 
     answers: Sequence[ServerAnswer]
-    silent: Mapping[str, tuple[PortAnswer, str]]
+    silent: Mapping[str, Verdict]
     ports: Sequence[PortAnswer]
 
 
@@ -180,6 +180,7 @@ async def _cluster(files: MachineFiles, clock: Clock, timeout: float) -> list[Ch
     )
     running = files.supervisor.version if files.supervisor is not None else ""
     versions = control_plane.version_findings(installed=__version__, running=running, answers=answers)
+    servers = tuple(_server_findings(files, reached))
     found = [
         Check(
             "clock",
@@ -187,7 +188,7 @@ async def _cluster(files: MachineFiles, clock: Clock, timeout: float) -> list[Ch
             tuple(control_plane.all_clock_findings(answers, is_synchronized=is_synchronized())),
         ),
         Check("version", f"h9s {running or __version__}", tuple(versions)),
-        Check("servers", view.summary(), tuple(_server_findings(files, reached))),
+        Check("servers", view.summary(), servers),
     ]
     if reached.ports:
         hosts = ", ".join(sorted({port.host for port in reached.ports}))
@@ -196,7 +197,7 @@ async def _cluster(files: MachineFiles, clock: Clock, timeout: float) -> list[Ch
     if files.apiserver is not None and view.leader is not None:
         replication = control_plane.replication_findings(view, files.apiserver.replica_id)
         found.append(Check("replication", "this server has what the leader has", tuple(replication)))
-    if view.is_healthy:
+    if all(each.is_warning for each in servers):
         found += await _node_and_network(files, files.client, clock, timeout)
     return found
 
@@ -270,16 +271,10 @@ def _server_findings(files: MachineFiles, reached: Reached) -> Iterator[Verdict]
     if reason := replacement(reached.answers):
         yield fault(reason, "see `Backups` in docs/operating.md")
         return
-    view = cluster_view(reached.answers)
     # That this machine's own apiserver does not run is another check's finding.
     stopped = files.apiserver.api_address if files.apiserver is not None and not files.runs_apiserver else ""
-    yield from control_plane.quorum_findings(view)
-    for answer in reached.answers:
-        # Leaves out old addresses of servers that answer at another one.
-        if answer.status is None and answer.address in view.answers and answer.address != stopped:
-            port, tls = reached.silent[answer.address]
-            name = view.members.get(answer.address, "")
-            yield control_plane.silent_server_finding(answer, port=port.result, tls=tls, name=name)
+    silent = {address: why for address, why in reached.silent.items() if address != stopped}
+    yield from control_plane.server_findings(cluster_view(reached.answers), silent)
 
 
 async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock, timeout: float) -> Reached:
@@ -295,7 +290,9 @@ async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock, timeou
             _try_ports(files, other_hosts),
         )
     silent = {
-        answer.address: (api, await _tls_error(api, config, timeout))
+        answer.address: control_plane.connection_finding(
+            answer.error, port=api.result, tls=await _tls_error(api, config, timeout)
+        )
         for answer, api in zip(answers, apis, strict=True)
         if answer.status is None
     }

@@ -13,7 +13,7 @@ from h9s.diagnosis.servers import of_servers
 from h9s.errors import ForbiddenError
 from h9s.gateway.own_api.raft_state import RaftState
 from h9s.machine.checks.cluster_objects import object_checks
-from h9s.machine.checks.control_plane import quorum_findings
+from h9s.machine.checks.control_plane import server_findings
 from h9s.machine.commands.doctor import has_failed
 from tests.unit.cli.test_volume_copies import level, named, store, with_client
 
@@ -51,7 +51,7 @@ def test_why_doctor_and_the_page_name_the_same_server(cluster, howbectl, fields,
     for said in (
         howbectl("why").stdout.split("Server")[1:],
         howbectl("why servers").stdout.split("Server")[1:],
-        [each.cause for each in quorum_findings(ClusterView(answers))],
+        [each.cause for each in server_findings(ClusterView(answers), {})],
         [str((it["metadata"], it["diagnosis"])) for it in RaftState(answers).replicas() if "diagnosis" in it],
     ):
         assert ["m2" in each and words in each for each in said] == [True] * bool(words)
@@ -64,7 +64,13 @@ def test_why_doctor_and_the_page_name_the_same_server(cluster, howbectl, fields,
     [((), ["Ready", "Ready"]), (["m2"], ["No answer", "Ready"]), (["m2", "m3"], ["No majority"] * 2)],
 )
 def test_the_leader_speaks_for_servers_that_the_user_cannot_reach(behind, labels):
-    assert [each.label for each in of_servers([answer("m1", behind=behind)]).values()] == ["Ready", *labels]
+    leader = answer("m1", behind=behind)
+    verdicts = of_servers([leader])
+    assert [each.label for each in verdicts.values()] == ["Ready", *labels]
+    doctors = server_findings(ClusterView({"a": leader, "b": None, "c": None}), {})
+    assert [(each.level, str(each)) for each in doctors] == [
+        (each.level, f"{server}: {each}") for server, each in verdicts.items() if each.is_unwell
+    ]
 
 
 def test_a_user_who_may_not_see_the_servers_is_told_so(cluster, howbectl):
@@ -81,7 +87,7 @@ def test_doctor_warns_of_two_servers():
     answers = {name: answer(name) for name in NAMES[:2]}
     for each in answers.values():
         del each.replicas[2]
-    (found,) = quorum_findings(ClusterView(answers))
+    (found,) = server_findings(ClusterView(answers), {})
     assert (found.is_warning, "two servers" in found.cause) == (True, True)
 
 

@@ -56,29 +56,34 @@ def silent(name):
 # --- servers ---------------------------------------------------------------------------------
 
 
-def test_a_majority_that_answers_is_no_finding():
-    view = cluster_view([answer("m1", role="leader"), answer("m2"), silent("m3")])
-    assert list(control_plane.quorum_findings(view)) == []
-
-
-def test_without_a_majority_the_others_have_to_start():
-    (finding,) = control_plane.quorum_findings(cluster_view([answer("m1"), silent("m2"), silent("m3")]))
-    assert "1 of 3 replicas answer" in finding.cause
-    assert "start the servers" in finding.next_step
-    assert not finding.is_warning
+@pytest.mark.parametrize(
+    ("answers", "levels", "words"),
+    [
+        ([answer("m1", role="leader"), answer("m2"), silent("m3")], ["warning"], "m3: it does not answer"),
+        ([answer("m1"), silent("m2"), silent("m3")], ["error"] * 2, "With 1 of 3 servers"),
+        (list(map(answer, REPLICAS)), ["error"], "no leader"),
+        (list(map(silent, REPLICAS)), ["error"], "start the servers"),
+    ],
+)
+def test_silent_servers_are_a_fault_only_without_a_majority_or_a_leader(answers, levels, words):
+    findings = list(control_plane.server_findings(cluster_view(answers), {}))
+    assert [each.level for each in findings] == levels
+    assert all(words in str(each) for each in findings)
 
 
 @pytest.mark.parametrize(
     ("port", "tls", "what", "remedy"),
     [
-        (SILENT, "", "is off or cut off", "switch that machine on"),
-        (REFUSED, "", "does not run, but its machine does", "systemctl start h9s"),
+        (SILENT, "", "at m2:7400 (m2), nothing answers", "firewalls"),
+        (REFUSED, "", "the machine runs, but no apiserver", "systemctl start h9s"),
         (OPEN, "certificate has expired", "certificate has expired", "clock may be wrong"),
-        (OPEN, "", "does not answer: no answer", "journalctl -u h9s"),
+        (OPEN, "", "calls fail: no answer", "journalctl -u h9s"),
     ],
 )
 def test_a_silent_server_is_silent_for_a_reason(port, tls, what, remedy):
-    finding = control_plane.silent_server_finding(silent("m2"), port=port, tls=tls)
+    view = cluster_view([answer("m1", role="leader"), silent("m2"), answer("m3")])
+    why = control_plane.connection_finding("no answer", port=port, tls=tls)
+    _, finding = control_plane.server_findings(view, {"m2:7400": why, "old:7400": why})
     assert what in finding.cause
     assert remedy in finding.next_step
 
