@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from h9s.diagnosis.verdict import Verdict, fault
+from h9s.diagnosis.verdict import Verdict, fault, listed, warning
+from h9s.host.plan import PROGRAMS
 from h9s.machine.supervisor.state import SupervisorState
 from h9s.programs.runner import run_blocking
 
@@ -61,4 +62,13 @@ def supervised_findings(
             yield fault(
                 f"{one.name} ends again and again: {one.restarts} restarts, last exit code {one.last_exit}",
                 f"mend what its log says{':' + lines if lines else ', in the output of h9s'}",
+            )
+    shared = {name: program.process for name, program in PROGRAMS.items() if program.process}
+    for process in dict.fromkeys(shared.values()):
+        ended = [one for one in state.components if one.restarts and shared.get(one.name) == process]
+        if len({one.pid for one in ended}) > 1:
+            yield warning(
+                f"the shared process of {listed([one.name for one in ended], len(ended))} has failed, "
+                "so each now has its own, which takes more memory",
+                "find the cause with `journalctl -u h9s -p warning`, then run `systemctl restart h9s`",
             )

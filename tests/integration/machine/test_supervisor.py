@@ -14,6 +14,7 @@ import pytest
 
 from cluster.slowness import scaled
 from h9s.local.ports import find_base_port
+from h9s.machine.checks.supervised import supervised_findings
 from h9s.machine.supervisor.state import SupervisorState
 from h9s.machine.supervisor.supervisor import restart_delay
 from tests.waiting import block_until
@@ -150,6 +151,10 @@ def redirects(port):
         return []
 
 
+def doctor(supervised):
+    return str([*supervised_findings(SupervisorState.load(supervised.state_file), now=0, logged={})])
+
+
 def test_components_that_share_a_process_keep_their_names_logs_and_metrics(start, ports):
     supervised = start(**ports)
     for name, port in ports.items():
@@ -169,6 +174,7 @@ def test_components_that_share_a_process_keep_their_names_logs_and_metrics(start
     os.kill(pid, signal.SIGKILL)
     block_until(lambda: supervised.component("notifier").restarts)
     assert supervised.component("notifier").pid == supervised.component("scheduler").pid
+    assert "shared process" not in doctor(supervised)
     _, log = supervised.end(signal.SIGTERM)
     assert "WARNING scheduler test: I am scheduler" in log
     assert "WARNING notifier test: I am notifier" in log
@@ -180,6 +186,7 @@ def test_a_component_that_keeps_failing_does_not_keep_the_others_down(start, por
     block_until(lambda: (found := supervised.component("notifier")) and found.restarts >= 3)
     block_until(lambda: redirects(ports["scheduler"]))
     assert supervised.component("scheduler").restarts == 1
+    assert "the shared process of scheduler and notifier has failed" in doctor(supervised)
     _, log = supervised.end(signal.SIGTERM)
     assert "run in separate processes until h9s is restarted: scheduler, notifier" in log
     assert "CRITICAL notifier h9s.programs.daemon: notifier is broken" in log
