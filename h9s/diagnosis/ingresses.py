@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 from ipaddress import IPv4Network, collapse_addresses
 from typing import TYPE_CHECKING
 
@@ -25,6 +26,8 @@ from h9s.diagnosis.verdict import Level, State, Verdict, command, condition, lis
 if TYPE_CHECKING:
     from h9s.conventions.routing.annotations import BackendOptions, BasicAuth
 
+START_CONTROLLER = "start one: `h9s up`, `h9s server` and `h9s agent` have the option --ingress"
+
 
 def ingress_problem(ingress: Ingress, snapshot: Snapshot) -> Verdict | None:
     """Return the verdict on an Ingress that nobody serves, or that is closed to all clients. Its status is
@@ -46,22 +49,25 @@ def ingress_problem(ingress: Ingress, snapshot: Snapshot) -> Verdict | None:
     return worst(found) if found else None
 
 
-def _without_controller(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdict]:
-    classes = snapshot.find(IngressClass)
-    nodes = [
-        node
-        for node in snapshot.find(Node)
-        if condition(node, INGRESS_CONTROLLER_READY) and ingress_classes.is_ours(ingress, classes, [node])
-    ]
+def lacks_controller(
+    ingress: Ingress, classes: Sequence[IngressClass], nodes: Sequence[Node], *, has_address: bool
+) -> bool:
+    """Whether the Ingress needs howbe-ingress, and none that serves its class is known to work."""
     # Other controllers may take an Ingress without a class too, and then write their address.
-    may_be_taken = not ingress_classes.class_of(ingress) and any(
-        each.spec.controller != ingress_classes.CONTROLLER for each in classes
-    )
-    if any(map(ingress_classes.serves, nodes)) or (may_be_taken and ingress.status.load_balancer.ingress):
+    has_rival = any(each.spec.controller != ingress_classes.CONTROLLER for each in classes)
+    if has_rival and has_address and not ingress_classes.class_of(ingress):
+        return False
+    is_ours = partial(ingress_classes.is_ours, ingress, classes)
+    return not any(is_ours([each]) for each in filter(ingress_classes.serves, nodes)) and is_ours(nodes)
+
+
+def _without_controller(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdict]:
+    classes, nodes = snapshot.find(IngressClass), snapshot.find(Node)
+    if not lacks_controller(ingress, classes, nodes, has_address=bool(ingress.status.load_balancer.ingress)):
         return
-    label, cause = "Not served", "no ingress controller runs"
-    step = "start one: `h9s up`, `h9s server` and `h9s agent` have the option --ingress"
-    if names := [each.metadata.name for each in nodes]:
+    label, cause, step = "Not served", "no ingress controller runs", START_CONTROLLER
+    nodes = [each for each in nodes if condition(each, INGRESS_CONTROLLER_READY)]
+    if names := [each.metadata.name for each in nodes if ingress_classes.is_ours(ingress, classes, [each])]:
         # HAProxy outlives its controller, and a machine that is cut off from the servers may still serve.
         label = "No controller"
         cause = (

@@ -16,6 +16,7 @@ from h9s.api.objects import Key, controller_of, key_of
 from h9s.conventions.ingress_backends import NOT_FOLLOWED, backends_of, find_port
 from h9s.conventions.ingress_classes import announced_classes, is_ours, why_unserved
 from h9s.conventions.pod_templates import template_of
+from h9s.diagnosis.ingresses import START_CONTROLLER, lacks_controller
 from h9s.diagnosis.verdict import Level, Verdict
 from h9s.planning.cluster_copy import ClusterCopy
 from h9s.planning.findings import finding
@@ -89,13 +90,18 @@ class Routes:
                 yield obj.metadata.namespace, frozenset(template.metadata.labels.items()), False
 
     def _ingress_problems(self) -> Iterator[tuple[Key, Verdict]]:
-        classes, names = self._copy.read(IngressClass), announced_classes(self._cluster.nodes.items())
+        classes, nodes = self._copy.read(IngressClass), self._cluster.nodes.items()
+        names = announced_classes(nodes)
         for ingress in self._cluster.cache.of(Ingress).items():
             key = key_of(ingress)
             # A change of a class reaches all namespaces.
             for error in why_unserved(ingress, classes, names):
                 cause = f"is not served: {error.message}"
                 yield key, Verdict("error", "Blocked", cause, f"change {error.path}")
+            # A plan does not run other controllers, and assumes that they would write their address.
+            if lacks_controller(ingress, classes, nodes, has_address=True):
+                cause = "is not served: no ingress controller is known to work"
+                yield key, Verdict("warning", "Blocked", cause, START_CONTROLLER)
             if ingress.metadata.namespace in self._namespaces:
                 wanted = (each.service for each in backends_of(ingress) if each.HasField("service"))
                 for why in sorted({self._problem(ingress, each) for each in wanted} - {""}):

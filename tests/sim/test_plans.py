@@ -9,6 +9,7 @@ import pytest
 from cluster.sim.whole.cluster import simulate
 from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Node, Pod
+from h9s.api.components import INGRESS_CONTROLLER_READY
 from h9s.api.objects import from_object
 from h9s.api.stacks import STACK_LABEL
 from h9s.apiserver.rpc.plans import PlansService
@@ -360,6 +361,23 @@ def test_a_change_that_cuts_traffic_off_is_an_outage():
         assert await after(operations.create(service("new", "wbe"))) == {"new": "Notice NoEndpoints"}
         assert await after(operations.update(workload("web", 0))) == {"web": "Notice Stops"}
         assert await after(operations.update(workload("web", image="app:2"))) == {}
+
+
+def test_a_new_ingress_that_nobody_would_serve_is_a_finding():
+    backend = "spec: {defaultBackend: {service: {name: web, port: {number: 80}}}}"
+    front = operations.create(make("networking.k8s.io/v1 Ingress", "front", backend))
+    other = make("networking.k8s.io/v1 IngressClass", "other", "spec: {controller: a.io/b}", namespace="")
+
+    @on_cluster(workload("web"), service("web", "web"))
+    async def _(cluster):
+        change = (await cluster.admin.plan([front])).change
+        assert said(change) == {"front": "Degraded Blocked"}
+        assert "--ingress" in text(change)
+        assert said((await cluster.admin.plan([front, operations.create(other)])).change) == {}
+        node = await cluster.admin.get(Node, "n1")
+        node.status.conditions.add(type=INGRESS_CONTROLLER_READY, status="True")
+        await cluster.admin.update_status(node)
+        assert said((await cluster.admin.plan([front])).change) == {}
 
 
 def test_the_service_of_a_job_that_has_ended_is_no_finding():

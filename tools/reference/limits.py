@@ -28,7 +28,7 @@ severity.
 |---|---|
 | Outage | no majority of the servers is left; a workload stops; the only copy of a volume, or the only \
 address of a Service, is gone; after a change, a Service or Ingress leads nowhere |
-| Degraded | a workload runs with fewer pods than it wants |
+| Degraded | a workload runs with fewer pods than it wants; after a change, an Ingress has no controller |
 | Notice | a workload pauses until its pod has started elsewhere; a loaded image or a snapshot has its only \
 copy there |
 
