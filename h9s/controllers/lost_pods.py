@@ -73,7 +73,7 @@ def obstacle(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVol
         return held
     return Details(
         text="the pod may still run there, and a StatefulSet never runs a pod twice, so it is not replaced",
-        advice=f"start {node} again, or make sure that it is off and run `howbectl delete node {node}`",
+        advice=f"start {node} again; if it is lost for good, see docs/applications.md",
     )
 
 

@@ -10,6 +10,7 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api import backups, replication, storage
 from h9s.api.details import Details, Fault
+from h9s.api.objects import controller_of
 from h9s.conventions import volume_records
 from h9s.conventions.heartbeats import GIVE_UP_SECONDS, give_up_time
 from h9s.conventions.last_copies import ready_names
@@ -17,7 +18,7 @@ from h9s.diagnosis import messages
 from h9s.diagnosis.full_volumes import with_fullness
 from h9s.diagnosis.host_folders import lost_folder
 from h9s.diagnosis.snapshot import Query, Snapshot
-from h9s.diagnosis.verdict import Level, Verdict, condition, count, listed, quoted
+from h9s.diagnosis.verdict import Level, Verdict, condition, count, is_deleted, listed, quoted
 from h9s.presentation.volume_copies import claim_of
 
 _BINDING_SECONDS = 30
@@ -92,8 +93,8 @@ def claim_in_the_way(pod: Pod, snapshot: Snapshot) -> Verdict | None:
 
 
 def last_resort(pod: Pod, snapshot: Snapshot) -> str:
-    """Return how to go on without the pod's volumes that only its lost node has. That loses data, so the
-    result is "" until the node has had its time to return."""
+    """Return how to go on without the pod's lost node. That can lose data, so the result is "" until the
+    node has had its time to return."""
     name, namespace = pod.spec.node_name, pod.metadata.namespace
     node = snapshot.get(Node, "", name)
     if not (node and snapshot.is_down(name)) or snapshot.is_before(give_up_time(node)):
@@ -109,11 +110,15 @@ def last_resort(pod: Pod, snapshot: Snapshot) -> str:
         and not replication.is_replicated(volume)
         and is_only_on(volume, name, snapshot.find(Node))
     }
-    if not held:
-        return ""
     deletion = f"`howbectl delete node {name}`, then `howbectl delete pvc -n {namespace} {' '.join(held)}`"
     step = f"give up the data ({deletion})"
-    if all(map(storage.is_local_path, held.values())):
+    if not held:
+        owner = controller_of(pod)
+        is_awaited = owner and owner.kind == "StatefulSet" and is_deleted(pod)
+        if not is_awaited or of_waiting_volumes(node, snapshot):
+            return ""
+        step = f"make sure that it is off, and run `howbectl delete node {name}`"
+    elif all(map(storage.is_local_path, held.values())):
         step = (
             f"restore a snapshot that another node has (`howbectl volume restore -n {namespace} SNAPSHOT "
             f"--node NODE`) or a backup (`howbectl backup ls`), or {step}"

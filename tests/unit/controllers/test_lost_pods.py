@@ -37,7 +37,7 @@ def volume_on(*nodes, namespace="default", provisioner=storage.LOCAL_PATH):
         (owned("ReplicaSet"), volume_on("n1"), "its owner can replace it", "volume"),
         (owned("ReplicaSet", claim="data"), volume_on("n1", namespace="shop"), "can replace it", "volume"),
         (owned(""), volume_on("n1"), "no owner", "can replace"),
-        (owned("StatefulSet"), volume_on("n1"), "is off and run `howbectl delete node n1`", "can replace"),
+        (owned("StatefulSet"), volume_on("n1"), "is not replaced. Start n1 again", "delete"),
         (owned("StatefulSet", claim="data"), volume_on("n1"), "volume (data) is on that machine", "replace"),
         (owned("ReplicaSet", claim="data"), volume_on("n1"), "Start n1 again", "restore"),
         (owned("Job", claim="data"), volume_on("n1", provisioner=""), "docs/storage.md", "delete"),

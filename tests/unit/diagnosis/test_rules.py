@@ -230,7 +230,8 @@ CASES = [
         with_local_volume(86_400, provisioner=""),
         "error/.* => start n1 again; if it is lost for good, give up",
     ),
-    (with_local_volume(600, home="n2"), "error/Node lost: .* => start the machine .* on n1$"),
+    (with_local_volume(600, home="n2"), "error/.* => start n1 again; .* it is off, .* delete node n1`$"),
+    (with_local_volume(599, home="n2"), "error/Node lost: .* => start the machine .* on n1$"),
     (served_from("n1"), "warning/Node lost: its endpoints are only on nodes that are not ready: n1"),
     (served_from("n1", "n2"), "ok/Ready"),
     (served_from("n1", ""), "ok/Ready"),
@@ -317,7 +318,7 @@ CASES = [
     ),
     (
         [DB, stranded(), told(5, lost_pods.outlook(stranded(), []))],
-        "error/Node lost: .* is not replaced => start n1 again, or .* delete node n1",
+        "error/Node lost: .* is not replaced => start n1 again; .* see docs/applications.md$",
     ),
     (
         rolling(pod("b", "web-1"), waiting("InvalidImageName")),
