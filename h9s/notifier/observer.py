@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from functools import partial
+from functools import cache, partial
 
 from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s._pb.core_pb2 import Node
@@ -18,6 +18,7 @@ from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.rules import WORKLOAD_KINDS, listed_objects, top_level
 from h9s.diagnosis.storage import BACK_UP, of_waiting_volumes
 from h9s.diagnosis.verdict import Subject, Verdict, subject_of, warning
+from h9s.errors import ForbiddenError
 from h9s.notifier.alerts import CERTIFICATE, Observation
 from h9s.notifier.kept_lists import KeptLists
 from h9s.presentation.backup_status import ages
@@ -41,8 +42,7 @@ class Observer:
         self._certificates: Certificates | None = None
         self._certificates_due = 0.0
         self._namespace = namespace
-        self._warn = warn
-        self._unreadable: set[str] = set()
+        self._warn_once = cache(warn)
 
     async def observe(self) -> Observation:
         """The present problems. Raises what a list of workloads raises; other kinds may be forbidden."""
@@ -51,23 +51,32 @@ class Observer:
         if self._kept:
             # On a server, judging thousands of pods must not hold up the Leases of the same process.
             reader = Reader(client, kept=await self._kept.current(), run=asyncio.to_thread)
+        servers = {} if self._namespace else await self._servers(reader)
         objects = await reader.ask(partial(listed_objects, kinds=_KINDS), self._namespace)
         judged = top_level(objects)
         problems = zip(judged, await reader.ask_each(problem_of, judged), strict=True)
         found = {subject_of(obj): problem for obj, problem in problems if problem}
         found |= await _waiting_volumes([each for each in objects if isinstance(each, Node)], reader, now)
-        self._note_refusals(reader)
+        unreadable = self._refused_kinds(reader)
         for target in objects:
             if isinstance(target, BackupTarget):
                 found |= _backup_problems(target, now)
-        existing, kinds = set(map(subject_of, objects)), set(_KINDS)
+        found |= {server: verdict for server, verdict in servers.items() if verdict.is_unwell}
+        existing, kinds = {*map(subject_of, objects), *servers}, {*_KINDS, *(each.kind for each in servers)}
         if not self._namespace:
             certificates = await self._read_certificates(now)
             if certificates is not None:
                 found |= certificate_problems(certificates, now=now)
                 existing |= {Subject(CERTIFICATE, "", each.holder) for each in certificates.everything}
                 kinds.add(CERTIFICATE)
-        return Observation(found, existing, kinds - self._unreadable)
+        return Observation(found, existing, kinds - unreadable)
+
+    async def _servers(self, reader: Reader) -> dict[Subject, Verdict]:
+        try:
+            return dict(await reader.servers())
+        except ForbiddenError as error:
+            self._warn_once(f"servers are left out: {error.message}")
+            return {}
 
     async def _read_certificates(self, now: float) -> Certificates | None:
         client, known = self._client, self._certificates
@@ -76,7 +85,7 @@ class Observer:
             self._certificates_due = client.clock.monotonic() + _CERTIFICATES_SECONDS
         return self._certificates
 
-    def _note_refusals(self, reader: Reader) -> None:
+    def _refused_kinds(self, reader: Reader) -> set[str]:
         # Rules may also try all namespaces, and do without them.
         refused = {
             kind_of(query.cls): error
@@ -86,9 +95,8 @@ class Observer:
         for kind, error in refused.items():
             if kind.kind in WORKLOAD_KINDS:
                 raise error
-            if kind.kind not in self._unreadable:
-                self._warn(f"{kind.plural} are left out: {error.message}")
-        self._unreadable = {kind.kind for kind in refused}
+            self._warn_once(f"{kind.plural} are left out: {error.message}")
+        return {kind.kind for kind in refused}
 
 
 async def _waiting_volumes(nodes: list[Node], reader: Reader, now: float) -> dict[Subject, Verdict]:

@@ -122,6 +122,7 @@ _NOTIFICATIONS = """\
 |---|---|
 | a workload lacks ready pods, crashes, or is stuck in a rollout | 2 minutes |
 | a DaemonSet matches no node; an Ingress is not served, or refuses all requests | 2 minutes |
+| a server keeps stalling, does not answer, or has a nearly full disk | 2 minutes |
 | a replicated volume has one current copy, or another problem | 2 minutes |
 | a Job has failed; a complete or a proven backup is overdue | at once |
 | a backup, a trial restore or a target has a problem | 2 minutes |

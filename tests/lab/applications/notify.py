@@ -46,7 +46,9 @@ def _start(lab: Laboratory, host: str, name: str, *words: str) -> ProcessRecord:
 
 def _received(log: Path, name: str) -> list[dict[str, str]]:
     lines = log.read_text().split("\n")[:-1]
-    return [alert for line in lines for alert in json.loads(line)["alerts"] if alert["name"] == name]
+    alerts = (alert for line in lines for alert in json.loads(line)["alerts"])
+    # A server has the name of its node, and messages of its own.
+    return [alert for alert in alerts if alert["name"] == name and alert["kind"] != "Server"]
 
 
 async def _is_stuck(howbectl: Howbectl) -> str:

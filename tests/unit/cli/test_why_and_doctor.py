@@ -15,6 +15,7 @@ from h9s.gateway.own_api.raft_state import RaftState
 from h9s.machine.checks.cluster_objects import object_checks
 from h9s.machine.checks.control_plane import server_findings
 from h9s.machine.commands.doctor import has_failed
+from h9s.notifier.observer import Observer
 from tests.unit.cli.test_volume_copies import level, named, store, with_client
 
 NAMES = ("m1", "m2", "m3")
@@ -28,6 +29,15 @@ def answer(name, *, behind=(), **fields):
 
 def pauses(kind, *seconds):
     return {"recent": {kind: [{"longest_seconds": each} for each in seconds]}}
+
+
+def notified(cluster, warn=pytest.fail):
+    async def look_twice(client):
+        observer = Observer(client, namespace="", warn=warn)
+        await observer.observe()
+        return await observer.observe()
+
+    return with_client(cluster, look_twice)
 
 
 def doctor(cluster):
@@ -45,16 +55,18 @@ def doctor(cluster):
         ({"usage": {"disk_is_short": True}}, "disk is nearly full"),
     ],
 )
-def test_why_doctor_and_the_page_name_the_same_server(cluster, howbectl, fields, words):
+def test_why_doctor_notify_and_the_page_name_the_same_server(cluster, howbectl, fields, words):
     answers = dict(zip(cluster.servers, (answer("m1"), answer("m2", **fields), answer("m3")), strict=True))
     cluster.statuses = answers
     for said in (
         howbectl("why").stdout.split("Server")[1:],
         howbectl("why servers").stdout.split("Server")[1:],
         [each.cause for each in server_findings(ClusterView(answers), {})],
+        map(str, notified(cluster).problems.items()),
         [str((it["metadata"], it["diagnosis"])) for it in RaftState(answers).replicas() if "diagnosis" in it],
     ):
         assert ["m2" in each and words in each for each in said] == [True] * bool(words)
+    assert "Server" in notified(cluster).kinds
     assert howbectl("why server/m1").lines == ["Server m1: Ready"]
     assert "there are m1, m2, m3" in howbectl("why server/m4").stderr
 
@@ -81,6 +93,9 @@ def test_a_user_who_may_not_see_the_servers_is_told_so(cluster, howbectl):
     cluster.intercept = refuse
     said = howbectl("why")
     assert (said.exit_code, "cannot list them: servers" in said.stderr) == (0, True)
+    warnings: list[str] = []
+    assert "Server" not in notified(cluster, warnings.append).kinds
+    assert warnings == ["servers are left out: no"]
 
 
 def test_doctor_warns_of_two_servers():
