@@ -32,7 +32,7 @@ _STOP_SECONDS = 1.0
 class IdentityLease:
     """The identity lease of one process."""
 
-    def __init__(self, client: Client, component: str, identity: str) -> None:
+    def __init__(self, client: Client, component: str, identity: str, **labels: str) -> None:
         """`identity`: distinguishes the process from others of its component."""
         digest = hashlib.sha256(identity.encode()).hexdigest()[:16]
         self._client = client
@@ -42,6 +42,7 @@ class IdentityLease:
             ),
             spec=coordination_pb2.LeaseSpec(holder_identity=identity),
         )
+        self._lease.metadata.labels.update(labels)
 
     async def run(self) -> NoReturn:
         """Renew the Lease until cancelled, then delete it: a process that was stopped is not reported

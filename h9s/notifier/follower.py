@@ -80,7 +80,7 @@ class Follower:
 
     async def _notify(self, secret: Secret) -> None:
         await load_modules("h9s.notifier.notifier")
-        from h9s.notifier.notifier import notifier_for
+        from h9s.notifier.notifier import RULES, notifier_for
         from h9s.settings.table import Notifications
 
         on_sent = partial(logger.info, "sent: %r")
@@ -90,5 +90,6 @@ class Follower:
         async with asyncio.TaskGroup() as group:
             group.create_task(notifier.run(), name=NOTIFIER)
             group.create_task(
-                IdentityLease(self._client, NOTIFIER, self._machine).run(), name="identity-lease"
+                IdentityLease(self._client, NOTIFIER, self._machine, rules=str(RULES)).run(),
+                name="identity-lease",
             )

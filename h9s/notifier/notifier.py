@@ -14,9 +14,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import NoReturn
 
 from h9s._pb import config_pb2, meta_pb2
+from h9s._pb.coordination_pb2 import Lease
+from h9s.api.components import COMPONENT_LABEL
 from h9s.client.client import Client
 from h9s.client.election import NAMESPACE
 from h9s.client.retry import is_retriable
+from h9s.conventions.notifications import NOTIFIER
 from h9s.diagnosis.verdict import Subject, fault
 from h9s.errors import AlreadyExistsError, ConflictError, DiskFullError, H9sError, NotFoundError
 from h9s.notifier.alerts import CLUSTER, Alert, AlertTracker, Observation
@@ -24,6 +27,9 @@ from h9s.notifier.observer import Observer
 from h9s.notifier.webhook import TIMEOUT_SECONDS, DeliveryError, Webhook, message, sentence
 from h9s.settings.table import Notifications
 
+#: The label `rules` of a server's notifier's Lease, which the first version lacks. Raise it in a release
+#: that changes what counts as a problem.
+RULES = 2
 _FIRING, _SENDER = "firing", "sender"
 #: After this many seconds, a notifier that has not finished its message counts as dead.
 _TAKE_OVER_SECONDS = 3 * TIMEOUT_SECONDS
@@ -46,6 +52,7 @@ class Notifier:
         observe: Callable[[], Awaitable[Observation]],
         send: Callable[[Sequence[Alert]], Awaitable[None]],
         warn: Callable[[str], None],
+        on_server: bool = False,
     ) -> None:
         """`state`: the ConfigMap's name and namespace. `send` raises DeliveryError."""
         self._client = client
@@ -55,6 +62,7 @@ class Notifier:
         self._observe = observe
         self._send = send
         self._warn = warn
+        self._on_server = on_server
         self._identity = f"{client.rng.getrandbits(64):016x}"
         self._tracker = AlertTracker(after=after)
         #: A cluster that does not answer cannot store that.
@@ -102,7 +110,7 @@ class Notifier:
         if self._unrecorded:
             state = await self._record(state)
         alerts = self._tracker.due(await self._observe(), firing=_firing(state), now=self._now())[:_BATCH]
-        if not alerts or self._another_sends(state):
+        if not alerts or self._another_sends(state) or (self._on_server and await self._older_runs()):
             return
         state.data[_SENDER] = f"{self._identity} {self._client.clock.wall():.0f}"
         state = await self._client.update(state)
@@ -142,6 +150,16 @@ class Notifier:
             self._other_sender = (state.metadata.resource_version, self._now())
         return self._now() - self._other_sender[1] < _TAKE_OVER_SECONDS
 
+    async def _older_runs(self) -> bool:
+        """Whether a server's notifier has older rules. It would resolve what only this one finds, and the
+        two would contradict each other for as long as both run."""
+        leases = await self._client.list(Lease, NAMESPACE, label_selector=f"{COMPONENT_LABEL}={NOTIFIER}")
+        return any(
+            each.metadata.labels.get("rules", "1") in map(str, range(RULES))
+            and self._client.clock.wall() < each.spec.renew_time.seconds + each.spec.lease_duration_seconds
+            for each in leases.items
+        )
+
     def _is_own(self, state: config_pb2.ConfigMap) -> bool:
         return state.data.get(_SENDER, "").startswith(self._identity)
 
@@ -176,6 +194,7 @@ def notifier_for(
         observe=Observer(client, namespace=namespace, warn=warn, on_server=on_server).observe,
         send=send,
         warn=warn,
+        on_server=on_server,
     )
 
 

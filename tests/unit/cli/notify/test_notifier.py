@@ -3,7 +3,7 @@
 import asyncio
 import random
 
-from h9s._pb import config_pb2, meta_pb2
+from h9s._pb import config_pb2, coordination_pb2, meta_pb2
 from h9s.clock import LoopClock
 from h9s.config import ClientConfig
 from h9s.diagnosis.verdict import Subject, Verdict
@@ -28,7 +28,7 @@ class World:
         self.webhook_fails = self.webhook_hangs = False
         self.after_delivery = lambda: None
 
-    def start(self, send=None):
+    def start(self, send=None, *, observe=None, on_server=False):
         config = ClientConfig(servers=self.cluster.servers, ca=b"", certificate=b"", key=b"")
         clock = LoopClock(asyncio.get_running_loop())
         notifier = Notifier(
@@ -36,7 +36,8 @@ class World:
             state=config_pb2.ConfigMap(metadata=meta_pb2.ObjectMeta(name="notify", namespace="default")),
             cluster="h9s",
             after=120,
-            observe=self.observe,
+            observe=observe or self.observe,
+            on_server=on_server,
             send=send or self.send,
             warn=self.warnings.append,
         )
@@ -172,3 +173,23 @@ async def test_many_problems_are_all_sent(world):
     world.problems = {Subject("Deployment", "shop", f"w{number}"): CRASHES for number in range(60)}
     sent = await world.sent_within(300)
     assert len(sent) == len(set(sent)) == 60
+
+
+@in_world
+async def test_a_server_leaves_the_messages_to_an_older_notifier_until_its_lease_ends(world):
+    async def by_older_rules():
+        lease = coordination_pb2.Lease()
+        lease.metadata.namespace, lease.metadata.name = "h9s-system", "old"
+        lease.metadata.labels["h9s.io/component"] = "notifier"
+        lease.spec.renew_time.seconds = int(clock.wall())
+        lease.spec.lease_duration_seconds = 40
+        world.cluster.put(lease)
+        return Observation({NODE: CRASHES}, world.existing, world.kinds)
+
+    clock = LoopClock(asyncio.get_running_loop())
+    world.problems = {WEB: CRASHES, NODE: CRASHES}
+    old = world.start(observe=by_older_rules)
+    world.start(on_server=True)
+    assert await world.sent_within(600) == ["Node n1 is lost: it crashes"]
+    old.cancel()
+    assert await world.sent_within(60) == [UNWELL]
