@@ -217,7 +217,11 @@ class NodeStatusManager:
                     error, ConflictError | NotFoundError | AdmissionError
                 ):
                     raise
-                logger.warning("node %s is not registered yet: %s", self._settings.node_name, error.message)
+                # The apiservers write to the Node too, above all just after a start.
+                level = logging.INFO if isinstance(error, ConflictError) else logging.WARNING
+                logger.log(
+                    level, "node %s is not registered yet: %s", self._settings.node_name, error.message
+                )
                 pause = _RETRY_SECONDS
             await is_set_within(self._must_register, pause)
 
