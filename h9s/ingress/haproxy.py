@@ -23,6 +23,7 @@ from h9s.errors import H9sError
 from h9s.ingress import metrics
 from h9s.ingress.config_folder import ConfigFolder
 from h9s.ingress.haproxy_config import IPV6_VARIABLE, MAIN
+from h9s.ingress.haproxy_log import pipe_to_log
 from h9s.ingress.ports import PortCheck
 from h9s.programs.runner import run_program, start_program
 
@@ -225,13 +226,15 @@ class Haproxy:
         previous = running_haproxies(self._data_dir)
         try:
             self._socket.unlink(missing_ok=True)
-            self._process = await start_program(
-                self._program,
-                *("-W", "-C", str(self._folder.current), "-f", MAIN),
-                *("-S", f"{self._socket},mode,600"),
-                env={**os.environ, **variables},
-                pass_fds=tuple(self._descriptors.values()),
-            )
+            with pipe_to_log() as log:
+                self._process = await start_program(
+                    self._program,
+                    *("-W", "-C", str(self._folder.current), "-f", MAIN),
+                    *("-S", f"{self._socket},mode,600"),
+                    env={**os.environ, **variables},
+                    pass_fds=tuple(self._descriptors.values()),
+                    stderr=log,
+                )
         except OSError as error:
             raise HaproxyError(f"HAProxy cannot be started: {error}") from error
         self._write_pids(*previous, self._process.pid)

@@ -4,20 +4,24 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
 import shutil
 import signal
+import socket
+from typing import TextIO
 
 import pytest
+import uvloop
 
 from h9s import pki
 from h9s.conventions.routing.rules import Rules, Target, match_of
 from h9s.ingress.backends import Address, Backend, ServerSlots, slot_commands
 from h9s.ingress.haproxy import Haproxy, HaproxyError, parse_workers, running_haproxies
-from h9s.ingress.haproxy_config import Contents, ListenOptions, backend_name, render
+from h9s.ingress.haproxy_config import MAIN, Contents, ListenOptions, backend_name, render
 from tests.integration.ingress.upstreams import Upstream, constant_load, get
 from tests.integration.ports import free_ports
-from tests.waiting import TIMEOUT_SECONDS
+from tests.waiting import TIMEOUT_SECONDS, until
 
 pytestmark = pytest.mark.haproxy
 
@@ -36,6 +40,9 @@ FALLBACK = certificate("fallback.example")
 def wanted(routes, backends):
     rules = Rules({match_of(*key): target for key, target in routes.items()}, (), (), ())
     return Contents(rules, {target: Backend(tuple(some)) for target, some in backends.items()}, {}, FALLBACK)
+
+
+ONE_ENDPOINT = wanted({("web", "/", "Prefix"): WEB}, {WEB: [Address("127.0.0.1", 1)]})
 
 
 def slots_of(of):
@@ -209,6 +216,61 @@ async def test_it_starts_with_the_last_configuration_and_is_restarted_after_a_cr
             await again.wait()
         assert await get(listening.http_port, "any") == (200, "web")
     await upstream.stop()
+
+
+async def remove_and_add_endpoint(haproxy, times=1):
+    slots = ServerSlots().with_addresses(ONE_ENDPOINT.backends[WEB].addresses)
+    empty, name = slots.with_addresses(()), backend_name(WEB)
+    await haproxy.send_commands(
+        times * [*slot_commands(name, slots, empty), *slot_commands(name, empty, slots)]
+    )
+
+
+async def test_its_warnings_and_alerts_are_logged_as_such_unless_they_are_routine(
+    tmp_path, listening, caplog
+):
+    def logged(level):
+        return "".join(text for *source, text in caplog.record_tuples if source == ["haproxy", level])
+
+    caplog.set_level(logging.INFO)
+    files = render(ONE_ENDPOINT, slots_of(ONE_ENDPOINT), listening)
+    async with running(tmp_path) as haproxy:
+        await haproxy.configure(files)
+        await remove_and_add_endpoint(haproxy)
+        await haproxy.configure(files)
+    await until(lambda: "All workers exited" in logged(logging.INFO))
+    for routine in ("maintenance", "stopped", "with code 0", "Exiting"):
+        assert routine in logged(logging.INFO)
+        assert routine not in logged(logging.WARNING)
+
+    files[MAIN] = files[MAIN].replace(b"timeout client 60s", b"")
+    with socket.create_server(("127.0.0.1", listening.http_port)), pytest.raises(HaproxyError):
+        await Haproxy(tmp_path, program=PROGRAM).configure(files)
+    await until(lambda: "cannot bind socket" in logged(logging.ERROR))
+    assert "missing timeouts" in logged(logging.WARNING)
+
+
+@pytest.mark.parametrize("reader", ["hangs", "is killed"])
+def test_it_keeps_serving_when_nobody_reads_its_messages(tmp_path, listening, monkeypatch, reader):
+    pipes: list[TextIO] = []
+    monkeypatch.setattr("h9s.ingress.haproxy_log._log_lines", lambda pipe: pipes.append(os.fdopen(pipe)))
+
+    async def main():
+        files = render(ONE_ENDPOINT, slots_of(ONE_ENDPOINT), listening)
+        async with running(tmp_path) as haproxy:
+            await haproxy.configure(files)
+            await until(lambda: pipes)
+            with pipes[0] as pipe:
+                if reader == "is killed":
+                    pipe.close()
+                # Its messages about this are more than a pipe holds.
+                await remove_and_add_endpoint(haproxy, times=400)
+                assert (await get(listening.http_port, "other"))[0] == 404
+                process = haproxy._process
+        assert process is not None
+        assert process.returncode != -signal.SIGPIPE
+
+    uvloop.run(main())
 
 
 def test_the_list_of_processes_is_parsed():
