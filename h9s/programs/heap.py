@@ -38,8 +38,8 @@ def prepare_for_forks() -> None:
 
 
 def trim_regularly(loop: asyncio.AbstractEventLoop) -> None:
-    """Return free pages to the system for as long as the process is small. Otherwise, it keeps all the
-    memory that it needed at its busiest."""
+    """Return free pages to the system until the process has grown large for the first time. Without this,
+    it keeps all the memory that it needed at its busiest."""
     if _IS_GNU and resource.getrusage(resource.RUSAGE_SELF).ru_maxrss < _LARGEST_TRIMMED_KIB:
         _LIBC.malloc_trim(0)
         loop.call_later(_TRIM_SECONDS, trim_regularly, loop)

@@ -17,6 +17,7 @@ from h9s.kubelet.containers.container_config import container_config, sandbox_co
 from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.pods import container_roles
 from h9s.kubelet.pods.actions import (
+    SANDBOX_DIED,
     Action,
     CreateSandbox,
     KillContainer,
@@ -157,9 +158,12 @@ class ActionExecutor:
         if pod is not None and container.id not in sync_state.stops:
             name, spec = container.name, container_roles.find(pod, container.name)
             check = readiness.failed_check(pod, spec, container, sync_state) if spec else None
-            details = (
-                Details(container=name, check=check) if check else Details(Fault.INTERRUPTED, container=name)
-            )
+            if check:
+                details = Details(container=name, check=check)
+            elif why == SANDBOX_DIED:
+                details = Details(container=name)
+            else:
+                details = Details(Fault.INTERRUPTED, container=name)
             self._recorder.record(pod, "Normal", "Killing", f"Stopping container {name}: {why}", details)
 
     def _run_pre_stop(

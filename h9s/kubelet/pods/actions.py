@@ -8,6 +8,9 @@ from typing import TypeAlias
 
 from h9s.kubelet.pods.observed import ObservedContainer, ObservedSandbox
 
+#: Beside a failed check, this is the only reason to stop a container that is a fault.
+SANDBOX_DIED = "its sandbox died, and its network with it"
+
 
 @dataclass(frozen=True)
 class CreateSandbox:

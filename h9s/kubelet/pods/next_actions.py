@@ -16,6 +16,7 @@ from h9s.api.objects import controller_of
 from h9s.kubelet.containers.container_config import grace_seconds, spec_hash
 from h9s.kubelet.pods import container_roles, node_shutdown
 from h9s.kubelet.pods.actions import (
+    SANDBOX_DIED,
     Action,
     CreateSandbox,
     PodActions,
@@ -306,7 +307,7 @@ class _ActionComputer:
         grace: float = grace_seconds(self.pod)
         is_crash = False
         if sandbox is None or running.sandbox_id != sandbox.id:
-            why, grace = "its sandbox died, and its network with it", min(grace, _ORPHANED_GRACE_SECONDS)
+            why, grace = SANDBOX_DIED, min(grace, _ORPHANED_GRACE_SECONDS)
         elif newest is not None and running.attempt != newest.attempt:
             why = "a newer one took its place"
         elif is_outdated(container, running) and restart_policy(self.pod, container) != "Never":

@@ -74,3 +74,19 @@ def test_a_stop_for_a_restore_is_no_crash_and_excuses_no_later_one(age, is_unwel
     stop = event("a", "no", "Killing", "Normal", **details._asdict())
     stop.last_timestamp.seconds = status.last_state.terminated.finished_at.seconds - age
     assert diagnose(pod, snapshot_of([pod, stop], now=world.clock.now)).is_unwell == is_unwell
+
+
+def test_a_pod_whose_sandbox_keeps_dying_is_unwell():
+    pod = made(Pod, "a", spec={"nodeName": "n1", "containers": [{"name": "app", "image": "shop:2"}]})
+    with closing(World(pod)) as world:
+        world.settle()
+        for _ in range(2):
+            world.runtime.lose_sandbox(world.runtime.running()[0].sandbox_id)
+            world.settle_for(15)
+        pod.status.CopyFrom(world.status)
+    (status,) = pod.status.container_statuses
+    assert (status.restart_count, status.ready) == (2, True)
+    details = next(each for each in world.recorder.details if each.container)
+    stop = event("a", "no", "Killing", "Normal", **details._asdict())
+    stop.last_timestamp.CopyFrom(status.last_state.terminated.finished_at)
+    assert diagnose(pod, snapshot_of([pod, stop], now=world.clock.now)).is_unwell
