@@ -157,7 +157,9 @@ class Reconfiguration:
         if self._checks % _CHECKS_PER_WARNING == 0:
             self._notify_removed()
         if self._membership.self_member is None and self._checks % _CHECKS_PER_REMINDER == 1:
-            log.warning(
+            # Every replica that joins waits for a moment, so only the reminders are warnings.
+            log.log(
+                logging.INFO if self._checks == 1 else logging.WARNING,
                 "this replica is no member yet: it waits for `howbectl cluster add %s`, or for the leader "
                 "to notice that it has lost its data",
                 self._membership.replica_id,

@@ -73,6 +73,18 @@ async def test_a_replica_can_be_added_before_it_is_started():
 
 
 @virtual
+async def test_only_a_long_wait_to_be_added_is_a_warning(caplog):
+    caplog.set_level("WARNING")
+    cluster = await Cluster().start_all()
+    cluster.add_replica("r4")
+    await cluster.start("r4")
+    await asyncio.sleep(5)
+    assert "no member yet" not in caplog.text
+    await asyncio.sleep(30)
+    assert "no member yet" in caplog.text
+
+
+@virtual
 async def test_a_replica_that_was_not_added_waits():
     cluster = await Cluster().start_all()
     await cluster.leader.propose(put("a"), timeout=1)
