@@ -6,6 +6,7 @@ from functools import partial
 
 import click
 
+from h9s._pb.core_pb2 import Node
 from h9s.api.manifests import yaml_text
 from h9s.api.objects import from_any
 from h9s.cli.errors import print_warning
@@ -17,7 +18,7 @@ from h9s.client.updates import read_merge_write
 from h9s.errors import FieldError, InvalidError, RefusedError
 from h9s.settings.changes import Changes, path_in_document, refusal
 from h9s.settings.document import InForce
-from h9s.settings.table import Oidc
+from h9s.settings.table import MachineDefaults, Oidc
 
 #: In characters. It leaves room for a CA certificate on each of some hundred machines.
 _MAX_LENGTH = 2 << 20
@@ -37,6 +38,8 @@ async def apply_settings(client: Client, text: str, *, source: str = "", dry_run
         for values in changes.groups:
             if isinstance(values, Oidc):
                 changes.warnings += await _try_provider(client, values)
+            elif isinstance(values, MachineDefaults) and values.vip:
+                await _require_free(client, values)
         writes = list(writes_between(found.objects, changes.objects))
         try:
             if writes:
@@ -64,3 +67,15 @@ async def _try_provider(client: Client, values: Oidc) -> list[str]:
         return list((await client.sessions.try_provider(values.data())).warnings)
     except (InvalidError, RefusedError) as error:
         raise refusal([FieldError(values.section, error.message)]) from error
+
+
+async def _require_free(client: Client, values: MachineDefaults) -> None:
+    """Refuse a virtual address that is a machine's own. A server that runs no pods has no Node."""
+    owners = {
+        each.api_address.rpartition(":")[0]: each.id for each in (await client.cluster_status()).replicas
+    }
+    for node in (await client.list(Node)).items:
+        owners |= {each.address: node.metadata.name for each in node.status.addresses}
+    if owner := owners.get(values.vip):
+        problem = f"{values.vip} is the address of {owner}: choose one that no machine has"
+        raise refusal([FieldError(f"{values.section}.vip", problem)])
