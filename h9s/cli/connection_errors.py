@@ -22,7 +22,7 @@ def explain(error: H9sError, servers: tuple[str, ...], certificate: bytes, *, no
             " certificate is from another CA. If the cluster was created again, use its new howbectl.yaml"
         )
     if all(server in error.message for server in servers):
-        return f"{error.message}; `howbectl cluster status` shows the state of the replicas"
+        return f"{error.message}; `howbectl why servers` says which servers fail, and what to do"
     return f"no answer from the cluster (tried {', '.join(servers)}): {error.message}"
 
 

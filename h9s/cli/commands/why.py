@@ -18,7 +18,7 @@ from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.session import Session
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.verdict import Subject, Verdict, diagnosis_document, subject_of
-from h9s.errors import ForbiddenError, NotFoundError, UnavailableError, UsageError
+from h9s.errors import ForbiddenError, NotFoundError, TimeoutExpiredError, UnavailableError, UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -97,6 +97,13 @@ async def _everything(client: Client, session: Session, all_namespaces: bool) ->
             print_warning(f"{subject}: {verdict}")
     try:
         found = await reader.unwell(namespace, or_starting=True)
+    except (UnavailableError, TimeoutExpiredError):
+        # The servers take a few seconds to notice a loss, so they may know more by now.
+        servers = await reader.unwell_servers()
+        if all(verdict.level != "error" for _, verdict in servers):
+            raise
+        print_warning("only the servers were checked: objects cannot be read without a majority")
+        return servers
     except ForbiddenError:
         if namespace or all_namespaces:
             raise

@@ -40,7 +40,8 @@ async def object_checks(client: Client, nodes: Sequence[Node], *, is_server: boo
         checks.append(await reader.ask(_backups, found["backups"]))
         if left_out := reader.left_out(""):
             found["cluster"].append(warning(left_out, "run `howbectl why` as an administrator"))
-        checks.append(Check("cluster", "no object is unwell", tuple(found["cluster"])))
+        summary = "no other object is unwell" if any(found.values()) else "no object is unwell"
+        checks.append(Check("cluster", summary, tuple(found["cluster"])))
     return checks
 
 

@@ -28,13 +28,18 @@ def connection_finding(error: str, *, port: str, tls: str) -> Verdict:
     return warning(f"connections are taken, but calls fail: {error}", "read `journalctl -u h9s` there")
 
 
-def server_findings(view: ClusterView, connections: Mapping[str, Verdict]) -> Iterator[Verdict]:
+def server_findings(
+    view: ClusterView, connections: Mapping[str, Verdict], *, failed_here: str = ""
+) -> Iterator[Verdict]:
     """What `howbectl why servers` says, followed by what only this machine can tell. `connections`: by
-    address, why a server has not answered it."""
+    address, why a server has not answered it. `failed_here`: this machine's replica, if it is down."""
     verdicts = of_servers([*filter(None, view.answers.values())])
     for subject, verdict in verdicts.items():
         if verdict.is_unwell:
-            yield elsewhere(subject, verdict)._replace(level=verdict.level)
+            found = elsewhere(subject, verdict)._replace(level=verdict.level)
+            if subject.name == failed_here:
+                found = found._replace(next_step="that is this machine: see the check `processes` above")
+            yield found
     if view.leader is None and all(each.level != "error" for each in verdicts.values()):
         yield fault(
             "this machine reaches no leader", f"start the servers that do not answer; {LOST_FOR_GOOD}"

@@ -1,4 +1,4 @@
-"""All checks of `h9s doctor`, at the same time. Connects only to machines that this one's own files name."""
+"""All checks of `h9s doctor`. Connects only to machines that this one's own files name."""
 
 from __future__ import annotations
 
@@ -64,24 +64,27 @@ _OVERLAY_PREFIX = "h9v-"
 @dataclass(frozen=True)
 class Reached:
     """What the servers answer. `silent`: by address, why a server does not answer.
-    `ports`: other ports of the other machines whose API answers."""
+    `ports`: other ports of the other machines whose API answers.
+    `hangs_here`: this machine's apiserver accepts connections, but does not answer."""
 
     answers: Sequence[ServerAnswer]
     silent: Mapping[str, Verdict]
     ports: Sequence[PortAnswer]
+    hangs_here: bool = False
 
 
 async def examine(files: MachineFiles, *, clock: Clock) -> list[Check]:
     """Run all checks that make sense on this machine. Reading its keys needs root."""
     timeout = ANSWER_SECONDS * slowness()
+    reached = await _reach(files, files.client, clock, timeout) if files.client else Reached([], {}, [])
     checks = await asyncio.gather(
-        _processes(files, clock),
+        _processes(files, reached, clock),
         _disk(files, clock),
         asyncio.to_thread(_certificates, files, clock.wall()),
         _kernel(files),
         _docker(files, clock),
-        _cluster(files, clock, timeout),
-        _gateways(files, timeout),
+        _cluster(files, reached, clock, timeout),
+        _gateways(files, reached, timeout),
         asyncio.to_thread(_ingress, files),
         _firewalls(files),
     )
@@ -89,14 +92,18 @@ async def examine(files: MachineFiles, *, clock: Clock) -> list[Check]:
     return [Check("files", "all can be read", errors), *(check for found in checks for check in found)]
 
 
-async def _processes(files: MachineFiles, clock: Clock) -> list[Check]:
+async def _processes(files: MachineFiles, reached: Reached, clock: Clock) -> list[Check]:
     if files.identity is None:
         return [Check("processes", "this machine is neither a server nor a worker yet")]
     state, now = files.supervisor, clock.wall()
     names = restarting(state, now=now) if state is not None else []
     logged = last_lines(await asyncio.to_thread(read_log), names) if names else {}
     running = ", ".join(one.name for one in state.components) if state is not None else ""
-    found = [Check("processes", running, tuple(supervised_findings(state, now=now, logged=logged)))]
+    findings = list(supervised_findings(state, now=now, logged=logged))
+    if reached.hangs_here:
+        cause = "this machine's apiserver hangs: it accepts connections, but does not answer"
+        findings.append(fault(cause, "run `systemctl restart h9s`; pods keep running"))
+    found = [Check("processes", running, tuple(findings))]
     settings = files.apiserver
     if settings is not None and not files.runs_apiserver:
         data = await asyncio.to_thread(read_replica_data, settings)
@@ -167,12 +174,11 @@ def _ingress(files: MachineFiles) -> list[Check]:
     return [Check("ingress", "no other program has ports 80 and 443", tuple(ingress_findings(files.layout)))]
 
 
-async def _cluster(files: MachineFiles, clock: Clock, timeout: float) -> list[Check]:
+async def _cluster(files: MachineFiles, reached: Reached, clock: Clock, timeout: float) -> list[Check]:
     if files.client is None:
         return [
             Check("clock", "", tuple(control_plane.all_clock_findings([], is_synchronized=is_synchronized())))
         ]
-    reached = await _reach(files, files.client, clock, timeout)
     answers, view = reached.answers, cluster_view(reached.answers)
     others = [answer.clock_ahead for answer in answers if answer.clock_ahead is not None]
     difference = (
@@ -195,8 +201,10 @@ async def _cluster(files: MachineFiles, clock: Clock, timeout: float) -> list[Ch
         findings = tuple(finding for port in reached.ports for finding in port_findings(port))
         found.append(Check("ports", f"those of {hosts} can be reached", findings))
     if files.apiserver is not None and view.leader is not None:
-        replication = control_plane.replication_findings(view, files.apiserver.replica_id)
-        found.append(Check("replication", "this server has what the leader has", tuple(replication)))
+        replication = tuple(control_plane.replication_findings(view, files.apiserver.replica_id))
+        # A replica that is down lags for that reason alone, but it may be down because it was removed.
+        if not _is_down_here(files, reached) or not all(each.is_warning for each in replication):
+            found.append(Check("replication", "this server has what the leader has", replication))
     if all(each.is_warning for each in servers):
         found += await _node_and_network(files, files.client, clock, timeout)
     return found
@@ -248,16 +256,21 @@ async def _node_and_network(
     return found
 
 
-async def _gateways(files: MachineFiles, timeout: float) -> list[Check]:
+async def _gateways(files: MachineFiles, reached: Reached, timeout: float) -> list[Check]:
     if files.client is None or files.supervisor is None:
         return []
     ports = files.settings.ports
     wanted = {MACHINE_CONTROLLER: (LOCAL_API_HOST, ports.local_api)}
     if files.apiserver is not None:
         wanted[GATEWAY] = (_host(files.apiserver.api_address), ports.gateway)
+    # Without a leader no gateway is ready, which is not its own fault.
+    path = "/readyz" if all(each.is_warning for each in _server_findings(files, reached)) else "/livez"
     # On this machine, a program that is absent refuses at once.
     missing = await asyncio.gather(
-        *(missing_gateway(*address, files.client.ca, timeout=4 * timeout) for address in wanted.values())
+        *(
+            missing_gateway(*address, files.client.ca, path=path, timeout=4 * timeout)
+            for address in wanted.values()
+        )
     )
     findings = tuple(
         fault(f"kubectl needs {what}", f"see what the {component} logs: `journalctl --unit h9s`")
@@ -267,14 +280,19 @@ async def _gateways(files: MachineFiles, timeout: float) -> list[Check]:
     return [Check("gateways", f"kubectl reaches them at {ports.local_api_address}", findings)]
 
 
+def _is_down_here(files: MachineFiles, reached: Reached) -> bool:
+    return reached.hangs_here or not files.runs_apiserver
+
+
 def _server_findings(files: MachineFiles, reached: Reached) -> Iterator[Verdict]:
     if reason := replacement(reached.answers):
         yield fault(reason, "see `Backups` in docs/operating.md")
         return
-    # That this machine's own apiserver does not run is another check's finding.
-    stopped = files.apiserver.api_address if files.apiserver is not None and not files.runs_apiserver else ""
+    # That this machine's own apiserver is down is another check's finding.
+    own = files.apiserver
+    stopped, name = (own.api_address, own.replica_id) if own and _is_down_here(files, reached) else ("", "")
     silent = {address: why for address, why in reached.silent.items() if address != stopped}
-    yield from control_plane.server_findings(cluster_view(reached.answers), silent)
+    yield from control_plane.server_findings(cluster_view(reached.answers), silent, failed_here=name)
 
 
 async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock, timeout: float) -> Reached:
@@ -297,7 +315,11 @@ async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock, timeou
         if answer.status is None
     }
     live = {_host(answer.address) for answer in answers if answer.status is not None}
-    return Reached(answers, silent, [port for port in ports if port.host in live])
+    hangs_here = any(
+        answer.address == own and answer.has_timed_out and api.result == OPEN
+        for answer, api in zip(answers, apis, strict=True)
+    )
+    return Reached(answers, silent, [port for port in ports if port.host in live], hangs_here)
 
 
 async def _tls_error(api: PortAnswer, config: ClientConfig, timeout: float) -> str:

@@ -50,6 +50,7 @@ class ServerAnswer:
     status: cluster_pb2.ClusterStatusResponse | None = None
     error: str = ""
     clock_ahead: float | None = None
+    has_timed_out: bool = False
 
 
 def client_configs(layout: Layout) -> list[Path]:
@@ -117,7 +118,7 @@ async def _ask(client: Client, server: str, timeout: float) -> ServerAnswer:
     try:
         status = await _status(client, server, timeout)
     except H9sError as error:
-        return ServerAnswer(server, error=error.message)
+        return ServerAnswer(server, error=error.message, has_timed_out=isinstance(error, TimeoutExpiredError))
     told = status.wall_time_ms / 1000
     # Older versions do not tell their time.
     ahead = least_ahead(told, before=before, after=client.clock.wall()) if told else None

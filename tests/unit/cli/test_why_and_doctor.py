@@ -8,9 +8,10 @@ from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s._pb.cluster_pb2 import ClusterStatusRequest, ClusterStatusResponse, Replica
 from h9s._pb.core_pb2 import Node
 from h9s.cli.cluster_status import ClusterView
+from h9s.client.client import Client
 from h9s.diagnosis import rules
 from h9s.diagnosis.servers import of_servers
-from h9s.errors import ForbiddenError
+from h9s.errors import ForbiddenError, UnavailableError
 from h9s.gateway.own_api.raft_state import RaftState
 from h9s.machine.checks.cluster_objects import object_checks
 from h9s.machine.checks.control_plane import server_findings
@@ -98,6 +99,19 @@ def test_a_user_who_may_not_see_the_servers_is_told_so(cluster, howbectl):
     assert warnings == ["servers are left out: no"]
 
 
+@pytest.mark.parametrize("lost", [NAMES[1:], NAMES[2:]])
+def test_why_names_a_majority_that_is_lost_while_it_asks(cluster, howbectl, monkeypatch, lost):
+    async def fail(*_, **__):
+        cluster.statuses = dict.fromkeys(cluster.servers, answer("m1", behind=lost))
+        raise UnavailableError(f"no answer to List from {', '.join(cluster.servers)}")
+
+    cluster.statuses = dict.fromkeys(cluster.servers, answer("m1"))
+    monkeypatch.setattr(Client, "list", fail)
+    said = howbectl("why")
+    assert (said.exit_code, said.stdout.count("No majority")) == ((0, 2) if len(lost) == 2 else (1, 0))
+    assert "`howbectl why servers`" in howbectl("get pods").stderr
+
+
 def test_doctor_warns_of_two_servers():
     answers = {name: answer(name) for name in NAMES[:2]}
     for each in answers.values():
@@ -114,6 +128,7 @@ def test_doctor_looks_at_backups(cluster, howbectl):
     assert doctor(cluster)["backups"] == "away: last complete never, last proven never"
     cluster.put(named(BackupTarget, "away", status={"phase": "Ready", "complete_due_time": {"seconds": 1}}))
     assert doctor(cluster)["backups"] == ["BackupTarget away: a complete backup is overdue: there is none"]
+    assert doctor(cluster)["cluster"] == "no other object is unwell"
     assert "A complete backup is overdue: there is none." in howbectl("why").stdout
 
 

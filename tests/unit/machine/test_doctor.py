@@ -3,6 +3,7 @@
 import socket
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -11,7 +12,7 @@ from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.diagnosis.verdict import fault, warning
 from h9s.host.layout import Layout
-from h9s.machine.checks import control_plane
+from h9s.machine.checks import control_plane, examination
 from h9s.machine.checks.certificates import HeldCertificate, authority_findings, certificate_findings
 from h9s.machine.checks.connections import (
     OPEN,
@@ -299,3 +300,51 @@ async def test_a_damaged_file_is_a_finding_and_the_other_checks_go_on(tmp_path, 
     assert "there is no 'podman'" in finding.cause
     assert "neither a server nor a worker" in checks["processes"].summary
     assert "no Docker Engine answers" in checks["docker"].findings[0].cause
+
+
+@pytest.fixture
+async def examine_hanging(tmp_path, monkeypatch):
+    """Examines m1, whose port accepts connections and stays silent, given the other servers' answers."""
+
+    async def run(*others):
+        async def reach(*arguments):
+            reached = await reach_own(*arguments)
+            return replace(reached, answers=[*reached.answers, *others])
+
+        monkeypatch.setattr(examination, "_reach", reach)
+        return {check.name: check for check in await examine(files, clock=SystemClock())}
+
+    async def unready_gateway(*_, path="/readyz", **__):
+        return "a gateway (500)" if path == "/readyz" else ""
+
+    reach_own, ca = examination._reach, create_ca("h9s")
+    credential = issue(ca, common_name="m1", organization=ROLE_NODE)
+    for name in ("_disk", "_kernel", "_docker", "_firewalls", "_node_and_network"):
+        monkeypatch.setattr(examination, name, AsyncMock(return_value=[]))
+    monkeypatch.setattr(examination, "_certificates", Mock(return_value=[]))
+    monkeypatch.setattr(examination, "missing_gateway", unready_gateway)
+    monkeypatch.setattr(examination, "slowness", lambda: 0.05)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        address = f"127.0.0.1:{listener.getsockname()[1]}"
+        files = replace(
+            read_machine_files(Layout(etc=tmp_path, state=tmp_path, run=tmp_path)),
+            identity=Mock(role="server"),
+            supervisor=SupervisorState("0.2.0", 1, 900.0, (component("apiserver"),)),
+            apiserver=Mock(api_address=address, replica_id="m1"),
+            client=ClientConfig((address,), ca.certificate, credential.certificate, credential.key),
+        )
+        yield run
+
+
+async def test_a_hanging_apiserver_is_a_fault_of_its_own_machine(examine_hanging):
+    checks = await examine_hanging(answer("m2", role="leader", caught_up=False), answer("m3"))
+    assert has_failed([checks["processes"]])
+    assert "systemctl restart h9s" in checks["processes"].findings[0].next_step
+    assert ["this machine" in each.next_step for each in checks["servers"].findings] == [True]
+    assert "replication" not in checks
+
+
+@pytest.mark.parametrize("others", [(), (answer("m2", role="leader"), answer("m3"))])
+async def test_gateways_need_to_be_ready_only_with_a_majority(examine_hanging, others):
+    checks = await examine_hanging(*others)
+    assert has_failed([checks["gateways"]]) == bool(others)
