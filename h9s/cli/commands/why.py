@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, TypeAlias
 import click
 
 from h9s._pb.core_pb2 import Namespace
-from h9s.cli.errors import print_warning
+from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.options import all_namespaces_option, command, output_option, pass_session, targets_argument
 from h9s.cli.printers.objects import print_document
 from h9s.cli.printers.verdicts import verdict_text
@@ -97,13 +97,13 @@ async def _everything(client: Client, session: Session, all_namespaces: bool) ->
             print_warning(f"{subject}: {verdict}")
     try:
         found = await reader.unwell(namespace, or_starting=True)
-    except (UnavailableError, TimeoutExpiredError):
+    except (UnavailableError, TimeoutExpiredError) as error:
         # The servers take a few seconds to notice a loss, so they may know more by now.
-        servers = await reader.unwell_servers()
-        if all(verdict.level != "error" for _, verdict in servers):
+        lost = [each for each in await reader.unwell_servers() if each[1].level == "error"]
+        if not lost:
             raise
-        print_warning("only the servers were checked: objects cannot be read without a majority")
-        return servers
+        causes = "".join(f"\n{subject}: {verdict}" for subject, verdict in lost)
+        raise CommandError(f"objects cannot be read without a majority of the servers{causes}") from error
     except ForbiddenError:
         if namespace or all_namespaces:
             raise

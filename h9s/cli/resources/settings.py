@@ -75,7 +75,9 @@ async def _require_free(client: Client, values: MachineDefaults) -> None:
         each.api_address.rpartition(":")[0]: each.id for each in (await client.cluster_status()).replicas
     }
     for node in (await client.list(Node)).items:
-        owners |= {each.address: node.metadata.name for each in node.status.addresses}
+        # The external address of a server is the virtual one.
+        own = (each.address for each in node.status.addresses if each.type == "InternalIP")
+        owners |= dict.fromkeys(own, node.metadata.name)
     if owner := owners.get(values.vip):
         problem = f"{values.vip} is the address of {owner}: choose one that no machine has"
         raise refusal([FieldError(f"{values.section}.vip", problem)])

@@ -13,7 +13,11 @@ def test_the_virtual_address_is_no_machines_own(cluster, howbectl, vip, owner):
     status = ClusterStatusResponse(replicas=[Replica(id="m1", api_address="192.0.2.1:7400")])
     cluster.statuses = dict.fromkeys(cluster.servers, status)
     cluster.put(named(ClusterSettings, "cluster"))
-    cluster.put(named(Node, "n1", status={"addresses": [{"type": "InternalIP", "address": "192.0.2.2"}]}))
+    addresses = [
+        {"type": "InternalIP", "address": "192.0.2.2"},
+        {"type": "ExternalIP", "address": "192.0.2.3"},
+    ]
+    cluster.put(named(Node, "n1", status={"addresses": addresses}))
     said = howbectl("cluster settings apply -f - --dry-run", stdin=f"machineDefaults: {{vip: {vip}}}")
     assert said.exit_code == bool(owner), said.stderr
     assert (f"machineDefaults.vip: {vip} is the address of {owner}" in said.stderr) == bool(owner)

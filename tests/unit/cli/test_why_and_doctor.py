@@ -108,7 +108,7 @@ def test_why_names_a_majority_that_is_lost_while_it_asks(cluster, howbectl, monk
     cluster.statuses = dict.fromkeys(cluster.servers, answer("m1"))
     monkeypatch.setattr(Client, "list", fail)
     said = howbectl("why")
-    assert (said.exit_code, said.stdout.count("No majority")) == ((0, 2) if len(lost) == 2 else (1, 0))
+    assert (said.exit_code, said.stderr.count("With 1 of 3 servers")) == (1, 2 if len(lost) == 2 else 0)
     assert "`howbectl why servers`" in howbectl("get pods").stderr
 
 
