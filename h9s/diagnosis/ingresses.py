@@ -7,6 +7,7 @@ from functools import partial
 from ipaddress import IPv4Network, collapse_addresses
 from typing import TYPE_CHECKING
 
+from h9s._pb.cluster_settings_pb2 import ClusterSettings, MachineReport
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Namespace, Node
 from h9s._pb.network_pb2 import ClusterNetwork
@@ -37,7 +38,7 @@ def ingress_problem(ingress: Ingress, snapshot: Snapshot) -> Verdict | None:
         for error in ingress_classes.why_unserved(ingress, classes, ingress_classes.announced_classes(nodes)):
             step = f"change {error.path}: {command('edit', ingress)}"
             return Verdict("error", "Not served", error.message, step)
-        if not ingress_classes.is_ours(ingress, classes, nodes):
+        if not (is_ours := ingress_classes.is_ours(ingress, classes, nodes)):
             return None
         found = [*_without_controller(ingress, snapshot), *_closed(ingress, snapshot)]
     else:
@@ -46,7 +47,28 @@ def ingress_problem(ingress: Ingress, snapshot: Snapshot) -> Verdict | None:
         if not ingress.status.load_balancer.ingress:
             cause = "it has no address, and you may not see whether a controller serves it"
             found.append(Verdict("idle", State.UNKNOWN, cause))
+    addresses = [each.ip for each in ingress.status.load_balancer.ingress if each.ip]
+    if is_ours and addresses and snapshot.may_read(Query(ClusterSettings)):
+        servers = [each for stored in snapshot.find(ClusterSettings) for each in stored.status.servers]
+        found += filter(None, (of_virtual_address(each, servers) for each in addresses))
     return worst(found) if found else None
+
+
+def of_virtual_address(address: str, servers: Iterable[MachineReport]) -> Verdict | None:
+    """Return a warning if a server without the Ingress can hold this address of an Ingress. It depends only
+    on the servers' settings, so restarts and moves of the address do not change it."""
+    idle = [it for it in servers if it.shared.vip == address and not (it.worker and it.shared.ingress)]
+    if not idle:
+        return None
+    names = ", ".join(each.name for each in idle)
+    options = "--ingress" if all(each.worker for each in idle) else "--worker --ingress"
+    return Verdict(
+        "warning",
+        "Partly served",
+        f"Ingresses do not answer at {address} while a server without the Ingress holds it: {names}",
+        f"run `h9s server --install {options}` there, and then `systemctl restart h9s`;"
+        " or remove `vip` from /etc/h9s/config.yaml there",
+    )
 
 
 def lacks_controller(

@@ -8,6 +8,7 @@ from itertools import starmap
 from typing import Any
 
 from h9s._pb import cluster_pb2, core_pb2, images_pb2, networking_pb2, services_pb2, snapshots_pb2
+from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.plans_pb2 import PlanFinding
 from h9s.api import cluster_network, conditions, host_folders, loaded_images, pods, snapshots, storage
 from h9s.api.components import INGRESS_CONTROLLER_READY, SERVICE_PROXY_READY
@@ -19,6 +20,7 @@ from h9s.conventions.last_copies import ready_names
 from h9s.conventions.untied_paths import has_one_pod
 from h9s.conventions.virtual_ips import EXCLUDED_LABEL
 from h9s.diagnosis.copies import ONLY_COPY, Copies
+from h9s.diagnosis.ingresses import of_virtual_address
 from h9s.diagnosis.verdict import Verdict
 from h9s.planning.findings import finding
 
@@ -26,13 +28,17 @@ from h9s.planning.findings import finding
 class Machines:
     """The nodes and servers of a cluster that has lost none of them yet."""
 
-    def __init__(self, cluster: Cluster, replicas: Sequence[cluster_pb2.Replica]) -> None:
+    def __init__(
+        self, cluster: Cluster, replicas: Sequence[cluster_pb2.Replica], settings: Iterable[ClusterSettings]
+    ) -> None:
         self._cluster = cluster
         self._nodes = {node.metadata.name: node for node in cluster.nodes.items()}
         self._ready = ready_names(self._nodes.values())
         #: The machine of each server with a vote, and whether that server works.
         self.voters = [(self._machine_of(each), each.connected) for each in replicas if each.voter]
         self.names = sorted({*self._nodes, *map(self._machine_of, replicas)})
+        members = {each.id for each in replicas}
+        self._servers = [each for it in settings for each in it.status.servers if each.name in members]
         self._copies = Copies(
             cluster.nodes.items(),
             cluster.volumes.items(),
@@ -143,6 +149,8 @@ class Machines:
         )
         loses_ingress = _serve(INGRESS_CONTROLLER_READY, gone) and not _serve(INGRESS_CONTROLLER_READY, left)
         ingresses: list[Any] = cluster.cache.of(networking_pb2.Ingress).items()
+        moving = {each.shared.vip for each in self._servers if each.name in lost}
+        successors = [each for each in self._servers if each.name not in lost]
         for obj in (*cluster.services.items(), *ingresses):
             own = {each.ip for each in obj.status.load_balancer.ingress if each.ip}
             advice = "Give the servers a virtual address with `h9s server --vip`, and use that."
@@ -159,6 +167,10 @@ class Machines:
                 yield finding(
                     obj, Verdict("error", "AddressLost", f"answers only at {', '.join(sorted(own))}", advice)
                 )
+            elif isinstance(obj, networking_pb2.Ingress):
+                for risk in filter(None, (of_virtual_address(it, successors) for it in sorted(own & moving))):
+                    cause = f"may stop answering, since {risk.cause}"
+                    yield finding(obj, Verdict("error", "AddressLost", cause, risk.next_step))
             used |= own & missing
         if used:
             shared = sorted(_addresses_of(gone, "ExternalIP") - missing)

@@ -7,6 +7,7 @@ from contextlib import ExitStack
 from typing import Any
 
 from h9s._pb import admission_policies_pb2, api_pb2, batch_pb2, cluster_pb2, config_pb2, webhooks_pb2
+from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.plans_pb2 import PlanFinding, PlanOutcome, PlanRequest, PlanResponse
 from h9s.api import pods
@@ -51,7 +52,7 @@ class Planner:
         if request.operations:
             response.change.CopyFrom(self._change(request.operations))
         if request.any_node or request.without_nodes:
-            machines = Machines(self._copy.cluster, self._replicas)
+            machines = Machines(self._copy.cluster, self._replicas, self._copy.read(ClusterSettings))
             for name in set(request.without_nodes).difference(machines.names):
                 raise NotFoundError(f'no node or server is named "{name}"{suggestion(name, machines.names)}')
             cases = [[name] for name in machines.names[share]] if request.any_node else []

@@ -121,16 +121,20 @@ _NOTIFICATIONS = """\
 | a message comes when | after |
 |---|---|
 | a workload lacks ready pods, crashes, or is stuck in a rollout | 2 minutes |
-| a DaemonSet matches no node; an Ingress is not served, or refuses all requests | 2 minutes |
+| a DaemonSet matches no node; an Ingress is not or only partly served, or refuses all requests | 2 minutes |
 | a server keeps stalling, does not answer, or has a nearly full disk | 2 minutes |
 | a replicated volume has one current copy, or another problem | 2 minutes |
 | a Job has failed; a complete or a proven backup is overdue | at once |
 | a backup, a trial restore or a target has a problem | 2 minutes |
-| a node is not ready, is under pressure or has a failing component; the cluster does not answer | 30 s |
+| a node is not ready or is under pressure; the cluster does not answer | 30 s |
+| Docker does not answer on a node, or its howbe-proxy or howbe-ingress reports a failure | 30 s |
 | a certificate of the cluster has 30 days left; one of a TLS Secret 14 days, or a fifth of a short life | \
 at once |
 | replicated volumes wait for a lost node; the message names `volume promote --lost-node` | 10 minutes |
 | one of these is well again | 30 s |
+
+No message comes when a server's scheduler, controller manager or gateway keeps restarting, and `howbectl why`
+does not show it. Run `h9s doctor` on that server to see the restarts.
 
 The message is JSON: `text` for the chat, `cluster`, and `alerts` with `status`, `kind`, `namespace`, `name`
 and `cause`. Where `howbectl why` has them, an alert also has `nextStep` and `evidence`.

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 from h9s._pb.cluster_settings_pb2 import MachineDefaults, MachineReport
+from h9s.diagnosis.ingresses import of_virtual_address
 from h9s.diagnosis.verdict import Verdict, warning
 from h9s.ingress.acme.settings import LETS_ENCRYPT
 
@@ -58,14 +59,9 @@ def _address_findings(address: str, servers: Sequence[MachineReport]) -> Iterato
             f"only {holders[0].name} can hold the virtual address {address}, so it is lost with that server",
             f"give it to {_names(others)} too: {_CHANGE.format(f'--vip {address}')}",
         )
-    serving, idle = [it for it in holders if _serves(it)], [it for it in holders if not _serves(it)]
-    if serving and idle:
-        options = "--ingress" if all(each.worker for each in idle) else "--worker --ingress"
-        yield warning(
-            f"Ingresses do not answer at {address} while a server without the Ingress holds it:"
-            f" {_names(idle)}",
-            f"{_CHANGE.format(options)}; or remove `vip` from {_CONFIG} there",
-        )
+    serving = [each for each in holders if _serves(each)]
+    if serving and (verdict := of_virtual_address(address, holders)):
+        yield verdict
     differs = partial(_differs, machines=serving, harm=f"Ingresses behave differently when {address} moves")
     yield from differs("ingressClasses", lambda it: " ".join(sorted(it.shared.ingress_classes)))
     yield from differs("trustedProxies", lambda it: " ".join(sorted(it.shared.trusted_proxies)))

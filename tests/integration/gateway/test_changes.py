@@ -452,6 +452,26 @@ async def test_diagnoses_follow_other_objects_also_after_a_resume_and_in_the_pas
             assert bool(again.lists) == (when == "at")
 
 
+async def test_the_diagnosis_of_an_ingress_follows_the_settings_of_servers(https):
+    async def set_status(path, obj, status):
+        path += f"/{obj['metadata']['name']}/status"
+        async with https.session.put(path, json=obj | {"status": status}) as response:
+            assert response.status == 200, await response.text()
+
+    ingress, vip = await create_ingress(https, "default"), "192.0.2.9"
+    await create_service(https, "default")
+    path = "/apis/networking.k8s.io/v1/namespaces/default/ingresses"
+    await set_status(path, ingress, {"loadBalancer": {"ingress": [{"ip": vip}]}})
+    path = "/apis/h9s.io/v1/clustersettings"
+    settings = await created(https, path, {"metadata": {"name": "cluster"}})
+    async with stream(https, DIAGNOSED, diagnoses="true") as reader:
+        await reader.diagnosis(ingress, "No certificate")
+        await set_status(path, settings, {"servers": [{"name": "n2", "shared": {"vip": vip}}]})
+        await reader.diagnosis(ingress, "Partly served")
+    async with stream(https, DIAGNOSED, diagnoses="true") as reader:
+        assert "holds it: n2" in (await reader.diagnosis(ingress, "Partly served"))["cause"]
+
+
 async def test_diagnoses_tell_a_hidden_object_from_a_missing_one(https, bob):
     ingresses = {name: await create_ingress(https, name) for name in ("a", "b", "default")}
     for namespace, role in (("a", "view"), ("b", "edit")):

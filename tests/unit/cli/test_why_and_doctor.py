@@ -152,3 +152,11 @@ def test_the_silence_of_a_node_does_not_depend_on_its_message(cluster, howbectl,
     ready.last_heartbeat_time.seconds = int(clock.wall()) - 45
     cluster.put(node)
     assert words in howbectl("why node/n1").stdout
+
+
+def test_the_list_of_targets_says_what_why_does(cluster, howbectl):
+    cluster.put(named(BackupTarget, "away", status={"phase": "Ready", "backup_problem": "it has failed"}))
+    listed = howbectl("backup target ls")
+    assert listed.lines[1].split()[:2] == ["away", "Problem"]
+    assert "away: it has failed" in listed.stderr
+    assert "away: Problem" in howbectl("why").stdout

@@ -2,6 +2,7 @@
 
 import pytest
 
+from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Node
 from h9s._pb.networking_pb2 import Ingress, IngressClass
@@ -112,3 +113,21 @@ def test_without_an_address_it_is_not_called_ready_to_who_cannot_see_the_nodes()
     fresh = ingress()
     fresh.ClearField("status")
     assert judged(fresh, hidden=[Node]).label == "Unknown"
+
+
+@pytest.mark.parametrize(
+    ("worker", "shared", "label"),
+    [
+        (True, {"vip": "192.0.2.9"}, "Partly served"),
+        (False, {"vip": "192.0.2.9", "ingress": True}, "Partly served"),
+        (True, {"vip": "192.0.2.9", "ingress": True}, "Ready"),
+        (True, {"vip": "192.0.2.8"}, "Ready"),
+        (True, {}, "Ready"),
+    ],
+)
+def test_every_server_that_can_hold_its_address_needs_the_ingress(worker, shared, label):
+    settings = ClusterSettings(metadata={"name": "cluster"})
+    settings.status.servers.add(name="n2", worker=worker, shared=shared)
+    starting = node("n2", conditions=[READY])
+    verdict = judged(ingress(), SERVER, starting, settings)
+    assert (verdict.label, "holds it: n2" in verdict.cause) == (label, label != "Ready")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb.cluster_pb2 import ClusterStatusResponse
+from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.core_pb2 import Node
 from h9s._pb.images_pb2 import LoadedImage
 from h9s._pb.plans_pb2 import PlanRequest, PlanResponse
@@ -33,11 +34,13 @@ def node(number, *conditions, vip="", copies=True):
     return made
 
 
-def plan(stored, *new):
-    """The servers were set up by hand: only their addresses tell their nodes."""
+def plan(stored, *new, prefix="r"):
+    """Unless the servers' names have the `prefix` n, only their addresses tell their nodes."""
     status = ClusterStatusResponse(feature_level=FEATURE_LEVEL)
     for number in (1, 2, 3):
-        status.replicas.add(id=f"r{number}", peer_address=f"192.0.2.{number}:1", voter=True, connected=True)
+        status.replicas.add(
+            id=f"{prefix}{number}", peer_address=f"192.0.2.{number}:1", voter=True, connected=True
+        )
     objects = (make("v1 Namespace", "default", namespace=""), *stored)
     values = [(object_key(kind_of(each), *key_of(each)), encode(each), 1, 1) for each in objects]
     request = PlanRequest(operations=map(operations.create, new), any_node=True).SerializeToString()
@@ -155,3 +158,16 @@ async def test_a_server_that_stays_behind_does_not_count():
     looks = [status(0, 1, 3), status(0, 0, 3)]
     confirmed = await confirmed_status(lambda: looks.pop(0))
     assert [each.connected for each in confirmed.replicas] == [True, True, False]
+
+
+@pytest.mark.parametrize(("without", "outages"), [("n3", ["n1", "n2"]), ("removed", [])])
+def test_a_virtual_address_may_move_to_a_server_without_the_ingress(without, outages):
+    settings, vip = ClusterSettings(metadata={"name": "cluster"}), "192.0.2.9"
+    for name in ("n1", "n2", "n3", "removed"):
+        settings.status.servers.add(name=name, worker=True, shared={"vip": vip, "ingress": name != without})
+    site = make(
+        "networking.k8s.io/v1 Ingress", "site", {"status": {"loadBalancer": {"ingress": [{"ip": vip}]}}}
+    )
+    nodes = [*(node(each, "IngressControllerReady", vip=vip) for each in (1, 2)), node(3, vip=vip)]
+    losses = plan([settings, site, *nodes], prefix="n").losses
+    assert [each.nodes[0] for each in losses if said(each) == {"site": "Outage AddressLost"}] == outages

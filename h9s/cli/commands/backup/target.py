@@ -21,6 +21,8 @@ from h9s.cli.session import Session
 from h9s.cli.setting_options import setting_option
 from h9s.client import operations
 from h9s.client.updates import read_merge_write, write_operation
+from h9s.diagnosis.snapshot import Snapshot
+from h9s.diagnosis.storage import of_target
 from h9s.errors import UsageError
 from h9s.programs.command_line import combined
 from h9s.restic.credentials import ask_for_missing, credential_options, read_files
@@ -119,12 +121,13 @@ def change(session: Session, /, name: str, **options: Any) -> None:
 def list_targets(session: Session) -> None:
     """List the targets."""
     targets = run(session, lambda client: client.list(BackupTarget)).items
+    snapshot = Snapshot(session.now)
     rows = [
-        (it.metadata.name, it.status.phase or "Pending", it.spec.url, views.plans_of(it)) for it in targets
+        (it.metadata.name, of_target(it, snapshot).label, it.spec.url, views.plans_of(it)) for it in targets
     ]
     click.echo(align([("NAME", "STATUS", "URL", "PLANS"), *rows]) if rows else "No targets yet.\n", nl=False)
     for target in targets:
-        for warning in filter(None, (target.status.message, *target.status.warnings)):
+        for warning in (*backups.problems(target, session.now).values(), *target.status.warnings):
             print_warning(printable(f"{target.metadata.name}: {warning}"))
 
 

@@ -98,6 +98,8 @@ class _Stream:
         self._forbidden: list[str] = []
         self._problem = ""
         self._verdicts = verdicts
+        self._watched = [*options.resources.values(), *(options.for_diagnoses if verdicts else ())]
+        self._type_urls = {each.stored.type_url for each in self._watched if each.stored}
         self._needs_lists = verdicts is not None or not options.after
         #: With `after`, the lists are ahead of the first changes.
         self._listed_at = 0
@@ -142,6 +144,9 @@ class _Stream:
                     page = await pages[index]
         finally:
             await cancel_and_wait(*pages)
+        for resource in options.for_diagnoses:
+            if self._verdicts and resource.stored:
+                self._verdicts.add_page(resource.stored, await self._page(resource, revision))
         self._revision, self._listed_at = self._revision or revision, revision
 
     async def _send_page(self, name: str, resource: Resource, page: api_pb2.ListResponse) -> None:
@@ -195,7 +200,7 @@ class _Stream:
 
     async def _watch(self) -> AsyncGenerator[api_pb2.WatchResponse, None]:
         """Once it has begun, it waits for apiservers and a leader as long as it takes."""
-        kinds = {resource.stored: _key(resource) for resource in self._options.resources.values()}
+        kinds = {resource.stored: _key(resource) for resource in self._watched}
         has_begun = False
         while True:
             wanted = api_pb2.WatchRequest(
@@ -231,7 +236,7 @@ class _Stream:
                 each
                 for each in response.events
                 if each.object.mod_revision > self._listed_at
-                and each.object.value.type_url in self._options.by_type_url
+                and each.object.value.type_url in self._type_urls
             )
 
     async def _text(self, resource: Resource, stored: api_pb2.Object, *, deleted: bool = False) -> bytes:

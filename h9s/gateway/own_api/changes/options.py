@@ -45,6 +45,13 @@ class Options:
         return cls({name: _BY_NAME[name] for name in names if name}, after, at)
 
     @cached_property
+    def for_diagnoses(self) -> list[Resource]:
+        """The settings, if diagnoses of Ingresses need them. The page does not ask for them, since an older
+        gateway would refuse that."""
+        settings, asked = _BY_NAME["clustersettings"], self.resources.values()
+        return [settings] if _BY_NAME["ingresses"] in asked and settings not in asked else []
+
+    @cached_property
     def by_type_url(self) -> dict[str, list[tuple[str, Resource]]]:
         """The items of `resources`, by the type of their stored objects."""
         found: dict[str, list[tuple[str, Resource]]] = {}

@@ -19,6 +19,7 @@ from weakref import WeakValueDictionary
 
 from h9s._pb import api_pb2
 from h9s._pb.cluster_pb2 import ResourceAccess
+from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.core_pb2 import Event
 from h9s.api.kinds import ApiObject, Kind, kind_of
@@ -151,7 +152,7 @@ class Verdicts:
         # The latest first: a change does not wait until all pending pods have been tried again.
         while snapshot.outdated and len(waiting) < _QUERIES_PER_REVIEW and self._clock.monotonic() < end:
             identity, _ = snapshot.outdated.popitem()
-            if isinstance(obj := snapshot.objects[identity], Event):
+            if isinstance(obj := snapshot.objects[identity], Event | ClusterSettings):
                 continue
             try:
                 verdict = diagnose(obj, snapshot)
