@@ -88,6 +88,20 @@ async def call_howbelet(server, node):
         )
 
 
+async def run_pod(server, node):
+    spec = core_pb2.PodSpec(
+        node_name=node.metadata.name, restart_policy="Never", automount_service_account_token=False
+    )
+    spec.containers.add(name="main", image="busybox:1", command=["true"])
+    async with client_of(server[1].admin_config) as client:
+        await client.create(core_pb2.Pod(metadata={"name": "once", "namespace": "default"}, spec=spec))
+
+        async def has_run():
+            return (await client.get(core_pb2.Pod, "once")).status.phase == "Succeeded"
+
+        await until(has_run)
+
+
 async def status(config, server):
     transport = GrpcTransport(config)
     try:
@@ -157,6 +171,8 @@ async def test_a_worker_follows_a_second_restore_and_a_recovery(machines, tmp_pa
             node = await node_in(server)
             await call_howbelet(server, node)
             await until(lambda: "Pod: listing again" in capfd.readouterr().err)
+            # That line comes before the list. A howbelet that is still listing would not log it again.
+            await run_pod(server, node)
     async with client_of(again[1].admin_config) as client:
         await client.delete(core_pb2.Node, "m3")
     await machines.stop()
