@@ -13,6 +13,7 @@ from contextlib import asynccontextmanager
 
 from h9s._pb import coordination_pb2
 from h9s.client.client import Client
+from h9s.client.updates import read_merge_write
 from h9s.clock import now_timestamp
 from h9s.concurrency.time_limit import time_limit
 from h9s.conventions.upgrades import NAMESPACE, UPGRADE
@@ -72,11 +73,17 @@ async def _renew(client: Client, machine: str) -> None:
 
 
 async def _release(client: Client, machine: str) -> None:
+    async def read() -> coordination_pb2.Lease | None:
+        return (await client.look_up(coordination_pb2.Lease, UPGRADE, NAMESPACE))[0]
+
+    async def write(lease: coordination_pb2.Lease | None) -> None:
+        if lease is not None and lease.spec.holder_identity == machine:
+            await _write(client, lease, "")
+
     try:
         async with time_limit(_RELEASE_SECONDS):
-            lease, _ = await client.look_up(coordination_pb2.Lease, UPGRADE, NAMESPACE)
-            if lease is not None and lease.spec.holder_identity == machine:
-                await _write(client, lease, "")
+            # A renewal that was cancelled may still be stored.
+            await read_merge_write(client, read, write)
     except (H9sError, TimeoutError) as error:
         logger.info("the lease of the upgrade will expire in a minute: %s", error)
 

@@ -49,3 +49,18 @@ async def test_a_machine_that_died_blocks_the_others_for_a_minute_and_itself_nev
     await client.update(lease_of("m1", client))
     async with upgrade_lease(client, "m1"):
         pass
+
+
+@virtual
+async def test_the_lease_is_released_although_a_late_renewal_is_stored_first(monkeypatch):
+    client = new_client(FakeApi())
+
+    async def update_after_renewal(lease):
+        monkeypatch.undo()
+        await client.update(lease_of("m1", client))
+        return await client.update(lease)
+
+    async with upgrade_lease(client, "m1"):
+        await asyncio.sleep(1)
+        monkeypatch.setattr(client, "update", update_after_renewal)
+    assert (await client.get(coordination_pb2.Lease, UPGRADE, NAMESPACE)).spec.holder_identity == ""
