@@ -9,6 +9,7 @@ import aiohttp
 import pytest
 
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
+from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.stacks import SERVER_LABEL
 from h9s.client.configuration import load_checked
 from h9s.client.grpc_transport import GrpcTransport
@@ -94,7 +95,7 @@ async def run_pod(server, node):
     )
     spec.containers.add(name="main", image="busybox:1", command=["true"])
     async with client_of(server[1].admin_config) as client:
-        await client.create(core_pb2.Pod(metadata={"name": "once", "namespace": "default"}, spec=spec))
+        await client.create(core_pb2.Pod(metadata=ObjectMeta(name="once", namespace="default"), spec=spec))
 
         async def has_run():
             return (await client.get(core_pb2.Pod, "once")).status.phase == "Succeeded"

@@ -5,6 +5,7 @@ import pytest
 from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Node
+from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.networking_pb2 import Ingress, IngressClass
 from h9s.conventions.ingresses import CLOSED_BECAUSE, NGINX_PREFIX
 from h9s.diagnosis.alerts import problem_of
@@ -126,7 +127,7 @@ def test_without_an_address_it_is_not_called_ready_to_who_cannot_see_the_nodes()
     ],
 )
 def test_every_server_that_can_hold_its_address_needs_the_ingress(worker, shared, label):
-    settings = ClusterSettings(metadata={"name": "cluster"})
+    settings = ClusterSettings(metadata=ObjectMeta(name="cluster"))
     settings.status.servers.add(name="n2", worker=worker, shared=shared)
     starting = node("n2", conditions=[READY])
     verdict = judged(ingress(), SERVER, starting, settings)

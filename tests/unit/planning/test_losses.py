@@ -8,6 +8,7 @@ from h9s._pb.cluster_pb2 import ClusterStatusResponse
 from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.core_pb2 import Node
 from h9s._pb.images_pb2 import LoadedImage
+from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.plans_pb2 import PlanRequest, PlanResponse
 from h9s.api import loaded_images, replication, storage
 from h9s.api.kinds import kind_of
@@ -162,7 +163,7 @@ async def test_a_server_that_stays_behind_does_not_count():
 
 @pytest.mark.parametrize(("without", "outages"), [("n3", ["n1", "n2"]), ("removed", [])])
 def test_a_virtual_address_may_move_to_a_server_without_the_ingress(without, outages):
-    settings, vip = ClusterSettings(metadata={"name": "cluster"}), "192.0.2.9"
+    settings, vip = ClusterSettings(metadata=ObjectMeta(name="cluster")), "192.0.2.9"
     for name in ("n1", "n2", "n3", "removed"):
         settings.status.servers.add(name=name, worker=True, shared={"vip": vip, "ingress": name != without})
     site = make(
