@@ -27,6 +27,7 @@ from h9s.diagnosis.verdict import Level, State, Verdict, command, condition, lis
 if TYPE_CHECKING:
     from h9s.conventions.routing.annotations import BackendOptions, BasicAuth
 
+PARTLY_SERVED = "Partly served"
 START_CONTROLLER = "start one: `h9s up`, `h9s server` and `h9s agent` have the option --ingress"
 
 
@@ -64,7 +65,7 @@ def of_virtual_address(address: str, servers: Iterable[MachineReport]) -> Verdic
     options = "--ingress" if all(each.worker for each in idle) else "--worker --ingress"
     return Verdict(
         "warning",
-        "Partly served",
+        PARTLY_SERVED,
         f"Ingresses do not answer at {address} while a server without the Ingress holds it: {names}",
         f"run `h9s server --install {options}` there, and then `systemctl restart h9s`;"
         " or remove `vip` from /etc/h9s/config.yaml there",

@@ -115,7 +115,7 @@ def last_resort(pod: Pod, snapshot: Snapshot) -> str:
     if not held:
         owner = controller_of(pod)
         is_awaited = owner and owner.kind == "StatefulSet" and is_deleted(pod)
-        if not is_awaited or of_waiting_volumes(node, snapshot):
+        if not is_awaited or not snapshot.sees(Query(ReplicatedVolume)) or of_waiting_volumes(node, snapshot):
             return ""
         step = f"make sure that it is off, and run `howbectl delete node {name}`"
     elif all(map(storage.is_local_path, held.values())):

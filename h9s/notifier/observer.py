@@ -14,6 +14,7 @@ from h9s.client.certificate_expiry import Certificates, read_certificates
 from h9s.client.client import Client
 from h9s.conventions.heartbeats import give_up_time
 from h9s.diagnosis.alerts import problem_of
+from h9s.diagnosis.ingresses import PARTLY_SERVED
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.rules import WORKLOAD_KINDS, listed_objects, top_level
 from h9s.diagnosis.storage import BACK_UP, of_waiting_volumes
@@ -55,7 +56,7 @@ class Observer:
         objects = await reader.ask(partial(listed_objects, kinds=_KINDS), self._namespace)
         judged = top_level(objects)
         problems = zip(judged, await reader.ask_each(problem_of, judged), strict=True)
-        found = {subject_of(obj): problem for obj, problem in problems if problem}
+        found = {_with_topic(subject_of(obj), problem): problem for obj, problem in problems if problem}
         found |= await _waiting_volumes([each for each in objects if isinstance(each, Node)], reader, now)
         unreadable = self._refused_kinds(reader)
         for target in objects:
@@ -97,6 +98,11 @@ class Observer:
                 raise error
             self._warn_once(f"{kind.plural} are left out: {error.message}")
         return {kind.kind for kind in refused}
+
+
+def _with_topic(subject: Subject, problem: Verdict) -> Subject:
+    """Each subject is reported once, so a lasting risk to an Ingress gets another than its outages."""
+    return subject._replace(name=f"{subject.name}/address") if problem.label == PARTLY_SERVED else subject
 
 
 async def _waiting_volumes(nodes: list[Node], reader: Reader, now: float) -> dict[Subject, Verdict]:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from copy import deepcopy
+
 import pytest
 
 from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s._pb.cluster_pb2 import ClusterStatusRequest, ClusterStatusResponse, Replica
+from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.core_pb2 import Node
 from h9s.cli.cluster_status import ClusterView
 from h9s.client.client import Client
@@ -18,6 +21,7 @@ from h9s.machine.checks.control_plane import server_findings
 from h9s.machine.commands.doctor import has_failed
 from h9s.notifier.observer import Observer
 from tests.unit.cli.test_volume_copies import level, named, store, with_client
+from tests.unit.diagnosis.test_ingresses import NOBODY, SERVER, ingress
 
 NAMES = ("m1", "m2", "m3")
 
@@ -110,6 +114,19 @@ def test_why_names_a_majority_that_is_lost_while_it_asks(cluster, howbectl, monk
     said = howbectl("why")
     assert (said.exit_code, said.stderr.count("With 1 of 3 servers")) == (1, 2 if len(lost) == 2 else 0)
     assert "`howbectl why servers`" in howbectl("get pods").stderr
+
+
+def test_a_risk_to_an_ingress_does_not_silence_its_outage(cluster):
+    async def subjects(client):
+        seen = await Observer(client, namespace="shop", warn=pytest.fail).observe()
+        return [each.name for each in seen.problems if each.kind == "Ingress" and seen.has(each)]
+
+    servers = [{"name": "n2", "shared": {"vip": "192.0.2.9"}}]
+    for each in (named(ClusterSettings, "cluster", status={"servers": servers}), deepcopy(SERVER), ingress()):
+        cluster.put(each)
+    assert with_client(cluster, subjects) == ["front/address"]
+    cluster.put(ingress(NOBODY))
+    assert with_client(cluster, subjects) == ["front"]
 
 
 def test_doctor_warns_of_two_servers():

@@ -14,6 +14,7 @@ from h9s._pb.core_pb2 import Namespace, Node, Pod
 from h9s._pb.extensions_pb2 import CustomObject
 from h9s._pb.networking_pb2 import Ingress, IngressClass, NetworkPolicy
 from h9s._pb.policy_pb2 import PodDisruptionBudget
+from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.services_pb2 import EndpointSlice, Service
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api import stacks, storage
@@ -405,6 +406,11 @@ def test_the_cause_and_the_next_step(objects, wanted):
     verdict = diagnose(objects[0], snapshot_of(objects))
     assert re.match(wanted, f"{verdict.level}/{verdict.label}: {verdict.cause} => {verdict.next_step}")
     assert verdict.next_step or not verdict.is_unwell
+
+
+def test_who_cannot_see_replicated_volumes_is_not_advised_to_delete_a_node():
+    snapshot = snapshot_of(with_local_volume(600, home="n2"), hidden=[ReplicatedVolume])
+    assert "delete node" not in diagnose(DB, snapshot).next_step
 
 
 def test_the_chain_leads_to_the_cause():
