@@ -18,6 +18,7 @@ from cluster.kubernetes_apiserver import (
     kubernetes_folder,
     missing_for_apiserver,
     missing_packages,
+    open_session,
 )
 from tests.conftest import ROOT
 from tests.kubernetes import tools
@@ -41,6 +42,11 @@ def compare(*arguments: object) -> subprocess.CompletedProcess[str]:
 async def test_there_are_no_new_differences(tmp_path, share, least):
     programs = Path(os.environ.get("BIN") or tools.control_plane())
     async with kubernetes_apiserver(tmp_path, programs=programs, controllers=False) as kubeconfig:
+        # h9s comes with a default class, which new claims get. Kubernetes has to be given one.
+        annotations = {"storageclass.kubernetes.io/is-default-class": "true"}
+        default = {"metadata": {"name": "local-path", "annotations": annotations}, "provisioner": "a.test/b"}
+        async with open_session(kubeconfig, raise_for_status=True) as session:
+            await session.post("/apis/storage.k8s.io/v1/storageclasses", json=default)
         done = await asyncio.to_thread(compare, kubeconfig, "--share", share)
     assert done.returncode == 0, done.stdout + done.stderr
     counted = re.search(r"(\d+) requests: ", done.stdout)
