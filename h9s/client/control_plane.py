@@ -33,8 +33,8 @@ Q = TypeVar("Q", bound=Message)
 #: then from one query to the next.
 _FIRST_SECONDS = 2.0
 _INTERVAL_SECONDS = 60.0
-#: The same after a server has failed.
-_AFTER_FAILURE_SECONDS = 1.0
+#: The same if there is a sign of a change, such as a server that has failed.
+_URGENT_SECONDS = 1.0
 #: How long a server may take to answer, in seconds.
 _TIMEOUT_SECONDS = 5.0
 
@@ -50,7 +50,7 @@ class MemberDiscovery:
         self._timer: asyncio.TimerHandle | None = None
         self._query: asyncio.Task[None] | None = None
         self._is_closed = False
-        calls.servers.on_answer = self._schedule_query
+        calls.servers.on_answer = self.schedule_query
         calls.servers.stored_members = lambda: load_members(config())
         calls.servers.set_members(self._members)
 
@@ -88,17 +88,15 @@ class MemberDiscovery:
             with contextlib.suppress(asyncio.CancelledError):
                 await self._query
 
-    def _schedule_query(self, has_failure: bool) -> None:
+    def schedule_query(self, is_urgent: bool) -> None:
+        """Make sure that the members are asked for regularly, and within seconds if that is urgent."""
         if self._is_closed or (self._query is not None and not self._query.done()):
             return
         if self._timer is None:
             self._query_in(_FIRST_SECONDS)
-        elif (
-            has_failure
-            and self._timer.when() > asyncio.get_running_loop().time() + 2 * _AFTER_FAILURE_SECONDS
-        ):
+        elif is_urgent and self._timer.when() > asyncio.get_running_loop().time() + 2 * _URGENT_SECONDS:
             self._timer.cancel()
-            self._query_in(_AFTER_FAILURE_SECONDS)
+            self._query_in(_URGENT_SECONDS)
 
     def _query_in(self, seconds: float) -> None:
         # With jitter: clients that were started together must not all ask together.
@@ -162,6 +160,10 @@ class Members:
     def __init__(self, calls: Calls, discovery: MemberDiscovery) -> None:
         self._calls = calls
         self._discovery = discovery
+
+    def refresh_soon(self) -> None:
+        """Have the client ask for the members within seconds, because they may have changed."""
+        self._discovery.schedule_query(is_urgent=True)
 
     async def add(
         self, replica_id: str, *, api_address: str, peer_address: str, promote: bool = False

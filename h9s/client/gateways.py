@@ -36,6 +36,8 @@ class GatewayWatch:
             client, services_pb2.EndpointSlice, namespace=API_NAMESPACE, label_selector=_SELECTOR
         )
         self._slices.add_handler(lambda _old, _new: on_change(_ready(self._slices.items())))
+        # Each server has a gateway. A client has to know of a new one before those that it knows are lost.
+        self._slices.add_handler(lambda _old, _new: client.members.refresh_soon())
 
     def only_others_are_ready(self, gateway: Address) -> bool:
         """Return whether this gateway is not ready, but another one is."""

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 import logging
 import os
-import signal
 import socket
 import sys
+from collections.abc import Callable
 
 from h9s._pb import machine_pb2
 from h9s.apiserver.data.replica_repair import timestamp
 from h9s.apiserver.rpc.join_token_file import load_tokens
-from h9s.clock import SystemClock, system_random
+from h9s.clock import Clock, SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.conventions.machine_names import OWN, Claimant
 from h9s.diagnosis.verdict import Verdict, fault
@@ -23,10 +23,18 @@ from h9s.files.durable import replace_file, sync_paths, write_private
 from h9s.host.layout import HOWBELET, PROXY, Layout
 from h9s.host.settings import load_settings
 from h9s.machine import systemd
+from h9s.machine.checks.servers import (
+    ANSWER_SECONDS,
+    ask_servers,
+    client_configs,
+    load_client_config,
+    open_client,
+)
 from h9s.machine.configuration_file import save_options
 from h9s.machine.identity import SERVER, MachineIdentity, Role, require_valid_name
 from h9s.machine.joining.tokens import read_token, require_token
 from h9s.machine.own_address import address_file
+from h9s.machine.pace import slowness
 from h9s.machine.supervisor.state import load_supervisor
 from h9s.network.local_address import is_local
 from h9s.programs.runner import run_to_end
@@ -36,20 +44,36 @@ from h9s.syntax.addresses import format_address
 logger = logging.getLogger(__name__)
 
 
-def claim_name(name: str, address: str, layout: Layout) -> None:
-    """Have the daemons that this supervisor forks name their machine, and reload it if they are refused."""
-    supervisor = os.getpid()
+def claim_name(
+    name: str, address: str, layout: Layout, *, on_refusal: Callable[[], None] = lambda: None
+) -> None:
+    """Have the clients of this process and of its forks name their machine, and note the first refusal."""
 
-    def on_refusal(message: str) -> None:
+    def note(message: str) -> None:
         if layout.name_refusal.exists():
             return
         try:
+            # A full disk still takes an empty file.
+            layout.name_refusal.touch()
             replace_file(layout.name_refusal, f"{message}\n".encode())
         except OSError as error:
             logger.error("%s, which cannot be noted: %s", message, error)
-        os.kill(supervisor, signal.SIGHUP)
+        on_refusal()
 
-    OWN.claimant, OWN.on_refusal = Claimant(name, address, f"{system_random().getrandbits(64):x}"), on_refusal
+    # An adopted replica may be listed under another address than its machine's, and pass for its own clone.
+    if not layout.adoption.exists() or load_settings(layout.configuration).worker:
+        OWN.claimant, OWN.on_refusal = Claimant(name, address, f"{system_random().getrandbits(64):x}"), note
+
+
+async def is_clone(identity: MachineIdentity, layout: Layout, *, clock: Clock) -> bool:
+    """Return whether the cluster refuses this machine's name. The servers are asked, because h9s may not
+    have run here since the disk was copied. Later calls of this process claim the name too."""
+    own, config = address_file(layout).load(), load_client_config(client_configs(layout))
+    if own is not None and config is not None and not layout.name_refusal.exists():
+        claim_name(identity.node_name, own.ip if is_local(own.ip) else "unknown", layout)
+        async with open_client(config, clock=clock, name="h9s") as client:
+            await ask_servers(client, timeout=ANSWER_SECONDS * slowness())
+    return layout.name_refusal.exists()
 
 
 def refusal(layout: Layout, identity: MachineIdentity | None) -> Verdict | None:
@@ -66,8 +90,9 @@ def refusal(layout: Layout, identity: MachineIdentity | None) -> Verdict | None:
         if is_server
         else "it may ask for the workers' join token"
     )
+    cause = layout.name_refusal.read_text("utf-8").strip() or f"another machine is {identity.node_name}"
     return fault(
-        f"this machine is a clone, so nothing runs here: {layout.name_refusal.read_text('utf-8').strip()}",
+        f"this machine is a clone, so nothing runs here: {cause}",
         f"to make it a new machine, run `{command}`; {hint}\n"
         f"to keep this one instead, switch the other one off, and run "
         f"`rm {layout.name_refusal} && systemctl restart h9s`",

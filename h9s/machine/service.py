@@ -204,9 +204,8 @@ def _plan_supervisor(settings: MachineSettings, layout: Layout, identity: Machin
         update_server(settings, layout, own.ip, clock=clock)
     wanted = plan(MachineSpec.alone(settings, layout, own.ip, is_server=is_server)).components.values()
     preload(wanted)
-    # An adopted replica may be listed under another address than its machine's, and pass for its own clone.
-    if runs_pods or not layout.adoption.exists():
-        clones.claim_name(identity.node_name, own.ip, layout)
+    reload = partial(os.kill, os.getpid(), signal.SIGHUP)
+    clones.claim_name(identity.node_name, own.ip, layout, on_refusal=reload)
 
     def notice_move() -> bool:
         has_moved = not settings.address and bool(own.find_successor(vip=settings.vip))

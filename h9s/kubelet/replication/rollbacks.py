@@ -44,6 +44,8 @@ class RollbackGuard:
         )
         self._counter = self._file.load() or _Counter("", 0)
         self._lock = asyncio.Lock()
+        #: Why the apiservers have refused the last counter.
+        self._refusal = ""
         #: By volume: the epoch in which its copy was given up.
         self._given_up: dict[str, int] = {}
 
@@ -70,7 +72,14 @@ class RollbackGuard:
             try:
                 await (self._client.update if lease.metadata.resource_version else self._client.create)(lease)
             except ForbiddenError as error:
-                logger.debug("the apiservers are too old to keep the disk's counter: %s", error.message)
+                # Older apiservers refuse it during an upgrade, and so may a webhook or a quota.
+                if error.message != self._refusal:
+                    message = f"a rollback of this machine's disk would not be noticed: {error.message}"
+                    logger.warning("%s", message)
+                    self._context.recorder.record(self._context.node, "Warning", "DiskNotCounted", message)
+                self._refusal = error.message
+            else:
+                self._refusal = ""
 
     async def _lease(self) -> Lease:
         return (await self._client.look_up(Lease, self._name, NAMESPACE))[0] or Lease()

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import sys
 
 import click
 
 from h9s.clock import SystemClock
 from h9s.host.layout import Layout
-from h9s.machine import environment
+from h9s.machine import clones, environment
 from h9s.machine.adoption.record import adopted_paths
 from h9s.machine.identity import WORKER, MachineIdentity
 from h9s.machine.installation import Installation
@@ -41,7 +42,10 @@ def command(yes: bool, force: bool, allow_last_copy: bool, keep_copies: bool) ->
         click.confirm(f"Remove h9s, and all pods, {volumes} and state snapshots on this machine?", abort=True)
     environment.load(layout.environment)
     installation = Installation()
-    kept, is_clone = adopted_paths(layout), layout.name_refusal.exists()
+    kept = adopted_paths(layout)
+    is_clone = identity is not None and asyncio.run(clones.is_clone(identity, layout, clock=SystemClock()))
+    if is_clone:
+        click.echo("This machine is a clone, so its original stays in the cluster")
     is_installed_for_all = bool(installation.versions)
     uninstallation = Uninstallation(
         layout, installation=installation, progress=Progress(), clock=SystemClock()

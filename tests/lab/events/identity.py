@@ -17,8 +17,11 @@ cd /
 pack() { tar -rf /srv/snapshot.tar --sparse --one-file-system "$@" || [ $? = 1 ]; }
 rm -f /srv/snapshot.tar
 pack --exclude=var/lib/h9s/server etc/h9s etc/systemd/system/h9s*.service var/lib/h9s
-apiserver=$(pgrep -x apiserver)
-kill -STOP $apiserver; pack var/lib/h9s/server; kill -CONT $apiserver
+if apiserver=$(pgrep -x apiserver); then
+  kill -STOP $apiserver; pack var/lib/h9s/server; kill -CONT $apiserver
+elif [ -d var/lib/h9s/server ]; then
+  pack var/lib/h9s/server
+fi
 """
 
 
@@ -49,6 +52,13 @@ def advised(said: str, start: str) -> str:
     return found[1]
 
 
+def uninstall(lab: BareLaboratory, host: str) -> str:
+    """Run `h9s uninstall`, but keep the program for the next event. Return what it has printed."""
+    said = shell(lab, host, "cp -al /opt/h9s /opt/kept; cp -a /usr/local/bin /opt/bin; h9s uninstall --yes")
+    shell(lab, host, "mv -T /opt/kept /opt/h9s; mv /opt/bin/* /usr/local/bin; rmdir /opt/bin")
+    return said
+
+
 def clone(lab: BareLaboratory, host: str, spare: str) -> None:
     """A server's clone starts beside it. It runs nothing, becomes a new server, and leaves again."""
     copy_machine(lab, host, spare)
@@ -60,8 +70,7 @@ def clone(lab: BareLaboratory, host: str, spare: str) -> None:
 
     assert f"{command.split()[-1]} is ready" in shell(lab, spare, command)
     shell(lab, spare, advised(doctor(lab, spare), "rm -r"))
-    shell(lab, spare, "cp -al /opt/h9s /opt/kept; cp -a /usr/local/bin /opt/bin; h9s uninstall --yes")
-    shell(lab, spare, "mv -T /opt/kept /opt/h9s; mv /opt/bin/* /usr/local/bin; rmdir /opt/bin")
+    uninstall(lab, spare)
     await_cluster(lab)
 
 

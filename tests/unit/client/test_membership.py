@@ -82,6 +82,20 @@ def test_a_client_that_missed_the_replacement_uses_what_another_one_has_stored(c
     run_virtual(scenario)
 
 
+def test_a_client_learns_of_new_members_within_seconds_if_it_has_a_sign_of_them(config):
+    async def scenario():
+        cluster = Cluster()
+        async with client_of(cluster, config) as client:
+            await client.cluster_status()
+            await asyncio.sleep(5)
+            cluster.members = (*NEW, *OLD)
+            client.members.refresh_soon()
+            await asyncio.sleep(2)
+            assert load_members(config) == cluster.members
+
+    run_virtual(scenario)
+
+
 def test_a_short_command_does_not_query_the_members(config):
     async def scenario():
         cluster = Cluster()

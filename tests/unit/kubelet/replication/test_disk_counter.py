@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -14,6 +14,7 @@ from h9s.client import Client
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.conventions.volume_records import ROLLED_BACK
+from h9s.errors import ForbiddenError
 from h9s.kubelet.replication.rollbacks import RollbackGuard
 from h9s.testing.fake_api import FakeApi
 
@@ -88,3 +89,12 @@ async def test_other_events_are_no_rollback(node, event, monkeypatch):
     for _ in range(2):
         await RollbackGuard(node).advance()
     assert not await given_up(node)
+
+
+async def test_a_refused_counter_is_reported_once(node, monkeypatch):
+    monkeypatch.setattr(node.client, "create", AsyncMock(side_effect=ForbiddenError("no Leases")))
+    guard = RollbackGuard(node)
+    await guard.advance()
+    await guard.advance()
+    (event,) = node.recorder.record.call_args_list
+    assert event.args[-1].endswith("would not be noticed: no Leases")
