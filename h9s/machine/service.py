@@ -89,16 +89,19 @@ class StartRequest:
 
     def redirect(self) -> bool:
         """Take in options that give a member of a cluster new addresses, before they are saved. Return
-        whether there are any. Raises UsageError."""
+        whether they need a restart. Raises UsageError."""
         settings, options, layout = self.settings, self.options, self.layout
         if not (options.join or options.address or options.vip):
             return False
         before = load_settings(layout.configuration)
         if settings.address != before.address and not is_local(settings.address):
             raise UsageError(f"--address: this machine does not have the address {settings.address}")
-        is_moved = (settings.join, settings.address) != (before.join, before.address)
-        if options.join and self.role == WORKER and layout.client_config(HOWBELET).exists():
-            is_moved |= point_at_servers(layout, settings, before=before)
+        is_moved = settings.address != before.address
+        if options.join and self.role == SERVER:
+            # A running server that has no leader reads this again.
+            save_options(layout.configuration, machine_pb2.MachineConfiguration(join=options.join))
+        elif options.join and layout.client_config(HOWBELET).exists():
+            is_moved |= point_at_servers(layout, settings, before=before) or settings.join != before.join
         return is_moved or before.vip not in ("", settings.vip)
 
     def add_context(self, *, is_new: bool) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from dataclasses import replace
 from functools import partial
 
@@ -17,7 +18,7 @@ from h9s.client.events import EventRecorder
 from h9s.client.gateways import GatewayWatch
 from h9s.client.informer import Informer, follow_new_kind
 from h9s.clock import SystemClock, system_random
-from h9s.errors import H9sError
+from h9s.errors import H9sError, UsageError
 from h9s.host.layout import HOWBELET, MACHINE_CONTROLLER, Layout
 from h9s.host.settings import MachineSettings, load_settings
 from h9s.ingress.acme.permission import allow_acme
@@ -46,6 +47,8 @@ from h9s.syntax.addresses import format_address
 from h9s.virtual_ip.address_check import interface_of
 from h9s.virtual_ip.interface import KernelInterface
 from h9s.virtual_ip.virtual_addresses import VirtualAddresses
+
+logger = logging.getLogger(MACHINE_CONTROLLER)
 
 
 @click.command()
@@ -126,7 +129,8 @@ async def _serve(
         if is_server:
             peer = format_address(address, settings.ports.peer)
             own = Replica(id=identity.replica_id, api_address=own_server, peer_address=peer)
-            group.create_task(ServerSearch(client, own, seeds=joined_apis(settings)).run(), name="search")
+            search = ServerSearch(client, own, seeds=partial(_present_seeds, layout))
+            group.create_task(search.run(), name="search")
             group.create_task(
                 Coordinator(client, maintenances, api_server=own_server).run(), name="coordinator"
             )
@@ -141,6 +145,15 @@ async def _serve(
             group.create_task(apply_once(client, settings.default_storage, layout), name="default-storage")
             if settings.acme.email:
                 group.create_task(allow_acme(client), name="acme")
+
+
+def _present_seeds(layout: Layout) -> list[str]:
+    """The file is read again, so that a new `--join` needs no restart."""
+    try:
+        return joined_apis(load_settings(layout.configuration))
+    except UsageError as error:
+        logger.warning("cannot look for the servers of --join: %s", error.message)
+        return []
 
 
 def _api_at(settings: MachineSettings) -> str:

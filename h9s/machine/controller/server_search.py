@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import NoReturn
 
 from h9s._pb.cluster_pb2 import ClusterStatusResponse, Replica
@@ -24,12 +24,13 @@ _ANSWER_SECONDS = 3.0
 
 
 class ServerSearch:
-    """`own`: this server's present addresses. `seeds`: further API addresses at which servers may be."""
+    """`own`: this server's present addresses. `seeds` returns further API addresses at which servers may be,
+    and is called for each search."""
 
-    def __init__(self, client: Client, own: Replica, *, seeds: Iterable[str]) -> None:
+    def __init__(self, client: Client, own: Replica, *, seeds: Callable[[], Iterable[str]]) -> None:
         self._client = client
         self._own = own
-        self._seeds = set(seeds)
+        self._seeds = seeds
 
     async def run(self) -> NoReturn:
         """Run until cancelled."""
@@ -48,7 +49,7 @@ class ServerSearch:
         if here.leader_id:
             return True
         await self._tell(own.api_address, here, own.id, own.peer_address)
-        await self._visit_all({*self._seeds, *map(_api_address, here.replicas)}, here, {own.api_address})
+        await self._visit_all({*self._seeds(), *map(_api_address, here.replicas)}, here, {own.api_address})
         return False
 
     async def _visit_all(self, servers: set[str], here: ClusterStatusResponse, seen: set[str]) -> None:

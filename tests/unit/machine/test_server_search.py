@@ -35,7 +35,7 @@ class MovedServers:
 
     async def search(self, name):
         client: Any = self
-        return await ServerSearch(client, replica(name, "new"), seeds=["new-c:7400"]).search()
+        return await ServerSearch(client, replica(name, "new"), seeds=lambda: ["new-c:7400"]).search()
 
 
 async def test_one_address_brings_all_servers_together_and_nothing_is_said_twice():
