@@ -44,6 +44,7 @@ from h9s.machine.joining.worker import join_as_worker, point_at_servers
 from h9s.machine.launchers import own_version
 from h9s.machine.own_address import settle_address
 from h9s.machine.supervisor.interim_heartbeats import start_interim_heartbeats
+from h9s.machine.supervisor.state import load_supervisor
 from h9s.machine.supervisor.supervisor import Ending, Supervisor, stop_with
 from h9s.network.local_address import is_local
 from h9s.programs.daemon import configure_logging
@@ -97,11 +98,13 @@ class StartRequest:
         if settings.address != before.address and not is_local(settings.address):
             raise UsageError(f"--address: this machine does not have the address {settings.address}")
         is_moved = settings.address != before.address
-        if options.join and self.role == SERVER:
-            # A running server that has no leader reads this again.
+        if options.join and self.role == SERVER and load_supervisor(layout.supervisor_state):
+            # A running server reads this again whenever it has no leader.
             save_options(layout.configuration, machine_pb2.MachineConfiguration(join=options.join))
-        elif options.join and layout.client_config(HOWBELET).exists():
-            is_moved |= point_at_servers(layout, settings, before=before) or settings.join != before.join
+        else:
+            is_moved |= settings.join != before.join
+        if options.join and self.role == WORKER and layout.client_config(HOWBELET).exists():
+            is_moved |= point_at_servers(layout, settings, before=before)
         return is_moved or before.vip not in ("", settings.vip)
 
     def add_context(self, *, is_new: bool) -> str:
