@@ -67,8 +67,8 @@ class Target:
         #: The processes that may have left a lock, and when their jobs ended on the monotonic clock.
         self._holders = dict.fromkeys(record.status.lock_holders, client.clock.monotonic())
         self._holders_changed = asyncio.Event()
-        #: By the id of a lock: its holder, and when it was first seen.
-        self._locks: dict[str, tuple[str, float]] = {}
+        #: By the URL of a repository and the id of a lock: its holder, and when it was first seen.
+        self._locks: dict[str, dict[str, tuple[str, float]]] = {}
         #: Held while data is removed, which must not happen under `readers`.
         self.cleaning, self.readers = asyncio.Lock(), 0
 
@@ -177,14 +177,16 @@ class Target:
     async def _is_unlocked(self, repository: Repository) -> bool:
         """Removes the locks if all of them are known to be dead. No wall clock is asked."""
         locks, now = await repository.locks(), self.client.clock.monotonic()
+        before = self._locks.get(repository.access.url, {})
+        known = self._locks[repository.access.url] = {lock: before[lock] for lock in locks if lock in before}
         for lock in locks:
-            if lock not in self._locks:
+            if lock not in known:
                 try:
-                    self._locks[lock] = await repository.holder_of(lock), now
+                    known[lock] = await repository.holder_of(lock), now
                 except RefusedError as error:
                     logger.info("lock %s has gone, or cannot be read: %s", lock, error.message)
                     return False
-        for holder, first_seen in map(self._locks.__getitem__, locks):
+        for holder, first_seen in known.values():
             if now - self._holders.get(holder, now) <= DEAD_SECONDS and now - first_seen < _ABANDONED_SECONDS:
                 return False
         if locks:

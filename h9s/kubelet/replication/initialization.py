@@ -82,15 +82,16 @@ class Initializer:
 
     def waiting(self) -> list[Path]:
         """The entries of busy copies that may have unwritten blocks. Blocks."""
-        found = []
+        found, offsets = [], {}
         for entry in sorted(self._folder.glob("*")):
             # It may just be made or withdrawn.
             with suppress(OSError, ValueError):
                 name, _, writes = (text := entry.read_text()).split()
-                offset = self._offsets.get(text, 0)
+                offset = offsets[text] = self._offsets.get(text, 0)
                 is_busy = offset is not None and _writes(name) - int(writes) >= BUSY_WRITES
                 if is_busy and (offset or 0) < _size(name):
                     found.append(entry)
+        self._offsets = offsets
         return found
 
     def take_turn(self, entry: Path) -> None:
