@@ -26,7 +26,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from h9s._pb import meta_pb2 as h9s_dot_v1_dot_meta__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18h9s/v1/maintenance.proto\x12\x06h9s.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11h9s/v1/meta.proto\"\x85\x01\n\x0bMaintenance\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12%\n\x04spec\x18\x02 \x01(\x0b\x32\x17.h9s.v1.MaintenanceSpec\x12)\n\x06status\x18\x03 \x01(\x0b\x32\x19.h9s.v1.MaintenanceStatus\"\xfe\x01\n\x0fMaintenanceSpec\x12\x0e\n\x06\x61\x63tion\x18\x01 \x01(\t\x12\x10\n\x08machines\x18\x02 \x03(\t\x12\x11\n\tcancelled\x18\x03 \x01(\x08\x12\x17\n\x0ftimeout_seconds\x18\x04 \x01(\x05\x12\x13\n\x0b\x63ut_seconds\x18\x05 \x01(\x05\x12\x13\n\x0bif_required\x18\x06 \x01(\x08\x12\x1d\n\x15\x64\x65lete_empty_dir_data\x18\x07 \x01(\x08\x12\r\n\x05\x66orce\x18\x08 \x01(\x08\x12\x16\n\x0eignore_unready\x18\t \x01(\x08\x12-\n\tnot_after\x18\n \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\xd5\x03\n\x11MaintenanceStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0c\n\x04step\x18\x03 \x01(\t\x12)\n\x05since\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x11\n\tremaining\x18\x05 \x03(\t\x12\x0c\n\x04\x64one\x18\x06 \x03(\t\x12\x37\n\x07\x61nswers\x18\x07 \x03(\x0b\x32&.h9s.v1.MaintenanceStatus.AnswersEntry\x12\x12\n\ncluster_id\x18\x08 \x01(\t\x12/\n\x0bwhole_since\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07ignored\x18\n \x03(\t\x12\'\n\x0bpredictions\x18\x0b \x03(\x0b\x32\x12.h9s.v1.Prediction\x12\x10\n\x08observer\x18\x0c \x01(\t\x12\x0f\n\x07\x66\x61ilure\x18\r \x01(\t\x12$\n\x07results\x18\x0e \x03(\x0b\x32\x13.h9s.v1.DrillResult\x1a\x45\n\x0c\x41nswersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12$\n\x05value\x18\x02 \x01(\x0b\x32\x15.h9s.v1.MachineAnswer:\x02\x38\x01\"\x9f\x01\n\rMachineAnswer\x12\x0c\n\x04step\x18\x01 \x01(\t\x12\x0f\n\x07refusal\x18\x02 \x01(\t\x12\x0f\n\x07\x62oot_id\x18\x03 \x01(\t\x12\x15\n\rreboot_reason\x18\x04 \x01(\t\x12\x0f\n\x07ingress\x18\x05 \x01(\x08\x12\x10\n\x08returned\x18\x06 \x01(\x08\x12$\n\x07results\x18\x07 \x03(\x0b\x32\x13.h9s.v1.DrillResult\"a\n\nPrediction\x12\x0f\n\x07machine\x18\x01 \x01(\t\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\x10\n\x08severity\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0f\n\x07message\x18\x05 \x01(\t\"\xf9\x01\n\x0b\x44rillResult\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0f\n\x07planned\x18\x04 \x01(\t\x12\x10\n\x08observed\x18\x05 \x01(\t\x12\x1e\n\x11\x61way_milliseconds\x18\x06 \x01(\x05H\x00\x88\x01\x01\x12#\n\x16\x64isturbed_milliseconds\x18\x07 \x01(\x05H\x01\x88\x01\x01\x12\x0e\n\x06method\x18\x08 \x01(\t\x12\x12\n\ndifference\x18\t \x01(\tB\x14\n\x12_away_millisecondsB\x19\n\x17_disturbed_millisecondsb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18h9s/v1/maintenance.proto\x12\x06h9s.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11h9s/v1/meta.proto\"\x85\x01\n\x0bMaintenance\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12%\n\x04spec\x18\x02 \x01(\x0b\x32\x17.h9s.v1.MaintenanceSpec\x12)\n\x06status\x18\x03 \x01(\x0b\x32\x19.h9s.v1.MaintenanceStatus\"\xfe\x01\n\x0fMaintenanceSpec\x12\x0e\n\x06\x61\x63tion\x18\x01 \x01(\t\x12\x10\n\x08machines\x18\x02 \x03(\t\x12\x11\n\tcancelled\x18\x03 \x01(\x08\x12\x17\n\x0ftimeout_seconds\x18\x04 \x01(\x05\x12\x13\n\x0b\x63ut_seconds\x18\x05 \x01(\x05\x12\x13\n\x0bif_required\x18\x06 \x01(\x08\x12\x1d\n\x15\x64\x65lete_empty_dir_data\x18\x07 \x01(\x08\x12\r\n\x05\x66orce\x18\x08 \x01(\x08\x12\x16\n\x0eignore_unready\x18\t \x01(\x08\x12-\n\tnot_after\x18\n \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\xbe\x04\n\x11MaintenanceStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0c\n\x04step\x18\x03 \x01(\t\x12)\n\x05since\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x11\n\tremaining\x18\x05 \x03(\t\x12\x0c\n\x04\x64one\x18\x06 \x03(\t\x12\x37\n\x07\x61nswers\x18\x07 \x03(\x0b\x32&.h9s.v1.MaintenanceStatus.AnswersEntry\x12\x12\n\ncluster_id\x18\x08 \x01(\t\x12/\n\x0bwhole_since\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07ignored\x18\n \x03(\t\x12\'\n\x0bpredictions\x18\x0b \x03(\x0b\x32\x12.h9s.v1.Prediction\x12\x10\n\x08observer\x18\x0c \x01(\t\x12\x0f\n\x07\x66\x61ilure\x18\r \x01(\t\x12$\n\x07results\x18\x0e \x03(\x0b\x32\x13.h9s.v1.DrillResult\x12\x37\n\x07skipped\x18\x0f \x03(\x0b\x32&.h9s.v1.MaintenanceStatus.SkippedEntry\x1a\x45\n\x0c\x41nswersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12$\n\x05value\x18\x02 \x01(\x0b\x32\x15.h9s.v1.MachineAnswer:\x02\x38\x01\x1a.\n\x0cSkippedEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x9f\x01\n\rMachineAnswer\x12\x0c\n\x04step\x18\x01 \x01(\t\x12\x0f\n\x07refusal\x18\x02 \x01(\t\x12\x0f\n\x07\x62oot_id\x18\x03 \x01(\t\x12\x15\n\rreboot_reason\x18\x04 \x01(\t\x12\x0f\n\x07ingress\x18\x05 \x01(\x08\x12\x10\n\x08returned\x18\x06 \x01(\x08\x12$\n\x07results\x18\x07 \x03(\x0b\x32\x13.h9s.v1.DrillResult\"a\n\nPrediction\x12\x0f\n\x07machine\x18\x01 \x01(\t\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\x10\n\x08severity\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0f\n\x07message\x18\x05 \x01(\t\"\xf9\x01\n\x0b\x44rillResult\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0f\n\x07planned\x18\x04 \x01(\t\x12\x10\n\x08observed\x18\x05 \x01(\t\x12\x1e\n\x11\x61way_milliseconds\x18\x06 \x01(\x05H\x00\x88\x01\x01\x12#\n\x16\x64isturbed_milliseconds\x18\x07 \x01(\x05H\x01\x88\x01\x01\x12\x0e\n\x06method\x18\x08 \x01(\t\x12\x12\n\ndifference\x18\t \x01(\tB\x14\n\x12_away_millisecondsB\x19\n\x17_disturbed_millisecondsb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,18 +35,22 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_MAINTENANCESTATUS_ANSWERSENTRY']._loaded_options = None
   _globals['_MAINTENANCESTATUS_ANSWERSENTRY']._serialized_options = b'8\001'
+  _globals['_MAINTENANCESTATUS_SKIPPEDENTRY']._loaded_options = None
+  _globals['_MAINTENANCESTATUS_SKIPPEDENTRY']._serialized_options = b'8\001'
   _globals['_MAINTENANCE']._serialized_start=89
   _globals['_MAINTENANCE']._serialized_end=222
   _globals['_MAINTENANCESPEC']._serialized_start=225
   _globals['_MAINTENANCESPEC']._serialized_end=479
   _globals['_MAINTENANCESTATUS']._serialized_start=482
-  _globals['_MAINTENANCESTATUS']._serialized_end=951
-  _globals['_MAINTENANCESTATUS_ANSWERSENTRY']._serialized_start=882
-  _globals['_MAINTENANCESTATUS_ANSWERSENTRY']._serialized_end=951
-  _globals['_MACHINEANSWER']._serialized_start=954
-  _globals['_MACHINEANSWER']._serialized_end=1113
-  _globals['_PREDICTION']._serialized_start=1115
-  _globals['_PREDICTION']._serialized_end=1212
-  _globals['_DRILLRESULT']._serialized_start=1215
-  _globals['_DRILLRESULT']._serialized_end=1464
+  _globals['_MAINTENANCESTATUS']._serialized_end=1056
+  _globals['_MAINTENANCESTATUS_ANSWERSENTRY']._serialized_start=939
+  _globals['_MAINTENANCESTATUS_ANSWERSENTRY']._serialized_end=1008
+  _globals['_MAINTENANCESTATUS_SKIPPEDENTRY']._serialized_start=1010
+  _globals['_MAINTENANCESTATUS_SKIPPEDENTRY']._serialized_end=1056
+  _globals['_MACHINEANSWER']._serialized_start=1059
+  _globals['_MACHINEANSWER']._serialized_end=1218
+  _globals['_PREDICTION']._serialized_start=1220
+  _globals['_PREDICTION']._serialized_end=1317
+  _globals['_DRILLRESULT']._serialized_start=1320
+  _globals['_DRILLRESULT']._serialized_end=1569
 # @@protoc_insertion_point(module_scope)

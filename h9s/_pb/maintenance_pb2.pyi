@@ -137,6 +137,26 @@ class MaintenanceStatus(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class SkippedEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     PHASE_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     STEP_FIELD_NUMBER: _builtins.int
@@ -151,6 +171,7 @@ class MaintenanceStatus(_message.Message):
     OBSERVER_FIELD_NUMBER: _builtins.int
     FAILURE_FIELD_NUMBER: _builtins.int
     RESULTS_FIELD_NUMBER: _builtins.int
+    SKIPPED_FIELD_NUMBER: _builtins.int
     phase: _builtins.str
     """Running, then Succeeded, Cancelled, Refused (no machine was touched) or Failed."""
     message: _builtins.str
@@ -193,6 +214,10 @@ class MaintenanceStatus(_message.Message):
 
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___DrillResult]: ...
+    @_builtins.property
+    def skipped(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The machines that a reboot window has left out, each with the reason."""
+
     def __init__(
         self,
         *,
@@ -210,10 +235,11 @@ class MaintenanceStatus(_message.Message):
         observer: _builtins.str = ...,
         failure: _builtins.str = ...,
         results: _abc.Iterable[Global___DrillResult] | None = ...,
+        skipped: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["since", b"since", "whole_since", b"whole_since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answers", b"answers", "cluster_id", b"cluster_id", "done", b"done", "failure", b"failure", "ignored", b"ignored", "message", b"message", "observer", b"observer", "phase", b"phase", "predictions", b"predictions", "remaining", b"remaining", "results", b"results", "since", b"since", "step", b"step", "whole_since", b"whole_since"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answers", b"answers", "cluster_id", b"cluster_id", "done", b"done", "failure", b"failure", "ignored", b"ignored", "message", b"message", "observer", b"observer", "phase", b"phase", "predictions", b"predictions", "remaining", b"remaining", "results", b"results", "since", b"since", "skipped", b"skipped", "step", b"step", "whole_since", b"whole_since"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -32,7 +32,9 @@ def _rest_of(order: Maintenance) -> str:
     gone = {
         name for name, it in status.answers.items() if it.step == maintenance.REBOOTING and not it.refusal
     }
-    rest = [name for name in status.remaining or spec.machines if name not in gone]
+    rest = [
+        name for name in [*sorted(status.skipped), *status.remaining] or spec.machines if name not in gone
+    ]
     if gone and not rest:
         return ""
     options = {

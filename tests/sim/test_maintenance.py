@@ -19,9 +19,10 @@ from h9s.api.kinds import kind_of
 from h9s.api.maintenance import is_active
 from h9s.cli import maintenance as cli
 from h9s.cli.errors import CommandError
+from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.client.undo import Target, undo
-from h9s.errors import RefusedError, UsageError
+from h9s.errors import RefusedError, TimeoutExpiredError, UsageError
 from h9s.machine.maintenance.coordinator import Coordinator
 from h9s.machine.maintenance.measurement import Measurement
 from h9s.machine.maintenance.participant import Participant
@@ -315,6 +316,49 @@ def test_the_window_reboots_once_what_requires_it():
         )
         await cluster.rest(95)
         assert [each.status.message for each in cluster.objects(Maintenance)] == ["rebooted n2; all is whole"]
+
+
+@pytest.mark.parametrize(
+    ("objects", "why"),
+    [
+        ([workload("web", kind="Pod")], "n1 has pods without a controller"),
+        ([workload("web"), budget("web", "minAvailable: 1")], "n1 cannot be drained"),
+        ([], "n1 refuses: no DRBD"),
+    ],
+)
+def test_a_window_skips_a_machine_that_cannot_reboot_and_notifies(objects, why):
+    @with_all_on_n1(*objects)
+    async def _(cluster):
+        cluster.systems["n1"].answer.refusal = "" if objects else "no DRBD"
+        before, closes = serving(cluster), {"seconds": int(cluster.clock.wall()) + 3600}
+        for machines, outcome in ((["n1"], "Refused:"), (["n1", "n2"], "Failed: rebooted n2;")):
+            assert f"{outcome} skipped n1: {why}" in await cluster.outcome(*machines, not_after=closes)
+            (alert,) = await cluster.alerts()
+            assert why in alert
+            assert "`howbectl cluster reboot n1`" in alert
+        assert (cluster.rebooted, cluster.cordoned(), serving(cluster)) == (["n2"], [], before)
+
+
+@pytest.mark.parametrize(("action", "is_stored"), [("Reboot", True), ("Drill", True), ("Reboot", False)])
+def test_a_machine_whose_answer_gets_no_reply_repeats_it_or_says_so(monkeypatch, action, is_stored):
+    update_status, lost = Client.update_status, list[Maintenance]()
+
+    async def lose_once(client, obj, **options):
+        if lost or not isinstance(obj, Maintenance) or obj.status.step not in ("Rebooting", "Cutting"):
+            return await update_status(client, obj, **options)
+        if is_stored:
+            await update_status(client, obj, **options)
+        lost.append(obj)
+        raise TimeoutExpiredError("no reply")
+
+    monkeypatch.setattr(Client, "update_status", lose_once)
+
+    @with_all_on_n1()
+    async def _(cluster):
+        said = await cluster.outcome("n1", action=action, timeout_seconds=60)
+        assert lost
+        assert said.startswith("Failed: n1 refuses: it has done nothing" if is_stored else "Succeeded")
+        assert (cluster.rebooted, cluster.cordoned()) == ([] if is_stored else ["n1"], [])
 
 
 def test_howbectl_refuses_a_cluster_without_installed_machines():

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from h9s._pb.api_pb2 import Operation
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.maintenance_pb2 import MachineAnswer, Maintenance, MaintenanceStatus
+from h9s._pb.plans_pb2 import PlanResponse
 from h9s.api import maintenance as words
 from h9s.api import pods
 from h9s.api.objects import controller_of
@@ -131,6 +132,7 @@ class _Step:
         self.decision = Decision(self._order)
         self._spec, self._status = self._order.spec, self._order.status
         self._is_drill = self._spec.action == words.DRILL
+        self._is_window = self._spec.HasField("not_after") and not self._is_drill
         self._machine = next(iter(self._status.remaining), "")
         self._elapsed = observed.now - (
             self._status.since.seconds or order.metadata.creation_timestamp.seconds
@@ -144,8 +146,11 @@ class _Step:
         refusals = [
             f"{name} refuses: {answer.refusal}"
             for name, answer in answers.items()
-            if answer is not None and answer.refusal and not self._is_skipped(answer)
+            if answer is not None and answer.refusal and not self._needs_no_reboot(answer)
         ]
+        if self._is_window and status.step == words.CHECKING:
+            # Each of these machines is left out when its turn comes.
+            refusals = []
         # Time limits come before progress, so that an order never wakes up after a long standstill.
         if is_restored(self._order, self._observed.leader.cluster_id):
             self._end(words.CANCELLED, "the order is older than the restore of this cluster")
@@ -194,15 +199,15 @@ class _Step:
                 status.ignored.extend(str(each) for each in observed.missing if each.kind in WORKLOADS)
             self._enter(words.CHECKING)
 
-    def _is_skipped(self, answer: MachineAnswer) -> bool:
+    def _needs_no_reboot(self, answer: MachineAnswer) -> bool:
         return answer.step == words.CHECKING and self._spec.if_required and not answer.reboot_reason
 
     def _check(self) -> None:
         status = self._status
         status.remaining[:] = [
-            name for name in status.remaining if not self._is_skipped(status.answers[name])
+            name for name in status.remaining if not self._needs_no_reboot(status.answers[name])
         ]
-        if self._is_drill or all(map(self._require_evictable, status.remaining)):
+        if self._is_drill or self._is_window or all(map(self._require_evictable, status.remaining)):
             self._next_machine()
 
     def _require_evictable(self, machine: str) -> bool:
@@ -213,6 +218,8 @@ class _Step:
     def _next_machine(self) -> None:
         if self._status.remaining:
             self._enter(words.PLANNING)
+        elif self._status.skipped:
+            self._stop("")
         else:
             self._end(words.SUCCEEDED, "all is whole" if self._status.done else "no machine needs a reboot")
 
@@ -227,8 +234,12 @@ class _Step:
                 can_ignore = not self._is_drill and all(it.kind in WORKLOADS for it in self._observed.missing)
                 advice = "see `howbectl why`" + ", or add --ignore-unready" * can_ignore
                 self._stop(f"the cluster is degraded ({advice}): {self._missing()}")
-        elif refusal := plan_refusal(self._spec, plan, self._observed.nodes.get(self._machine)):
-            self._stop(refusal)
+        elif refusal := self._refusal_of_turn(plan):
+            if self._is_window:
+                status.skipped[status.remaining.pop(0)] = one_line(refusal)
+                self._next_machine()
+            else:
+                self._stop(refusal)
         else:
             for each in predicted(self._spec, plan)[: _MOST_PREDICTIONS - len(status.predictions)]:
                 key = each.object
@@ -245,6 +256,13 @@ class _Step:
                 node.spec.unschedulable = True
                 node.metadata.annotations[words.CORDONED] = self._order.metadata.name
                 self.decision.writes.append(operations.update(node))
+
+    def _refusal_of_turn(self, plan: PlanResponse) -> str:
+        machine, observed = self._machine, self._observed
+        if (answer := self._status.answers.get(machine)) and answer.refusal:
+            return f"{machine} refuses: {answer.refusal}"
+        refusal = eviction_refusal(self._spec, machine, observed.pods_on(machine))
+        return refusal or plan_refusal(self._spec, plan, observed.nodes.get(machine))
 
     def _drain(self) -> None:
         machine, observed, since = self._machine, self._observed, self._status.since.seconds
@@ -329,6 +347,9 @@ class _Step:
         if status.step:
             # A machine that returns late then takes pods again without anybody's help.
             self.decision.writes.extend(uncordons(self._observed.nodes.values()))
+        if names := sorted(status.skipped):
+            skipped = f"skipped {listed(names, 8)}: {'; '.join(status.skipped[name] for name in names)}"
+            message = f"{message}; {skipped}" if message else skipped
         if status.done and not self._is_drill:
             message = f"rebooted {listed(status.done, 8)}; {message}"
         status.phase, status.message = phase, one_line(message)

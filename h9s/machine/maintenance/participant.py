@@ -131,11 +131,18 @@ class Participant:
             except ConflictError:
                 # All machines answer the first step at once.
                 await asyncio.sleep(self._client.rng.uniform(0, _RETRY_SECONDS))
+            except H9sError as error:
+                if answer.step in (words.REBOOTING, words.CUTTING):
+                    # The answer may be stored all the same, and then the cluster thinks that this one acts.
+                    why = f"it has done nothing, since the cluster did not confirm its answer: {error}"
+                    self._failures = {order.metadata.uid: why}
+                raise
             else:
                 return True
 
     async def _act(self, order: Maintenance) -> None:
         logger.warning("%s: this machine begins its %s", order.metadata.name, order.spec.action.lower())
+        self._failures = {}
         try:
             if order.spec.action == words.REBOOT:
                 await self._system.reboot()
