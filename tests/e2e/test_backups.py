@@ -6,6 +6,7 @@ import asyncio
 import io
 import json
 import os
+import random
 import re
 import shutil
 import signal
@@ -17,12 +18,20 @@ import pytest
 from click.testing import CliRunner
 
 from cluster.slowness import scaled
+from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget
+from h9s.apiserver.stored_objects import find
 from h9s.backups.new_cluster import choose_backup
 from h9s.cli import root as program
+from h9s.client.join_tokens import JoinTokens
+from h9s.clock import SystemClock
 from h9s.errors import RefusedError
+from h9s.host.layout import Layout as MachineLayout
+from h9s.host.settings import MachineSettings
 from h9s.local.layout import Layout
 from h9s.local.manager import take_down
 from h9s.machine.__main__ import cli
+from h9s.machine.backups.from_target import TargetBackup
+from h9s.raft.snapshots.inspection import inspect
 from tests.backup_programs import system_program
 from tests.backup_targets import (
     PASSWORD,
@@ -474,6 +483,28 @@ def test_an_append_only_target_keeps_backups_until_a_trusted_machine_prunes_it(s
     prune(f"prune-backups URL --backup {newest}")
     site.ok("backup target set away")
     assert phases() == {newest: "Failed"}
+
+
+def test_a_new_cluster_is_founded_from_an_append_only_target(site, vault, tmp_path):
+    site.ok(f"{vault} --append-only")
+    site.ok("backup create monday")
+    url = site.get("backuptarget away")["spec"]["url"]
+    layout = MachineLayout(etc=tmp_path / "etc", state=tmp_path / "state", run=tmp_path / "run")
+    identity = asyncio.run(
+        TargetBackup(url, {"password": PASSWORD.encode()}).restore(
+            settings=MachineSettings(node_name="m7", address="127.0.0.1"),
+            layout=layout,
+            tokens=JoinTokens(),
+            clock=SystemClock(),
+            rng=random.SystemRandom(),
+        )
+    )
+    view = inspect(layout.apiserver_data, cluster_id=identity.cluster_id, replica_id="m7").machine.view()
+    target, order = find(view, BackupTarget, "", "away"), find(view, BackupRestore, "", "new-cluster")
+    assert target is not None
+    assert order is not None
+    assert (target.spec.url, target.spec.append_only, order.spec.backup_name) == (url, True, "monday")
+    assert not list(site.target.glob("*/locks/*"))
 
 
 def test_a_target_forgets_that_a_node_was_not_ready_when_it_is_back(site):

@@ -12,9 +12,11 @@ from zipfile import ZipFile
 import pytest
 
 from h9s.errors import UsageError
+from h9s.host.layout import Layout
 from h9s.machine.checks.python import check_python
 from h9s.machine.installation import Installation, InstallationError, missing_packages
 from h9s.machine.repair import repair_when_needed
+from h9s.machine.upgrade.installed import InstalledVersions
 from tests.conftest import ROOT
 
 
@@ -176,6 +178,20 @@ def test_a_repair_loses_neither_the_wheel_nor_added_packages(installation, tmp_p
     installation.add_packages(folder.name, missing_packages(folder), find_links=links)
     assert missing_packages(folder) == []
     assert installation.usable("1.0") == folder.name
+
+
+def test_going_back_after_a_repair_installs_the_version_before_again(installation, tmp_path: Path):
+    versions = InstalledVersions(Layout(state=tmp_path, run=tmp_path), installation=installation)
+    installation.switch(installation.install(write_wheel(tmp_path, "1.0")))
+    versions.switch(installation.install(write_wheel(tmp_path, "2.0", repairs=True)))
+    for name in installation.versions:
+        make_older(installation.folder / name)
+    # These are the steps of `h9s repair`, and then twice those of `h9s upgrade --back`.
+    installation.switch(installation.install(str(versions.wheel("2.0"))))
+    for expected in ("h9s 1.0", "h9s 2.0"):
+        versions.switch(installation.usable(versions.previous()))
+        assert run(installation, "h9s") == expected
+    assert versions.remove_old() == ["1.0", "2.0"]
 
 
 async def test_the_service_repeats_a_repair_less_and_less_often(tmp_path: Path):

@@ -97,6 +97,9 @@ async def test_all_machines_are_upgraded_while_the_cluster_serves(
             ]
             await callers.await_all_paths()
             assert f"--vip {vip}" in await asyncio.to_thread(lab.run, "h2", "h9s", "join-command")
+            for order in ("cluster reboot --yes", "drill h4 --yes"):
+                with pytest.raises(MachineError, match="older version of h9s: run `h9s upgrade --all` first"):
+                    await asyncio.to_thread(lab.run, "h2", "howbectl", *order.split())
 
             upgrade = ("h9s", "upgrade", "--all", wheel)
             print(await asyncio.to_thread(lab.run, "h1", *upgrade, timeout=scaled(300)))
