@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 from h9s._pb import config_pb2
+from h9s._pb.coordination_pb2 import Lease
 from h9s.api.kinds import Kind, kind_of
 
 NAMESPACE = "h9s-system"
 #: The Lease of the machine that is being upgraded, and the ConfigMap that orders a machine to upgrade. The
 #: ConfigMaps with the parts of the wheel begin with it.
 UPGRADE = "h9s-upgrade"
+#: Each machine takes the Lease for its own upgrade, and released versions give up if anybody else writes it
+#: just then. So `h9s upgrade --all` reserves it with this second Lease for the time between the machines.
+RESERVATION = f"{UPGRADE}-all"
+#: Holders take these Leases for a minute. The rest allows for a clock that is ahead.
+_LONGEST_SECONDS = 600
 
 _CONFIG_MAP = kind_of(config_pb2.ConfigMap)
 
@@ -16,3 +22,14 @@ _CONFIG_MAP = kind_of(config_pb2.ConfigMap)
 def is_upgrade_order(kind: Kind, name: str) -> bool:
     """Whether an object of this name could order machines to upgrade, or be a part of the wheel."""
     return kind is _CONFIG_MAP and name.startswith(UPGRADE)
+
+
+def controls_upgrades(kind: Kind, name: str) -> bool:
+    """Whether an object of this name could order upgrades, or block them."""
+    return is_upgrade_order(kind, name) or (kind.message is Lease and name in (UPGRADE, RESERVATION))
+
+
+def is_held(lease: Lease, *, now: float) -> bool:
+    """Whether one of the two Leases is in force. One that would end far in the future is not."""
+    left = lease.spec.renew_time.seconds + lease.spec.lease_duration_seconds - now
+    return bool(lease.spec.holder_identity) and 0 < left <= _LONGEST_SECONDS

@@ -3,8 +3,8 @@ them: `authorizer` decides about those.
 
 - admin: everything, but only the apiserver writes Allocations.
 - component (scheduler, controllers, other clients of the control plane): everything but join tokens, and
-  writing the ClusterNetwork, the ClusterSettings, Maintenances or orders to upgrade machines; a list or
-  watch of all kinds leaves out Secrets.
+  writing the ClusterNetwork, the ClusterSettings, Maintenances, or the orders and Leases of upgrades; a list
+  or watch of all kinds leaves out Secrets.
   Users, backups, and what intercepts requests (webhooks, ...), it may only delete or release. h9s's own
   components have only the permissions that they need (`component_permissions`), and write no roles either.
 - node (a howbelet, and what serves beside it: howbe-proxy, howbe-ingress): reads everything but join
@@ -56,7 +56,7 @@ from h9s.apiserver.auth.image_pins import is_needed_to_stand_by
 from h9s.apiserver.auth.user_info import SYSTEM, USER_ROLES
 from h9s.conventions import acme
 from h9s.conventions.ingresses import secrets_of
-from h9s.conventions.upgrades import NAMESPACE, UPGRADE, is_upgrade_order
+from h9s.conventions.upgrades import NAMESPACE, UPGRADE, controls_upgrades, is_upgrade_order
 from h9s.conventions.virtual_ips import LEASE_PREFIX
 from h9s.conventions.volume_records import DISK_LEASE_PREFIX
 from h9s.errors import ForbiddenError
@@ -342,7 +342,7 @@ def _may_write(caller: Identity, verb: api_pb2.Operation.Verb.ValueType, kind: K
         return caller.role == SYSTEM.role
     if kind in _BACKUP_KINDS and verb not in (api_pb2.Operation.DELETE, api_pb2.Operation.UPDATE_OWNERS):
         return caller.role in _UNRESTRICTED
-    if is_upgrade_order(kind, name) and verb != api_pb2.Operation.DELETE:
+    if controls_upgrades(kind, name) and verb != api_pb2.Operation.DELETE:
         return caller.role in _UNRESTRICTED
     if kind in _PRIVILEGED_KINDS and verb in (api_pb2.Operation.CREATE, api_pb2.Operation.UPDATE):
         # Other programs with a component's certificate could always write roles and bindings.

@@ -45,7 +45,7 @@ from h9s.apiserver.definitions import Definitions
 from h9s.apiserver.errors import not_leader
 from h9s.apiserver.stored_objects import find
 from h9s.conventions import oidc
-from h9s.conventions.upgrades import NAMESPACE, is_upgrade_order
+from h9s.conventions.upgrades import NAMESPACE, controls_upgrades
 from h9s.errors import ForbiddenError, InvalidError
 from h9s.pki import ROLE_ADMIN, ROLE_COMPONENT, ROLE_GATEWAY, ROLE_NODE, ROLE_USER, Identity
 from h9s.store.protocol import Store
@@ -239,7 +239,7 @@ class Authorizer:
             return
         if kind is _ALLOCATION:
             raise ForbiddenError(forbidden(wanted, "only the apiservers write allocations"))
-        if namespace == NAMESPACE and is_upgrade_order(kind, name) and operation.verb != _Op.DELETE:
+        if namespace == NAMESPACE and controls_upgrades(kind, name) and operation.verb != _Op.DELETE:
             self._require(user, _UPGRADES)
         if (kind.group, kind.kind, namespace, name) == ("", "Secret", oidc.NAMESPACE, oidc.SECRET_NAME):
             self._require(user, SET_PROVIDER)

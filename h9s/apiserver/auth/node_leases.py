@@ -10,7 +10,7 @@ from h9s.apiserver.auth.acme import require_acme
 from h9s.apiserver.auth.authorization import forbidden
 from h9s.apiserver.auth.escalation import ReadObject
 from h9s.conventions import acme
-from h9s.conventions.upgrades import NAMESPACE, UPGRADE
+from h9s.conventions.upgrades import NAMESPACE, UPGRADE, is_held
 from h9s.conventions.virtual_ips import LEASE_PREFIX, VIRTUAL_IP_LABEL, holder_lease
 from h9s.conventions.volume_records import DISK_LEASE_PREFIX
 from h9s.pki import Identity
@@ -41,8 +41,7 @@ def restrict_lease(
     elif name == UPGRADE:
         if new.spec.lease_duration_seconds > _MAX_UPGRADE_SECONDS:
             raise forbidden(node, f"hold lease {name!r} for more than {_MAX_UPGRADE_SECONDS} s at a time")
-        ends = before.spec.renew_time.seconds + before.spec.lease_duration_seconds
-        if former not in ("", node.name) and (not holder or new.spec.renew_time.seconds < ends):
+        if former not in ("", node.name) and (not holder or is_held(before, now=new.spec.renew_time.seconds)):
             raise forbidden(node, f"take lease {name!r} from {former!r}")
     elif name.startswith(holder_lease("")):
         # Whoever takes an address over ends the Lease of its holder.

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import copy
 import logging
+import math
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -18,7 +19,7 @@ from h9s.client import operations
 from h9s.client.client import Client
 from h9s.client.updates import read_merge_write
 from h9s.concurrency.time_limit import time_limit
-from h9s.conventions.upgrades import NAMESPACE, UPGRADE
+from h9s.conventions.upgrades import NAMESPACE, RESERVATION, UPGRADE, is_held
 from h9s.errors import AlreadyExistsError, ConflictError, H9sError, RefusedError
 
 logger = logging.getLogger(__name__)
@@ -28,9 +29,7 @@ _INTERVAL_SECONDS = 15.0
 _RELEASE_SECONDS = 5.0
 #: How the holder begins if it is a Maintenance. No machine has such a name.
 _MAINTENANCE = "maintenance/"
-#: Each machine takes the Lease for its own upgrade, and released versions give up if anybody else writes it
-#: just then. So `h9s upgrade --all` reserves it with this second Lease for the time between the machines.
-_RESERVATION, _ALL_MACHINES = f"{UPGRADE}-all", "the cluster"
+_ALL_MACHINES = "the cluster"
 
 
 @asynccontextmanager
@@ -42,13 +41,13 @@ async def upgrade_lease(client: Client, machine: str, name: str = UPGRADE) -> As
         yield
     finally:
         renewal.cancel()
-        await _release(client, machine, name)
+        await release_lease(client, machine, name)
 
 
 @asynccontextmanager
 async def reserved_for_upgrades(client: Client) -> AsyncIterator[None]:
     """Keep reboots and drills from taking the Lease. Raises RefusedError if one has it."""
-    async with upgrade_lease(client, _ALL_MACHINES, _RESERVATION):
+    async with upgrade_lease(client, _ALL_MACHINES, RESERVATION):
         lock = await MaintenanceLock.read(client)
         if lock.order and (reason := refusal(lock.lease, _ALL_MACHINES, now=lock.now)):
             raise RefusedError(reason)
@@ -67,8 +66,8 @@ class MaintenanceLock:
     async def read(cls, client: Client) -> MaintenanceLock:
         """Return the present state."""
         lease, _ = await client.look_up(coordination_pb2.Lease, UPGRADE, NAMESPACE)
-        reservation, _ = await client.look_up(coordination_pb2.Lease, _RESERVATION, NAMESPACE)
-        return cls(lease or _new(UPGRADE), reservation or _new(_RESERVATION), client.clock.wall())
+        reservation, _ = await client.look_up(coordination_pb2.Lease, RESERVATION, NAMESPACE)
+        return cls(lease or _new(UPGRADE), reservation or _new(RESERVATION), client.clock.wall())
 
     @property
     def order(self) -> str:
@@ -97,14 +96,14 @@ class MaintenanceLock:
 def refusal(lease: coordination_pb2.Lease, machine: str, *, now: float) -> str:
     """Why this machine may not take the Lease now; "" if it may. Pure."""
     spec = lease.spec
-    left = spec.renew_time.ToSeconds() + spec.lease_duration_seconds - now
-    if spec.holder_identity in ("", machine) or left <= 0:
+    left = spec.renew_time.seconds + spec.lease_duration_seconds - now
+    if spec.holder_identity == machine or not is_held(lease, now=now):
         return ""
     if spec.holder_identity.startswith(_MAINTENANCE):
         return f"{spec.holder_identity} is under way: wait until `howbectl get maintenances` shows its end"
     return (
-        f"{spec.holder_identity} is being upgraded: wait until it has finished;"
-        f" if it has failed, this machine may begin in {left:.0f} s"
+        f"{spec.holder_identity} is being upgraded: wait until it has finished; if it has failed,"
+        f" try again in {left:.0f} s, or run `howbectl delete lease {lease.metadata.name} -n {NAMESPACE}`"
     )
 
 
@@ -130,12 +129,14 @@ async def _renew(client: Client, machine: str, name: str) -> None:
             logger.debug("cannot renew the lease of the upgrade: %s", error.message)
 
 
-async def _release(client: Client, machine: str, name: str) -> None:
+async def release_lease(client: Client, machine: str, name: str, *, ended: float = math.inf) -> None:
+    """Try to free the Lease if this machine has it, unless it has renewed it after the time `ended`."""
+
     async def read() -> coordination_pb2.Lease | None:
         return (await client.look_up(coordination_pb2.Lease, name, NAMESPACE))[0]
 
     async def write(lease: coordination_pb2.Lease | None) -> None:
-        if lease is not None and lease.spec.holder_identity == machine:
+        if lease and lease.spec.holder_identity == machine and lease.spec.renew_time.seconds <= ended:
             await _write(client, lease, "")
 
     try:

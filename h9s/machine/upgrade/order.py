@@ -50,6 +50,8 @@ class Answer:
 
     is_finished: bool = False
     error: str = ""
+    #: When a stored answer was sent, by the clock of that machine.
+    sent_at: int = 0
 
 
 async def store_wheel(client: Client, file: str, content: bytes) -> Order:
@@ -119,7 +121,8 @@ async def read_answer(client: Client, order: Order) -> Answer | None:
     event, _ = await client.look_up(core_pb2.Event, _event(order), NAMESPACE)
     if event is None:
         return None
-    return Answer(event.reason != _BEGUN, error=event.message if event.reason == _FAILED else "")
+    error = event.message if event.reason == _FAILED else ""
+    return Answer(event.reason != _BEGUN, error, event.last_timestamp.seconds)
 
 
 async def _put(client: Client, obj: M) -> None:

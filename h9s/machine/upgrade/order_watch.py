@@ -12,6 +12,7 @@ import subprocess
 import sys
 from collections.abc import Callable
 from contextlib import aclosing
+from dataclasses import replace
 from typing import NoReturn
 
 from h9s._pb import config_pb2
@@ -22,7 +23,8 @@ from h9s.client.retry import DEFAULT_POLICY, Backoff
 from h9s.conventions.upgrades import NAMESPACE, UPGRADE
 from h9s.errors import ForbiddenError, InvalidError
 from h9s.host.layout import Layout
-from h9s.machine.upgrade.order import Order
+from h9s.machine.upgrade.lease import release_lease
+from h9s.machine.upgrade.order import Order, read_answer
 
 logger = logging.getLogger(__name__)
 
@@ -76,7 +78,7 @@ class OrderWatch:
         self._revision = (await self._client.cluster_status()).revision
         found, _ = await self._client.look_up(config_pb2.ConfigMap, UPGRADE, NAMESPACE)
         if found is not None:
-            self._follow(found)
+            await self._follow(found)
         self._backoff.reset()
 
     async def _watch(self) -> NoReturn:
@@ -87,22 +89,27 @@ class OrderWatch:
             async for batch in changes:
                 for event in batch.events:
                     if event.type is not EventType.DELETED:
-                        self._follow(event.object)
+                        await self._follow(event.object)
                 self._revision = batch.revision
                 self._backoff.reset()
         raise AssertionError("a watch ends only with an error")
 
-    def _follow(self, stored: config_pb2.ConfigMap) -> None:
+    async def _follow(self, stored: config_pb2.ConfigMap) -> None:
         try:
             order = Order.of(stored)
         except InvalidError as error:
             logger.warning("%s", error.message)
             return
-        if order.machine != self._machine or self._is_followed(order):
+        followed = self._note.read_text(encoding="utf-8") if self._note.exists() else ""
+        if order.machine != self._machine and followed:
+            await self._release_after(replace(order, id=followed))
+        if order.machine != self._machine or order.id == followed:
             return
         logger.info("this machine was told to upgrade to %s", order.file)
         self._note.write_text(order.id, encoding="utf-8")
         self._start()
 
-    def _is_followed(self, order: Order) -> bool:
-        return self._note.exists() and self._note.read_text(encoding="utf-8") == order.id
+    async def _release_after(self, own: Order) -> None:
+        """Free the Lease for the next machine. Earlier versions sometimes keep it after their upgrade."""
+        if (answer := await read_answer(self._client, own)) and answer.is_finished:
+            await release_lease(self._client, self._machine, UPGRADE, ended=answer.sent_at)

@@ -52,7 +52,10 @@ async def test_a_node_holds_only_what_a_machine_needs():
         await n2.update(lease("h9s-upgrade"))
         with pytest.raises(ForbiddenError, match="more than 60 s"):
             await n1.update(lease("h9s-upgrade", "n1", seconds=3600))
-        await n1.update(lease("h9s-upgrade", "n1"))
+        ahead = await n1.update(lease("h9s-upgrade", "n1"))
+        ahead.spec.renew_time.seconds = 86400
+        await n1.update(ahead)
+        await n2.update(lease("h9s-upgrade", "n2"))
 
 
 async def test_a_node_adds_no_label_but_renews_a_lease_that_has_got_one():

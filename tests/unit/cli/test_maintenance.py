@@ -1,15 +1,19 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 
 import pytest
 
 from h9s._pb.cluster_pb2 import ClusterStatusResponse
 from h9s._pb.cluster_settings_pb2 import ClusterSettings, ClusterSettingsStatus, MachineReport
+from h9s._pb.coordination_pb2 import Lease, LeaseSpec
 from h9s._pb.maintenance_pb2 import Maintenance, MaintenanceSpec
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.kinds import MAINTENANCE_LEVEL
+from h9s.conventions.upgrades import NAMESPACE, RESERVATION, UPGRADE
+from h9s.machine.upgrade.lease import refusal
 
 
 @pytest.fixture(autouse=True)
@@ -72,3 +76,19 @@ def test_the_last_result_is_shown(cluster, howbectl):
     assert "service/web differed from the plan: why" in shown.lines
     (stored,) = json.loads(howbectl("drill --status -o json").stdout)["status"]["results"]
     assert stored["awayMilliseconds"] == 60500
+
+
+@pytest.mark.parametrize("line", ["cluster reboot --yes", "drill m1 --yes"])
+def test_an_older_server_is_named_as_the_obstacle(cluster, howbectl, line):
+    older = ClusterStatusResponse(feature_level=MAINTENANCE_LEVEL - 1)
+    cluster.statuses = dict.fromkeys(cluster.servers, older)
+    assert "a server has an older version of h9s: run `h9s upgrade --all` first" in howbectl(line).stderr
+
+
+@pytest.mark.parametrize("name", [UPGRADE, RESERVATION])
+def test_the_advised_command_removes_the_lock(cluster, howbectl, name):
+    spec = LeaseSpec(holder_identity="m2", lease_duration_seconds=60)
+    cluster.put(lease := Lease(metadata=ObjectMeta(name=name, namespace=NAMESPACE), spec=spec))
+    (advised,) = re.findall(r"^m2 .*`howbectl (.*)`", refusal(lease, "m1", now=0))
+    assert howbectl(advised).exit_code == 0
+    assert howbectl("get leases -A -o name").lines == []

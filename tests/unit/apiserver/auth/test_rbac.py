@@ -10,6 +10,7 @@ import pytest
 
 from h9s._pb import access_pb2, api_pb2, cluster_pb2, config_pb2, core_pb2, log_pb2, rbac_pb2
 from h9s._pb.cluster_settings_pb2 import ClusterSettings, ClusterSettingsSpec, RebootWindow
+from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.maintenance_pb2 import Maintenance, MaintenanceSpec
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.kinds import RBAC_GROUP, kind_of
@@ -22,7 +23,7 @@ from h9s.apiserver.auth.rules import Grants, Rule
 from h9s.apiserver.system_objects.roles import SystemRoles
 from h9s.client import operations
 from h9s.client.operations import check, create, delete, update, update_owners, update_status
-from h9s.conventions.upgrades import NAMESPACE, UPGRADE
+from h9s.conventions.upgrades import NAMESPACE, RESERVATION, UPGRADE
 from h9s.errors import ForbiddenError, InvalidError, UnavailableError
 from h9s.pki import ROLE_COMPONENT, ROLE_GATEWAY, ROLE_USER, Identity
 from tests.unit.apiserver.auth.roles import ALICE, behind_gateway, binding, granted, role, rule
@@ -266,6 +267,19 @@ async def test_the_order_to_upgrade_needs_a_permission_of_its_own():
     cluster, _ = await cluster_with(namespace(NAMESPACE), *granted(rule("*", "configmaps"), ns=NAMESPACE))
     with pytest.raises(ForbiddenError, match='cannot create resource "upgrades"'):
         await cluster.commit(create(config_pb2.ConfigMap(metadata=meta(UPGRADE, NAMESPACE))), caller=ALICE)
+
+
+@virtual
+async def test_the_right_to_write_leases_is_not_enough_to_block_upgrades():
+    may = granted(rule("*", "leases", "coordination.k8s.io"), ns=NAMESPACE)
+    cluster, _ = await cluster_with(namespace(NAMESPACE), *may)
+    for number, caller in enumerate((ALICE, OPERATOR)):
+        await cluster.commit(create(Lease(metadata=meta(f"other-{number}", NAMESPACE))), caller=caller)
+        for name in (UPGRADE, RESERVATION):
+            with pytest.raises(ForbiddenError):
+                await cluster.commit(create(Lease(metadata=meta(name, NAMESPACE))), caller=caller)
+    with pytest.raises(ForbiddenError):
+        await cluster.commit(create(Lease(metadata=meta(RESERVATION, NAMESPACE))), caller=NODE_1)
 
 
 @virtual

@@ -6,9 +6,9 @@ import pytest
 
 from h9s._pb import coordination_pb2
 from h9s.clock import now_timestamp
-from h9s.conventions.upgrades import NAMESPACE, UPGRADE
+from h9s.conventions.upgrades import NAMESPACE, RESERVATION, UPGRADE
 from h9s.errors import RefusedError
-from h9s.machine.upgrade.lease import upgrade_lease
+from h9s.machine.upgrade.lease import MaintenanceLock, upgrade_lease
 from h9s.testing.fake_api import FakeApi
 from tests.unit.client.virtual import new_client, virtual
 
@@ -40,7 +40,7 @@ async def test_a_machine_that_died_blocks_the_others_for_a_minute_and_itself_nev
     client = new_client(FakeApi())
     await client.create(lease_of("m1", client))
     await asyncio.sleep(50)
-    with pytest.raises(RefusedError, match=r"may begin in \d+ s"):
+    with pytest.raises(RefusedError, match=r"try again in \d+ s"):
         async with upgrade_lease(client, "m2"):
             pass
     await asyncio.sleep(11)
@@ -55,12 +55,30 @@ async def test_a_machine_that_died_blocks_the_others_for_a_minute_and_itself_nev
 async def test_the_lease_is_released_although_a_late_renewal_is_stored_first(monkeypatch):
     client = new_client(FakeApi())
 
-    async def update_after_renewal(lease):
+    async def commit_after_renewal(writes):
         monkeypatch.undo()
         await client.update(lease_of("m1", client))
-        return await client.update(lease)
+        return await client.commit(writes)
 
     async with upgrade_lease(client, "m1"):
         await asyncio.sleep(1)
-        monkeypatch.setattr(client, "update", update_after_renewal)
+        monkeypatch.setattr(client, "commit", commit_after_renewal)
     assert (await client.get(coordination_pb2.Lease, UPGRADE, NAMESPACE)).spec.holder_identity == ""
+
+
+@pytest.mark.parametrize("name", [UPGRADE, RESERVATION])
+@pytest.mark.parametrize(("ahead", "duration"), [(86400, 60), (0, 2**31 - 1)])
+@virtual
+async def test_a_lease_may_be_a_little_ahead_but_is_ignored_if_it_ends_much_later(name, ahead, duration):
+    client = new_client(FakeApi())
+    lease = lease_of("m1", client)
+    lease.metadata.name = name
+    lease.spec.renew_time.seconds += 300
+    await client.create(lease)
+    assert "m1 is being upgraded" in (await MaintenanceLock.read(client)).refusal("reboot")
+    lease.spec.renew_time.seconds += ahead
+    lease.spec.lease_duration_seconds = duration
+    await client.update(lease)
+    assert (await MaintenanceLock.read(client)).refusal("reboot") == ""
+    async with upgrade_lease(client, "m2", name):
+        assert (await client.get(coordination_pb2.Lease, name, NAMESPACE)).spec.holder_identity == "m2"

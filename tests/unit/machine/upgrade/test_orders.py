@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import random
+from dataclasses import replace
 
 import pytest
 
@@ -10,11 +11,13 @@ from h9s._pb import cluster_pb2, config_pb2, core_pb2
 from h9s.errors import InvalidError, RefusedError
 from h9s.host.layout import Layout
 from h9s.machine.upgrade.all_machines import ClusterUpgrade
-from h9s.machine.upgrade.order import Answer, fetch_wheel, read_order, send_answer, store_wheel
+from h9s.machine.upgrade.lease import MaintenanceLock
+from h9s.machine.upgrade.order import Answer, fetch_wheel, give_order, read_order, send_answer, store_wheel
 from h9s.machine.upgrade.order_watch import OrderWatch
 from h9s.programs.progress import NoProgress
 from h9s.testing.fake_api import FakeApi
 from tests.unit.client.virtual import new_client, virtual
+from tests.unit.machine.upgrade.test_lease import lease_of
 
 WHEEL = random.Random(1).randbytes(600_000)
 
@@ -136,3 +139,23 @@ async def test_a_changed_wheel_is_refused():
     await store_wheel(client, "h9s-3-py3-none-any.whl", WHEEL[::-1])
     with pytest.raises(InvalidError, match="damaged, or another one"):
         await fetch_wheel(client, order)
+
+
+@pytest.mark.parametrize(
+    ("taken_at", "next_at", "holder"),
+    [(5, 20, ""), (0, 5, "b:1"), (15, 20, "b:1")],
+    ids=["left_behind", "still_running", "later_upgrade"],
+)
+@virtual
+async def test_a_machine_frees_only_the_lease_of_its_finished_upgrade(tmp_path, taken_at, next_at, holder):
+    client = client_of(api := Api())
+    machines = Machines(api, tmp_path, "b:1")
+    wheel = await store_wheel(client, "h9s-2-py3-none-any.whl", WHEEL)
+    await give_order(client, replace(wheel, id="1", machine="b:1"))
+    await asyncio.sleep(taken_at)
+    await client.create(lease_of("b:1", client))
+    await asyncio.sleep(next_at - taken_at)
+    await give_order(client, replace(wheel, id="2", machine="c:1"))
+    await asyncio.sleep(10)
+    assert machines.upgraded == ["b:1"]
+    assert (await MaintenanceLock.read(client)).lease.spec.holder_identity == holder
