@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -66,6 +67,8 @@ def carry_out(
     """Do what the options say. Only the result goes to the standard output."""
     if status + cancel + (dry_run or bool(spec.machines)) > 1:
         raise UsageError("--status and --cancel go without each other, machines and --dry-run")
+    if dry_run and output:
+        raise UsageError("--dry-run prints only text: `howbectl plan` has the plan as JSON or YAML")
     if not 30 <= timeout <= 86400:
         raise UsageError("--timeout must be from 30s to 24h")
     if status or cancel:
@@ -77,16 +80,26 @@ def carry_out(
         if dry_run:
             return
         if spec.action == maintenance.DRILL:
-            agrees = yes or click.confirm(f"Cut {names} off for {spec.cut_seconds} s?", err=True)
+            agrees = yes or _confirm(f"Cut {names} off for {spec.cut_seconds} s?")
         else:
             agrees = goes_on_despite(f"Reboot {names}{' if required' * spec.if_required}?", yes=yes)
         if not agrees:
             raise CommandError("nothing was changed")
         order = session.run(lambda client: client.create(new))
-        _say(f"The cluster carries out {order.metadata.name}, even if this command ends. --cancel stops it.")
+        _say(f"Ordered {order.metadata.name}. Ending this command does not stop it, but --cancel does.")
     if not no_wait:
         order = session.run(partial(_follow, order=order))
     _print_result(order, output, expected=maintenance.CANCELLED if cancel else maintenance.SUCCEEDED)
+
+
+def _confirm(question: str) -> bool:
+    try:
+        return click.confirm(question, err=True)
+    except click.Abort:
+        if sys.stdin.isatty():
+            raise
+        _say("")
+        raise CommandError("nobody has answered, so nothing was changed: a script needs --yes") from None
 
 
 async def _show_plan(client: Client, order: Maintenance) -> list[str]:
@@ -110,7 +123,8 @@ async def _show_plan(client: Client, order: Maintenance) -> list[str]:
         if spec.action == maintenance.DRILL:
             _say(plans.headline(plan.losses[0]), *plans.pod_lines(plan.losses[0]), *findings)
         else:
-            _say(f"While {name} reboots{':' if findings else ', everything keeps serving.'}", *findings)
+            when = f"If {name} has to reboot" if spec.if_required else f"While {name} reboots"
+            _say(when + (":" if findings else ", everything keeps serving."), *findings)
         members = (await client.list(Pod, field_selector=f"spec.nodeName={name}")).items
         if refusal := eviction_refusal(spec, name, members) or plan_refusal(spec, plan, nodes.get(name)):
             if not spec.if_required:
@@ -124,7 +138,9 @@ async def _find(client: Client, action: str) -> Maintenance:
     if not orders:
         raise CommandError(f"the cluster has no record of a {action.lower()}")
     last = maintenance.latest(orders, action) if action == maintenance.DRILL else None
-    return next(filter(maintenance.is_active, reversed(orders)), last or orders[0])
+    # An order that was refused during a round is newer than that round, but has ended before it.
+    last = last or max(orders, key=lambda each: int(each.metadata.resource_version))
+    return next(filter(maintenance.is_active, reversed(orders)), last)
 
 
 async def _cancel(client: Client, action: str) -> Maintenance:

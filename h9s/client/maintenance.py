@@ -78,7 +78,9 @@ def plan_refusal(spec: MaintenanceSpec, plan: PlanResponse, node: Node | None) -
     for each in plans.problems(plan.change):
         if each.object.kind == "Pod":
             if each.reason == "Blocked":
-                return f"{machine} cannot be drained: {plans.sentence(each)}"
+                advice = ". Add replicas or relax the budget, which `howbectl get pdb -A` shows"
+                why = plans.sentence(each)
+                return f"{machine} cannot be drained: {why}{advice if 'budget' in why.lower() else ''}"
         elif node is not None and node.spec.unschedulable:
             return (
                 f"{machine} would stay cordoned, and then {plans.sentence(each)}. "

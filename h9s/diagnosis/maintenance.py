@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from h9s._pb.maintenance_pb2 import Maintenance
 from h9s.api import maintenance
-from h9s.diagnosis.snapshot import Snapshot
+from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.verdict import Verdict
 
 
@@ -25,6 +25,22 @@ def of_maintenance(order: Maintenance, snapshot: Snapshot) -> Verdict:
         step = f"once that is mended, go on with `{rest}`" if rest else "no other machine has to reboot"
     step += f"; `howbectl delete maintenance {name}` dismisses this"
     return Verdict("warning", status.phase, status.message, step, is_final=True)
+
+
+def planned_absence(machine: str, snapshot: Snapshot) -> Verdict | None:
+    """Return the verdict on a machine that is away, if a reboot or a drill is the reason."""
+    if not snapshot.may_read(Query(Maintenance)):
+        return None
+    for order in filter(maintenance.is_active, snapshot.find(Maintenance)):
+        if order.status.remaining[:1] != [machine]:
+            continue
+        if order.status.step == maintenance.CUTTING:
+            cause = f"a drill cuts it off for {order.spec.cut_seconds} s"
+            return Verdict("warning", "Drill", cause, "wait, or follow it with `howbectl drill --status`")
+        if order.status.step == maintenance.REBOOTING:
+            step = "wait, or follow it with `howbectl cluster reboot --status`"
+            return Verdict("warning", "Rebooting", "it is its turn in a round of reboots", step)
+    return None
 
 
 def _rest_of(order: Maintenance) -> str:

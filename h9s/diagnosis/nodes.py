@@ -6,6 +6,7 @@ from h9s._pb.core_pb2 import Node
 from h9s._pb.meta_pb2 import Condition
 from h9s.api import components
 from h9s.conventions.path_probe import POD_NETWORK_READY
+from h9s.diagnosis.maintenance import planned_absence
 from h9s.diagnosis.snapshot import Snapshot
 from h9s.diagnosis.storage import of_waiting_volumes
 from h9s.diagnosis.verdict import Verdict, condition
@@ -66,6 +67,8 @@ def _of_conditions(node: Node, snapshot: Snapshot) -> Verdict:
     if not ready:
         return Verdict("busy", "Joining", "it has not reported yet", f"wait, or {doctor}")
     said = (_fact(name, ready),)
+    if ready.status != "True" and (planned := planned_absence(name, snapshot)):
+        return planned._replace(evidence=said)
     if ready.reason == components.NODE_SHUTDOWN:
         return Verdict("warning", "Shut down", "its machine is shut down", f"start {name} again", said)
     if ready.status != "True":

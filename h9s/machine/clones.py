@@ -86,7 +86,7 @@ def refusal(layout: Layout, identity: MachineIdentity | None) -> Verdict | None:
     is_server = identity.role == SERVER
     command = f"h9s {'server' if is_server else 'agent'} --install --as-new-machine --node-name {name}"
     hint = (
-        "with agent for server, it becomes a worker"
+        "for a worker, write agent instead of server"
         if is_server
         else "it may ask for the workers' join token"
     )

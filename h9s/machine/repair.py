@@ -31,7 +31,7 @@ from h9s.programs.runner import run_program, run_to_end
 
 logger = logging.getLogger(__name__)
 
-_LOOK_SECONDS, _REPAIR_SECONDS = 20.0, 3600.0
+_LOOK_SECONDS, _REPAIR_SECONDS, _START_SECONDS = 20.0, 3600.0, 300.0
 #: With these, `h9s server` is no service, and must not wait.
 _INTERACTIVE = frozenset({"-h", "--help", "--install"})
 
@@ -65,6 +65,7 @@ def repair(folder: Path, *, find_links: Sequence[str] = (), add: Sequence[str] =
         run_to_end(["sync", "--file-system", str(after)])
         installation.switch(after.name)
         print(f"h9s is installed in {after}", flush=True)
+        restarted = None
         if state := load_supervisor(layout.supervisor_state):
             running = folder.with_name(InstalledVersions(layout, installation=installation).running())
             if after != before or not is_for_this_python(running):
@@ -72,9 +73,21 @@ def repair(folder: Path, *, find_links: Sequence[str] = (), add: Sequence[str] =
                 run_to_end(check, what="h9s was not restarted")
                 print("h9s restarts; pods keep running", flush=True)
                 os.kill(state.pid, signal.SIGHUP)
+                restarted = state
         # A new installation has just tried the missing ones.
         again = missing_packages(after) if after == before else []
         installation.add_packages(after.name, [*add, *again], find_links=find_links)
+    if restarted is not None:
+        _await_start(layout, after=restarted.started_at)
+
+
+def _await_start(layout: Layout, *, after: float) -> None:
+    def runs() -> bool:
+        state = load_supervisor(layout.supervisor_state)
+        return state is not None and state.started_at != after
+
+    if not becomes_true(runs, timeout=_START_SECONDS, interval=0.2):
+        raise InstallationError("h9s has not started again: `h9s doctor` says why")
 
 
 def repair_with(python: str, folder: Path, *, find_links: Sequence[str], add: Sequence[str]) -> NoReturn:

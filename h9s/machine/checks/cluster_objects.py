@@ -54,7 +54,7 @@ def _last_maintenance(action: str, snapshot: Snapshot) -> Check | None:
     if (order := maintenance.latest(snapshot.find(Maintenance), action)) is None:
         return None
     verdict = of_maintenance(order, snapshot)
-    summary = f"{human_duration(snapshot.now - order.status.since.seconds)} ago, {verdict.cause}"
+    summary = f"last result, {human_duration(snapshot.now - order.status.since.seconds)} ago: {verdict.cause}"
     return Check(action.lower(), summary, (elsewhere(subject_of(order), verdict),) * verdict.is_unwell)
 
 

@@ -39,6 +39,7 @@ from h9s.machine.checks.cluster_objects import object_checks
 from h9s.machine.checks.connections import OPEN, PortAnswer, port_findings, tls_error, try_overlay, try_port
 from h9s.machine.checks.differences import difference_findings
 from h9s.machine.checks.disks import disk_findings, measure_disk
+from h9s.machine.checks.drill import drill_finding
 from h9s.machine.checks.editors import editor_findings, read_access
 from h9s.machine.checks.engine import ask_engine, engine_address, engine_findings
 from h9s.machine.checks.finding import Check
@@ -85,6 +86,9 @@ async def examine(files: MachineFiles, *, clock: Clock) -> list[Check]:
     if refused := clones.refusal(files.layout, files.identity):
         # All that the cluster says is about the other machine.
         return [Check("identity", "", (refused,))]
+    if cut := await asyncio.to_thread(drill_finding):
+        # The other checks would blame the network and the other machines.
+        return [Check("drill", "", (cut,))]
     timeout = ANSWER_SECONDS * slowness()
     reached = await _reach(files, files.client, clock, timeout) if files.client else Reached([], {}, [])
     checks = await asyncio.gather(

@@ -6,6 +6,7 @@ survive for a cut to end.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection
 
 TABLE = "h9s-maintenance"
@@ -48,6 +49,12 @@ def isolation(seconds: int, *, inside: Collection[str], ssh_ports: Collection[in
     }}
 }}
 """
+
+
+def seconds_left(listed: str) -> int:
+    """Return how long an `isolation` lasts, given what nft lists of its table; 0 if there is none."""
+    found = re.search(r"ipv4 timeout \w+ expires (?:(\d+)m(?!s))?(?:(\d+)s)?", listed)
+    return max(60 * int(found[1] or 0) + int(found[2] or 0), 1) if found else 0
 
 
 def no_arp(seconds: int, *, interface: str, addresses: Collection[str]) -> str:

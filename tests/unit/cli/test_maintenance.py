@@ -9,7 +9,8 @@ import pytest
 from h9s._pb.cluster_pb2 import ClusterStatusResponse
 from h9s._pb.cluster_settings_pb2 import ClusterSettings, ClusterSettingsStatus, MachineReport
 from h9s._pb.coordination_pb2 import Lease, LeaseSpec
-from h9s._pb.maintenance_pb2 import Maintenance, MaintenanceSpec
+from h9s._pb.core_pb2 import Node
+from h9s._pb.maintenance_pb2 import Maintenance, MaintenanceSpec, MaintenanceStatus
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.kinds import MAINTENANCE_LEVEL
 from h9s.conventions.upgrades import NAMESPACE, RESERVATION, UPGRADE
@@ -50,6 +51,8 @@ def test_the_plan_of_a_reboot_knows_that_pods_leave_one_at_a_time(cluster, howbe
     [
         ("drill", "name the machine"),
         ("drill m1 --duration 1h", "from 20s to 5m"),
+        ("drill m1", "a script needs --yes"),
+        ("drill m1 --dry-run -o json", "prints only text"),
         ("drill m1 --status", "go without"),
         ("cluster reboot --timeout 0", "from 30s to 24h"),
         ("cluster reboot --cancel", "no record of a reboot"),
@@ -57,6 +60,27 @@ def test_the_plan_of_a_reboot_knows_that_pods_leave_one_at_a_time(cluster, howbe
 )
 def test_mistakes(howbectl, line, why):
     assert why in howbectl(line).stderr
+
+
+def test_an_order_that_was_refused_during_a_round_does_not_hide_its_result(cluster, howbectl):
+    for name, created, phase in (("second", 200, "Refused"), ("first", 100, "Succeeded")):
+        order = Maintenance(metadata=ObjectMeta(name=name), spec=MaintenanceSpec(action="Reboot"))
+        order.metadata.creation_timestamp.seconds, order.status.phase = created, phase
+        cluster.put(order)
+    assert howbectl("cluster reboot --status").lines == ["Succeeded: first"]
+
+
+@pytest.mark.parametrize(
+    ("machine", "step", "advice"),
+    [("m1", "Cutting", "drill --status"), ("m1", "Rebooting", "reboot --status"), ("m2", "Cutting", "mend")],
+)
+def test_why_knows_that_a_machine_is_away_on_purpose(cluster, howbectl, machine, step, advice):
+    node = Node(metadata=ObjectMeta(name="m1"))
+    node.status.conditions.add(type="Ready", status="Unknown")
+    status = MaintenanceStatus(phase="Running", step=step, remaining=[machine])
+    cluster.put(node)
+    cluster.put(Maintenance(metadata=ObjectMeta(name="a"), status=status))
+    assert advice in howbectl("why node/m1").stdout
 
 
 def test_the_last_result_is_shown(cluster, howbectl):
