@@ -34,7 +34,8 @@ def planned_absence(machine: str, snapshot: Snapshot) -> Verdict | None:
     for order in filter(maintenance.is_active, snapshot.find(Maintenance)):
         if order.status.remaining[:1] != [machine]:
             continue
-        if order.status.step == maintenance.CUTTING:
+        ends = order.status.since.seconds + order.spec.cut_seconds + maintenance.ANSWER_SECONDS
+        if order.status.step == maintenance.CUTTING and snapshot.now < ends:
             cause = f"a drill cuts it off for {order.spec.cut_seconds} s"
             return Verdict("warning", "Drill", cause, "wait, or follow it with `howbectl drill --status`")
         if order.status.step == maintenance.REBOOTING:

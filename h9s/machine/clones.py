@@ -67,13 +67,22 @@ def claim_name(
 
 async def is_clone(identity: MachineIdentity, layout: Layout, *, clock: Clock) -> bool:
     """Return whether the cluster refuses this machine's name. The servers are asked, because h9s may not
-    have run here since the disk was copied. Later calls of this process claim the name too."""
-    own, config = address_file(layout).load(), load_client_config(client_configs(layout))
-    if own is not None and config is not None and not layout.name_refusal.exists():
-        claim_name(identity.node_name, own.ip if is_local(own.ip) else "unknown", layout)
-        async with open_client(config, clock=clock, name="h9s") as client:
-            await ask_servers(client, timeout=ANSWER_SECONDS * slowness())
-    return layout.name_refusal.exists()
+    have run here since the disk was copied. Unless they refuse it, later calls claim the name too."""
+    own = address_file(layout).load()
+    address = own.ip if own is not None and is_local(own.ip) else ""
+    # Without its address, a running machine would pass for its own clone. Its daemons claim the name anyway.
+    can_tell = address or (own is not None and load_supervisor(layout.supervisor_state) is None)
+    try:
+        if can_tell and (config := load_client_config(client_configs(layout))):
+            claim_name(identity.node_name, address or "unknown", layout)
+            async with open_client(config, clock=clock, name="h9s") as client:
+                await ask_servers(client, timeout=ANSWER_SECONDS * slowness())
+    except UsageError as error:
+        logger.warning("cannot ask whether this machine is a clone: %s", error.message)
+    if is_refused := layout.name_refusal.exists():
+        # The caller still has to read what the cluster knows of its copies.
+        OWN.claimant = None
+    return is_refused
 
 
 def refusal(layout: Layout, identity: MachineIdentity | None) -> Verdict | None:

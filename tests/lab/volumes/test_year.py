@@ -80,6 +80,8 @@ def clone(db: Database) -> None:
     cluster = db.cluster
     cluster.power_on(cluster.spare)
     identity.clone(cluster.lab, db.first, cluster.spare)
+    identity.copy_machine(cluster.lab, db.second, cluster.spare)
+    assert "its original stays" in identity.uninstall(cluster.lab, cluster.spare)
     cluster.cut_power(cluster.spare)
 
 

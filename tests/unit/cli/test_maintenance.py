@@ -71,13 +71,19 @@ def test_an_order_that_was_refused_during_a_round_does_not_hide_its_result(clust
 
 
 @pytest.mark.parametrize(
-    ("machine", "step", "advice"),
-    [("m1", "Cutting", "drill --status"), ("m1", "Rebooting", "reboot --status"), ("m2", "Cutting", "mend")],
+    ("machine", "step", "ago", "advice"),
+    [
+        ("m1", "Cutting", 0, "drill --status"),
+        ("m1", "Rebooting", 0, "reboot --status"),
+        ("m2", "Cutting", 0, "mend"),
+        ("m1", "Cutting", 400, "mend"),
+    ],
 )
-def test_why_knows_that_a_machine_is_away_on_purpose(cluster, howbectl, machine, step, advice):
+def test_why_knows_that_a_machine_is_away_on_purpose(cluster, howbectl, clock, machine, step, ago, advice):
     node = Node(metadata=ObjectMeta(name="m1"))
     node.status.conditions.add(type="Ready", status="Unknown")
     status = MaintenanceStatus(phase="Running", step=step, remaining=[machine])
+    status.since.seconds = int(clock.wall()) - ago
     cluster.put(node)
     cluster.put(Maintenance(metadata=ObjectMeta(name="a"), status=status))
     assert advice in howbectl("why node/m1").stdout
