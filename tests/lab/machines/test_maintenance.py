@@ -63,8 +63,9 @@ def test_a_round_of_reboots_fails_no_request(lab):
 
 def test_a_machine_that_does_not_return_stops_the_round_and_doctor_says_how_to_go_on(lab):
     before = boot_id(lab, "h2")
-    shell(lab, "touch /run/reboot-required", WORKER)
-    shell(lab, "howbectl cluster reboot --if-required --timeout 30s --no-wait")
+    for name in (WORKER, "h2"):
+        shell(lab, "touch /run/reboot-required", name)
+    shell(lab, f"howbectl cluster reboot --if-required --timeout 30s --no-wait h3 {WORKER} h2")
     await_shutdown(lab, WORKER, witness="h1")
     with pytest.raises(MachineError, match=f"{WORKER} did not return within 30s"):
         shell(lab, "howbectl cluster reboot --status")
@@ -73,6 +74,8 @@ def test_a_machine_that_does_not_return_stops_the_round_and_doctor_says_how_to_g
     advised = (
         " ".join(shell(lab, "h9s doctor || true").split()).partition("go on with `")[2].partition("`")[0]
     )
+    assert advised == "howbectl cluster reboot --if-required h2"
+    shell(lab, "rm /run/reboot-required", "h2")
     assert "no machine needs a reboot" in shell(lab, advised)
     assert "did not return" not in shell(lab, "h9s doctor || true")
     assert boot_id(lab, "h2") == before
