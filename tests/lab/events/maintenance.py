@@ -68,7 +68,7 @@ def reboot_servers(lab: BareLaboratory, host: str, workers: Sequence[str] = ()) 
         print(lab.run(host, "howbectl", "cluster", "reboot", "--status", timeout=ROUND_SECONDS))
     print(f"{len(outcomes)} requests")
     assert len(outcomes) > 100
-    assert [each for each in outcomes if each] == []
+    assert not any(outcomes), "\n".join(filter(None, outcomes))
     assert all(boot_id(lab, name) != before[name] for name in names)
     assert "SchedulingDisabled" not in lab.run(host, "howbectl", "get", "nodes")
 
