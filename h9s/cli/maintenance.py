@@ -19,7 +19,7 @@ from h9s.cli.options import output_option, timeout_option
 from h9s.cli.printers.tables import align, printable
 from h9s.cli.session import Session
 from h9s.client import operations
-from h9s.client.maintenance import eviction_refusal, plan_absence, plan_refusal, predicted
+from h9s.client.maintenance import eviction_refusal, plan_absence, plan_refusal, predicted, restart_sequence
 from h9s.client.updates import read_merge_write
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import TimeoutExpiredError, UnavailableError, UsageError
@@ -116,7 +116,7 @@ async def _show_plan(client: Client, order: Maintenance) -> list[str]:
             "share your computer, which h9s never reboots or cuts off"
         )
     nodes = {each.metadata.name: each for each in (await client.list(Node)).items}
-    names = list(dict.fromkeys(spec.machines)) or sorted({*nodes, *(each.id for each in cluster.replicas)})
+    names = list(dict.fromkeys(spec.machines)) or restart_sequence(cluster, nodes.values())
     for name in names:
         plan = await plan_absence(client, spec, name, nodes.get(name))
         findings = list(plans.finding_lines(predicted(spec, plan)))

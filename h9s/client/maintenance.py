@@ -8,10 +8,12 @@ from collections.abc import Iterable
 from itertools import filterfalse
 from typing import TYPE_CHECKING
 
+from h9s._pb.cluster_pb2 import ClusterStatusResponse
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.maintenance_pb2 import MaintenanceSpec
 from h9s._pb.plans_pb2 import PlanFinding, PlanResponse
-from h9s.api import pods
+from h9s.api import conditions, pods
+from h9s.api.components import READY
 from h9s.api.maintenance import DRILL
 from h9s.client import operations
 from h9s.client.drains import DrainOptions, EvictionPlan, plan_eviction
@@ -19,6 +21,19 @@ from h9s.presentation import plans
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
+
+
+def restart_sequence(cluster: ClusterStatusResponse, nodes: Iterable[Node]) -> list[str]:
+    """Return all machines in the order of reboots and upgrades: the servers, with the leader as the last of
+    them, and then the workers. Workers that are not ready come last."""
+    leader = cluster.leader_id or cluster.replica_id
+    servers = sorted((each.id for each in cluster.replicas), key=lambda name: (name == leader, name))
+    workers = sorted(
+        (not conditions.is_true(node.status.conditions, READY), node.metadata.name)
+        for node in nodes
+        if node.metadata.name not in servers
+    )
+    return [*servers, *(name for _, name in workers)]
 
 
 def evictions_for(spec: MaintenanceSpec, members: Iterable[Pod]) -> EvictionPlan:

@@ -42,6 +42,7 @@ class FakeSystem:
     def __init__(self, cluster, name):
         self.cluster, self.name, self.boot_id = cluster, name, "boot"
         self.answer, self.returns, self.inhibitor = MachineAnswer(), True, ""
+        self.has_rules = True
 
     async def examine(self, action):
         return MachineAnswer(refusal=self.answer.refusal, reboot_reason=self.answer.reboot_reason)
@@ -69,6 +70,9 @@ class FakeSystem:
     async def cut_off(self, seconds):
         self.cluster.cut(self.name)
         self.cluster.hardware.put_nowait(partial(self._return_after, seconds))
+
+    async def has_cut_rules(self):
+        return self.has_rules
 
     async def remove_cut(self):
         pass
@@ -370,6 +374,16 @@ def test_howbectl_refuses_a_cluster_without_installed_machines():
                 Maintenance(metadata=ObjectMeta(name="a"), spec=MaintenanceSpec(action="Reboot")),
             )
         assert cluster.objects(Maintenance) == []
+
+
+def test_a_drill_whose_rules_are_removed_fails_with_its_results():
+    @with_all_on_n1(workload("web", 2))
+    async def _(cluster):
+        cluster.systems["n1"].has_rules = False
+        status = await cluster.until(await cluster.order("n1", action="Drill", cut_seconds=40))
+        assert status.phase == "Failed"
+        assert "the cut of n1 ended after 0 of 40 s" in status.message
+        assert "web" in [each.name for each in status.results]
 
 
 def test_a_drill_believes_its_probes_and_says_what_differed():

@@ -15,11 +15,10 @@ from h9s.api import maintenance as words
 from h9s.api import pods
 from h9s.api.objects import controller_of
 from h9s.client import operations
-from h9s.client.maintenance import eviction_refusal, evictions_for, plan_refusal, predicted
+from h9s.client.maintenance import eviction_refusal, evictions_for, plan_refusal, predicted, restart_sequence
 from h9s.conventions import drain_guards, generations
 from h9s.diagnosis.verdict import Subject, count, is_deleted, listed, one_line
 from h9s.machine.maintenance.observed import WORKLOADS, Observed
-from h9s.machine.upgrade.all_machines import upgrade_sequence
 from h9s.presentation import plans
 from h9s.syntax.durations import exact_duration
 from h9s.syntax.suggestions import suggestion
@@ -146,7 +145,9 @@ class _Step:
         refusals = [
             f"{name} refuses: {answer.refusal}"
             for name, answer in answers.items()
-            if answer is not None and answer.refusal and not self._needs_no_reboot(answer)
+            if answer is not None
+            and answer.refusal
+            and not (answer.returned or self._needs_no_reboot(answer))
         ]
         if self._is_window and status.step == words.CHECKING:
             # Each of these machines is left out when its turn comes.
@@ -181,7 +182,7 @@ class _Step:
 
     def _accept(self) -> None:
         status, observed = self._status, self._observed
-        known = upgrade_sequence(observed.leader, observed.nodes.values())
+        known = restart_sequence(observed.leader, observed.nodes.values())
         status.remaining[:] = dict.fromkeys(self._spec.machines or known)
         if self._is_drill:
             # Only a node has the rules for Services. Servers come first, and surely have this version.
@@ -285,7 +286,8 @@ class _Step:
             self._enter(words.REBOOTING)
 
     def _await_return(self) -> None:
-        if self._status.answers[self._machine].returned:
+        if (answer := self._status.answers[self._machine]).returned:
+            self._status.failure = answer.refusal
             self.decision.writes.extend(uncordons(self._observed.nodes.values()))
             self._enter(words.RECOVERING)
         else:

@@ -19,7 +19,7 @@ from h9s.machine.maintenance.system import System
 
 logger = logging.getLogger(__name__)
 
-_RETRY_SECONDS = 1.0
+_RETRY_SECONDS = _WATCH_SECONDS = 1.0
 
 
 class Participant:
@@ -38,9 +38,9 @@ class Participant:
         self._client, self._orders, self._machine = client, orders, machine
         self._system, self._measure = system, measure
         self._changed = asyncio.Event()
-        #: By the uid of the order: what this machine measures, and why its reboot or cut has failed.
+        #: By the order's uid: what this machine measures, and its answer if the reboot or cut has failed.
         self._measurements: dict[str, tuple[Measurement, asyncio.Task[NoReturn]]] = {}
-        self._failures: dict[str, str] = {}
+        self._failures: dict[str, MachineAnswer] = {}
         orders.add_handler(self._on_change)
 
     def _on_change(self, old: Maintenance | None, new: Maintenance | None) -> None:
@@ -84,7 +84,7 @@ class Participant:
                 await self._act(order)
         elif is_disruptive and not given.returned and not given.refusal:
             if failure := self._failures.get(order.metadata.uid):
-                await self._send(order, MachineAnswer(refusal=failure))
+                await self._send(order, failure)
             elif step == words.CUTTING:
                 await self._system.remove_cut()
                 await self._send(order, MachineAnswer(returned=True))
@@ -135,7 +135,7 @@ class Participant:
                 if answer.step in (words.REBOOTING, words.CUTTING):
                     # The answer may be stored all the same, and then the cluster thinks that this one acts.
                     why = f"it has done nothing, since the cluster did not confirm its answer: {error}"
-                    self._failures = {order.metadata.uid: why}
+                    self._failures = {order.metadata.uid: MachineAnswer(refusal=why)}
                 raise
             else:
                 return True
@@ -148,8 +148,22 @@ class Participant:
                 await self._system.reboot()
             else:
                 await asyncio.sleep(NOTICE_SECONDS)
-                await self._system.cut_off(order.spec.cut_seconds)
-                await asyncio.sleep(order.spec.cut_seconds)
-                await self._system.remove_cut()
+                await self._hold_cut(order)
         except (H9sError, OSError) as error:
-            self._failures = {order.metadata.uid: str(error)}
+            self._failures = {order.metadata.uid: MachineAnswer(refusal=str(error))}
+
+    async def _hold_cut(self, order: Maintenance) -> None:
+        """A cut that was shorter than ordered proves nothing, so it must not count as a success."""
+        clock, seconds = self._client.clock, order.spec.cut_seconds
+        await self._system.cut_off(seconds)
+        began = clock.monotonic()
+        while (elapsed := clock.monotonic() - began) < seconds:
+            if not await self._system.has_cut_rules():
+                why = (
+                    f"the cut of {self._machine} ended after {elapsed:.0f} of {seconds} s, because its rules "
+                    "were removed by hand or by a reload of the firewall"
+                )
+                self._failures = {order.metadata.uid: MachineAnswer(refusal=why, returned=True)}
+                break
+            await asyncio.sleep(_WATCH_SECONDS)
+        await self._system.remove_cut()

@@ -101,7 +101,7 @@ class System:
         from h9s.ingress.haproxy import running_haproxies
 
         try:
-            await _apply(cut.no_new_connections(_FINISH_SECONDS + _MOVE_SECONDS, addresses=addresses))
+            await _nft(cut.no_new_connections(_FINISH_SECONDS + _MOVE_SECONDS, addresses=addresses))
         except NftablesError as error:
             logger.warning("requests may fail while the virtual addresses move: %s", error.message)
             return
@@ -114,11 +114,16 @@ class System:
 
     async def cut_off(self, seconds: int) -> None:
         """Begin a cut, which the kernel ends."""
-        await _apply(await asyncio.to_thread(self._cut_rules, seconds))
+        await _nft(await asyncio.to_thread(self._cut_rules, seconds))
+
+    async def has_cut_rules(self) -> bool:
+        """Return whether the rules of a cut exist. They stay when its time is over."""
+        return "inet" in await _families()
 
     async def remove_cut(self) -> None:
         """Remove the rules that a cut has left."""
-        await asyncio.to_thread(_remove_tables)
+        for family in await _families():
+            await _nft(cut.removal(family))
 
     def _cut_rules(self, seconds: int) -> str:
         sockets = systemd.systemctl("show", "--property=Listen", "ssh.socket", "sshd.socket")
@@ -155,15 +160,14 @@ def ssh_ports(listeners: Iterable[Listener], socket_units: str) -> set[int]:
     return {22, *found, *map(int, re.findall(r":(\d+) \(Stream\)", socket_units))}
 
 
-async def _apply(rules: str) -> None:
-    def run() -> None:
+async def _nft(commands: str) -> str:
+    def run() -> str:
         with closing(Nftables()) as nftables:
-            nftables.run(rules)
+            return nftables.run(commands)
 
-    await asyncio.to_thread(run)
+    return await asyncio.to_thread(run)
 
 
-def _remove_tables() -> None:
-    with closing(Nftables()) as nftables:
-        for family in re.findall(rf"^table (\w+) {cut.TABLE}$", nftables.run("list tables"), re.MULTILINE):
-            nftables.run(cut.removal(family))
+async def _families() -> list[str]:
+    """Return the families in which the table of a cut exists."""
+    return re.findall(rf"^table (\w+) {cut.TABLE}$", await _nft("list tables"), re.MULTILINE)

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import logging
 import random
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
-from h9s._pb import cluster_pb2, core_pb2
-from h9s.api import conditions
-from h9s.api.components import READY
+from h9s._pb import core_pb2
 from h9s.client.client import Client
+from h9s.client.maintenance import restart_sequence
 from h9s.concurrency.time_limit import time_limit
 from h9s.concurrency.waiting import wait_until
 from h9s.errors import H9sError, RefusedError, TimeoutExpiredError
@@ -36,19 +35,6 @@ _INTERVAL_SECONDS = 0.5
 _CLEAN_UP_SECONDS = 5.0
 
 
-def upgrade_sequence(leader: cluster_pb2.ClusterStatusResponse, nodes: Iterable[core_pb2.Node]) -> list[str]:
-    """All machines: servers first, with the leader as the last of them, then workers. Workers that are not
-    ready come last. Pure. `leader`: its status."""
-    servers = sorted(replica.id for replica in leader.replicas if replica.id != leader.replica_id)
-    servers.append(leader.replica_id)
-    workers = sorted(
-        (not conditions.is_true(node.status.conditions, READY), node.metadata.name)
-        for node in nodes
-        if node.metadata.name not in servers
-    )
-    return [*servers, *(name for _, name in workers)]
-
-
 class ClusterUpgrade:
     """Gives one machine after the other the order to install a wheel."""
 
@@ -66,7 +52,7 @@ class ClusterUpgrade:
         leader = await find_leader(self._client, self._client.config.servers)
         if leader is None:
             raise RefusedError("no server answers that it leads the cluster: `h9s doctor` says why")
-        machines = upgrade_sequence(leader, (await self._client.list(core_pb2.Node)).items)
+        machines = restart_sequence(leader, (await self._client.list(core_pb2.Node)).items)
         async with reserved_for_upgrades(self._client):
             await self._upgrade_each(machines, file, content)
 

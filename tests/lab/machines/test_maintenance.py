@@ -9,6 +9,7 @@ import pytest
 from cluster.lab.bare.four_machines import SERVERS, WORKER, form_cluster
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.machines import MachineError
+from tests.lab.events.identity import advised
 from tests.lab.events.maintenance import ROUND_SECONDS, await_shutdown, boot_id, drill, reboot_servers
 from tests.waiting import TIMEOUT_SECONDS, block_until, expiring
 
@@ -57,6 +58,16 @@ def test_a_drill_leaves_ssh_open_and_ends_without_h9s(lab):
     drill(lab, name, meanwhile)
 
 
+def test_doctors_command_ends_a_cut_and_the_drill_says_that_it_was_short(lab):
+    name = holder(lab)
+    shell(lab, f"howbectl drill {name} --yes --no-wait --duration 5m")
+    block_until(lambda: "h9s-maintenance" in shell(lab, "nft list tables", name))
+    shell(lab, advised(shell(lab, "! h9s doctor", name), "nft"), name)
+    with pytest.raises(MachineError, match=rf"the cut of {name} ended after \d+ of 300 s"):
+        shell(lab, "howbectl drill --status", name)
+    assert "h9s-maintenance" not in shell(lab, "nft list tables", name)
+
+
 def test_a_round_of_reboots_fails_no_request(lab):
     reboot_servers(lab, holder(lab))
 
@@ -71,11 +82,11 @@ def test_a_machine_that_does_not_return_stops_the_round_and_doctor_says_how_to_g
         shell(lab, "howbectl cluster reboot --status")
     lab.start_host(WORKER)
 
-    advised = (
+    command = (
         " ".join(shell(lab, "h9s doctor || true").split()).partition("go on with `")[2].partition("`")[0]
     )
-    assert advised == "howbectl cluster reboot --if-required h2"
+    assert command == "howbectl cluster reboot --if-required h2"
     shell(lab, "rm /run/reboot-required", "h2")
-    assert "no machine needs a reboot" in shell(lab, advised)
+    assert "no machine needs a reboot" in shell(lab, command)
     assert "did not return" not in shell(lab, "h9s doctor || true")
     assert boot_id(lab, "h2") == before

@@ -35,6 +35,16 @@ def test_a_drill_shows_the_plan_and_needs_a_yes(howbectl, answer, orders):
     assert len(howbectl("get maintenances -o name").lines) == orders
 
 
+def test_the_plan_has_the_order_of_the_reboots(cluster, howbectl):
+    status = ClusterStatusResponse(feature_level=MAINTENANCE_LEVEL, replica_id="m2", leader_id="m1")
+    for name in ("m1", "m2", "m3"):
+        status.replicas.add(id=name)
+    cluster.statuses = dict.fromkeys(cluster.servers, status)
+    cluster.put(Node(metadata=ObjectMeta(name="a1")))
+    said = howbectl("cluster reboot --dry-run").stderr
+    assert re.findall(r"While (\w+) reboots", said) == ["m2", "m3", "m1", "a1"], said
+
+
 def test_the_plan_of_a_reboot_knows_that_pods_leave_one_at_a_time(cluster, howbectl):
     for name, count in (("single", 1), ("pair", 2)):
         key = {"kind": "Deployment", "name": name}

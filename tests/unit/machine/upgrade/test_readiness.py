@@ -4,8 +4,8 @@ import pytest
 
 from h9s._pb import cluster_pb2, core_pb2, meta_pb2
 from h9s.api.components import HOWBELET_RESTARTING, READY
+from h9s.client.maintenance import restart_sequence
 from h9s.machine.supervisor.state import ComponentState, SupervisorState
-from h9s.machine.upgrade.all_machines import upgrade_sequence
 from h9s.machine.upgrade.readiness import (
     broken_component,
     missing_components,
@@ -70,7 +70,7 @@ def node(name, *, reason="KubeletReady", status="True", version="v2"):
 
 def test_servers_come_first_with_their_leader_last_and_lost_workers_at_the_end():
     nodes = [node("w2"), node("w1", status="Unknown"), node("m1"), node("w3")]
-    sequence = upgrade_sequence(leader(m2="well", m3="well", m1="well"), nodes)
+    sequence = restart_sequence(leader(m2="well", m3="well", m1="well"), nodes)
     assert sequence == ["m1", "m3", "m2", "w2", "w3", "w1"]
 
 
