@@ -6,7 +6,9 @@ import hashlib
 import os
 import posixpath
 import stat
+import tempfile
 from collections.abc import Collection, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
@@ -72,6 +74,19 @@ def is_empty(path: Path) -> bool:
             return next(entries, None) is None
     except OSError as error:
         return isinstance(error, FileNotFoundError)
+
+
+@contextmanager
+def or_empty_file(path: Path) -> Iterator[Path]:
+    """The file, or if it is missing, an empty one outside of the project."""
+    if os.path.exists(path):
+        yield path
+        return
+    with tempfile.TemporaryDirectory() as folder:
+        (empty := Path(folder, path.name)).touch()
+        # The image's user is not known. Traefik refuses certificates that others can read.
+        empty.chmod(0o600 if "acme" in path.name else 0o666)
+        yield empty
 
 
 def walk(root: Path, holes: Collection[Path] = ()) -> Iterator[tuple[str, Path, os.stat_result]]:

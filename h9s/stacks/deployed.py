@@ -50,4 +50,12 @@ def deployed_of(
         unused_claims=unused,
         has_workloads=bool(workloads),
         surroundings=surroundings or FindProxiesResponse(),
+        mounts={
+            (container.name, mount.mount_path): volume.secret.secret_name
+            for spec in (each.spec.template.spec for each in workloads)
+            for container in (*spec.init_containers, *spec.containers)
+            for mount in container.volume_mounts
+            for volume in spec.volumes
+            if volume.name == mount.name
+        },
     )

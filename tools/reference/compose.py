@@ -53,7 +53,35 @@ with a warning if that differs |
 | a variable that is set back to an earlier value along `extends` | keeps the value in between | takes the \
 last one |
 | variables in an included service's `env_file` | ignores the included `.env` | uses it |
-| `include` from Git or a registry | downloads it | refuses it |
+| a bind of a missing file, such as `./acme.json:/acme.json` | makes a folder | mounts an empty file, and \
+warns. If it is writable, it belongs to you and has mode 0666, or 0600 with `acme` in its name. |
+| `mode: 644` on a secret or config | reads the decimal number, 01204 | reads 0644, and warns. Numbers up \
+to 511, such as `440`, stay decimal. Setuid, setgid and sticky bits are left out. |
+| `expose: ["8080:80"]` | accepts it | reads `80`, and warns |
+| `device: ./data` with `driver: local` and `o: bind` | makes the path absolute | does the same, and warns \
+that a node must have that path |
+
+`docker compose config` accepts the following, and h9s refuses it:
+
+| in the files | what to do |
+|---|---|
+| `include` from Git or a registry | Download the file, and include its path. |
+| a bind of a missing file where the deployed service has one that no claim keeps | Put the file back. |
+| a missing path with `create_host_path: false`, or that may be a file or a folder \
+(`./a.org:/www/a.org`); a missing writable file in a read-only folder that is too large for a Secret | \
+Create it. |
+| two services or two volumes that get one name in the cluster, such as `a_b` and `a-b` | Rename one. |
+| a secret or config whose file or variable is missing | Create the file, or set the variable. |
+| a secret or config that is a folder, or larger than 1 MiB | Mount it under `volumes`, with `:ro`. |
+| two mounts at one path, or one port that two services publish | Keep one. |
+| more than 2,000 ports in a file | Use `network_mode: host`. |
+| `ports`, `hostname`, `dns` or `extra_hosts` beside `network_mode: service:NAME` | Move them to NAME. |
+| a path of Windows | Use a relative path. |
+| a relative `device` of a volume without `driver: local` | Write the absolute path. |
+| a volume driver that h9s does not know, or a mount of `type: image` | Put the files on the machines, and \
+mount that path. |
+| a wrong value that `config` does not check, such as `restart: sometimes`, `mem_limit: -1`, or more memory \
+reserved than its limit | Correct the value that the message names. |
 """
 _TRAEFIK = """\
 ## Traefik's labels

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import posixpath
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -69,7 +69,10 @@ class StackVolumes:
             folder
             for folder in conversion.folders
             if self._content(folder) == PENDING
-            or (folder.claim not in self.claims and (folder.is_owned or not files.is_empty(folder.path)))
+            or (
+                folder.claim not in self.claims
+                and (folder.is_owned or folder.is_file or not files.is_empty(folder.path))
+            )
         ]
 
     def warn_of_changes(self, conversion: Conversion) -> None:
@@ -107,7 +110,8 @@ class StackVolumes:
                     claim.metadata.annotations.update({CONTENT: PENDING} if name in pending else {})
                     await self.client.create(claim)
                     self.claims[name] = manifests[name]
-            await self._transfer(folder.claim, placement).push(folder.path, folder.holes)
+            with files.or_empty_file(folder.path) if folder.is_file else nullcontext(folder.path) as path:
+                await self._transfer(folder.claim, placement).push(path, folder.holes)
 
     async def to_carry(self, objects: Sequence[ApiObject], *, may_lose: bool) -> list[Carry]:
         """Ask the pods from before h9s kept unnamed volumes what they have. Changes nothing.

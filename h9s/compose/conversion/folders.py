@@ -17,6 +17,20 @@ from h9s.compose.conversion.context import digest, object_name
 from h9s.compose.project import Model, Project
 from h9s.conventions import stack_volumes
 
+#: Of files that programs fill themselves.
+DATA_ENDINGS = (".json", ".db", ".sqlite", ".sqlite3", ".log", ".txt")
+_FILE_ENDINGS = (
+    *DATA_ENDINGS,
+    *(".conf", ".cfg", ".cnf", ".ini", ".env", ".yml", ".yaml", ".toml", ".xml", ".properties"),
+    *(".pem", ".crt", ".key", ".php", ".py", ".sh", ".sql", ".html", ".css"),
+)
+
+
+def shared_ending(source: str, target: str) -> str:
+    """The ending that both have, such as `.conf`: a sign of a file. "" if there is none."""
+    ending = Path(source).suffix
+    return ending if ending == Path(target).suffix != ".d" else ""
+
 
 @dataclass(frozen=True)
 class Deployed:
@@ -32,6 +46,8 @@ class Deployed:
     unmounts: bool = False
     #: The proxies of the cluster, and the options of this deploy on top of those that were remembered.
     surroundings: FindProxiesResponse = field(default_factory=FindProxiesResponse)
+    #: All mounts by container and path, each with the name of its Secret, or "".
+    mounts: Mapping[tuple[str, str], str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -72,12 +88,18 @@ class Folders:
             for folder in (*candidates, self._folder(path, entry, is_file=True)):
                 if self._exists(folder):
                     self._by_path[folder.path] = folder
+        #: The paths that do not exist, and whose names leave no doubt that they are files.
+        self.missing_files = {
+            path
+            for path, entry, _ in binds
+            if not os.path.lexists(path) and shared_ending(str(path), entry["target"]) in _FILE_ENDINGS
+        }
         for path, entry, service in sorted(binds, key=lambda bind: len(bind[0].parts)):
             if self.holding(path) is None and self._needs_claim(path, entry, service):
                 user = str(service.get("user", "")).partition(":")[0]
                 is_owned = os.path.exists(path) and user == str(path.stat().st_uid) != "0"
-                folder = self._folder(path, entry, is_file=os.path.isfile(path), is_owned=is_owned)
-                self._by_path[path] = folder
+                is_file = os.path.isfile(path) or path in self.missing_files
+                self._by_path[path] = self._folder(path, entry, is_file=is_file, is_owned=is_owned)
 
     def holding(self, path: Path) -> Folder | None:
         """The innermost folder with a claim that is or has this path."""
@@ -90,8 +112,15 @@ class Folders:
     def is_new(self, path: Path) -> bool:
         """Whether nothing but the local file system can have this path."""
         outer = self.holding(path)
-        is_kept = outer is not None and (outer.path != path or outer.claim in self._deployed.claims)
+        claim = self._deployed.claims.get(outer.claim) if outer else None
+        is_filled = claim is not None and claim.get(stack_volumes.CONTENT) != stack_volumes.PENDING
+        is_kept = outer is not None and (outer.path != path or is_filled)
         return not (is_kept or self.stays_on_node(path))
+
+    def has_content(self, container: str, target: str) -> bool:
+        """Whether the deployed container mounts anything there but the stand-in for a missing file."""
+        secret = self._deployed.mounts.get((container, target))
+        return secret is not None and not secret.startswith(f"{container}-empty-")
 
     def is_earlier(self, folder: Folder) -> bool:
         """Whether its claim is from a version of h9s that knew nothing of folders in folders."""
@@ -120,7 +149,7 @@ class Folders:
             return False
         if service.get("deploy", {}).get("mode") == "global":
             # A claim is on one machine: a copy serves it better.
-            return files.is_empty(path)
+            return files.is_empty(path) and path not in self.missing_files
         return True
 
     def _exists(self, folder: Folder) -> bool:

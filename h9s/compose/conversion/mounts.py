@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import posixpath
+import re
 import sys
 from pathlib import Path
 
@@ -12,7 +13,7 @@ from h9s.compose import files
 from h9s.compose.conversion import tmpfs, volumes
 from h9s.compose.conversion.context import Service, digest, metadata_of, object_name
 from h9s.compose.conversion.docker_socket import convert_socket
-from h9s.compose.conversion.folders import Folder, Folders
+from h9s.compose.conversion.folders import DATA_ENDINGS, Folder, Folders, shared_ending
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.traefik.proxy import is_socket
 from h9s.compose.project import Model
@@ -135,12 +136,12 @@ def _bind(service: Service, entry: Keys, target: str, folders: Folders, *, read_
     host_path = {"path": source}
     if entry.take("local"):
         path = Path(source)
-        if (
-            folders.is_new(path)
-            and not os.path.exists(path)
-            and (must_exist or _is_file_name(source, target))
-        ):
-            raise entry.error("", f"{files.shown(source)} does not exist")
+        if folders.is_new(path) and not os.path.exists(path):
+            if path in folders.missing_files and not must_exist:
+                _missing_file(service, entry, target, folders, read_only=read_only)
+                return
+            if must_exist or shared_ending(source, target):
+                raise entry.error("", f"{files.shown(source)} does not exist: create the file or folder")
         if _local(service, entry, target, folders, read_only=read_only):
             return
         advice = "put it at that path on a node, and choose that node with a placement constraint"
@@ -173,6 +174,10 @@ def _local(service: Service, entry: Keys, target: str, folders: Folders, *, read
             if tree is None and is_global:
                 return False
             if tree is None:
+                for hole in (each.path for each in inner):
+                    # The copy would get a folder as its mount point.
+                    if hole in folders.missing_files and folders.is_new(hole):
+                        raise InvalidError(f"{files.shown(hole)} does not exist: create the file")
                 copy = folders.copy(path, {"local": entry.peek("local")})
                 _mount_folder(service, copy, folders, target, path, read_only=True)
                 text = "it is copied into a volume, so the service runs only where that volume is"
@@ -205,10 +210,21 @@ def _mount_folder(
     _mount(service, source, target, read_only=read_only, subPath=part)
 
 
-def _is_file_name(source: str, target: str) -> bool:
-    """Whether both have the same ending, such as `.conf`. A folder in its place is never what is meant."""
-    ending = Path(source).suffix
-    return ending not in ("", ".d") and ending == Path(target).suffix
+def _missing_file(service: Service, entry: Keys, target: str, folders: Folders, *, read_only: bool) -> None:
+    """Mount an empty file. Docker makes a folder, which is never what is meant."""
+    path = Path(entry.peek("source"))
+    shown, folder = files.shown(path), folders.holding(path)
+    if folders.has_content(service.object_name, target):
+        raise entry.error(
+            "", f"{shown} does not exist, but the deployed service has {target}: put the file back"
+        )
+    if folder:
+        _mount_folder(service, folder, folders, target, path, read_only=read_only)
+    else:
+        name = service.stack.add_files("Secret", f"{service.object_name}-empty", {_COPY: b""}, service.keys)
+        _mount(service, {"secret": {"secretName": name}}, target, subPath=_COPY, read_only=True)
+    text = "it does not exist, so the service starts with an empty file: if it needs content, create it first"
+    (entry.note if folder and path.suffix in DATA_ENDINGS else entry.lose)("", text, about=shown)
 
 
 def _copy(service: Service, entry: Keys, target: str, content: files.Tree, *, read_only: bool) -> None:
@@ -281,15 +297,21 @@ def _file(service: Service, section: str, entry: Keys, folder: str) -> None:
 def _content(definition: Keys) -> bytes:
     if sum(key in definition for key in ("file", "environment", "content")) != 1:
         raise definition.error("", "it needs exactly one of file, environment, content and external")
-    if "file" in definition:
+    if path := definition.take("file"):
         try:
-            return files.read_bytes(definition.take("file"))
+            return files.read_bytes(path)
         except InvalidError as error:
-            raise definition.error("file", error.message) from error
+            advice = "mount it under volumes, with :ro" if os.path.exists(path) else "create it"
+            is_forbidden = isinstance(error.__cause__, PermissionError)
+            raise definition.error(
+                "file", error.message if is_forbidden else f"{error.message}: {advice}"
+            ) from error
     variable = definition.take("environment")
     text: str | None = definition.take("content", definition.take("environment_value"))
     if text is None:
-        raise definition.error("environment", f"the variable {variable} is not set")
+        raise definition.error(
+            "environment", f"the variable {variable} is not set: set it, for example in .env"
+        )
     return text.encode(errors="surrogateescape")
 
 
@@ -299,6 +321,13 @@ def _mode(entry: Keys) -> int:
         mode = int(written, 8) if isinstance(written, str) else int(written)
     except (ValueError, OverflowError):
         mode = -1
-    if not 0 <= mode <= 0o777:
+    if not 0 <= mode <= 0o7777:
         raise entry.error("mode", f"{written!r} is not a mode: write it like 0440")
-    return mode
+    if isinstance(written, int) and mode > 0o777 and re.fullmatch(r"[0-7]{3}", str(mode)):
+        entry.note("mode", f"it is read as octal, which Compose does not do: write 0{mode}")
+        return int(str(mode), 8)
+    if written in (400, 440, 444, 500):
+        entry.note("mode", f"as in Compose, the number {mode} is the mode 0{mode:o}: did you mean 0{mode}?")
+    elif mode > 0o777:
+        entry.note("mode", "the setuid, setgid and sticky bits are left out")
+    return mode & 0o777

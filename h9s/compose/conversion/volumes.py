@@ -44,7 +44,9 @@ def named_volume(service: Service, source: str) -> tuple[Model, bool]:
     if is_bind(options):
         path = str(keys.take("driver_opts").get("device", ""))
         if not path.startswith("/"):
-            raise keys.error("driver_opts", "device must be an absolute path")
+            raise keys.error(
+                "driver_opts", "device must be an absolute path: write the whole path on its machine"
+            )
         return {"hostPath": {"path": path, "type": "Directory"}}, True
     if service.deploy.peek("mode") == "global":
         path = per_machine_path(stack, name)

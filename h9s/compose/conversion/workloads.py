@@ -115,7 +115,8 @@ def _restart(service: Service) -> tuple[str, int | None]:
     """The condition as Swarm names it, "" if the file has none, and the limit of `on-failure:3`."""
     policy = service.deploy.section("restart_policy")
     written = service.keys.take("restart", "")
-    found = _RESTART.fullmatch(written)
+    # Compose takes Swarm's words here too.
+    found = _RESTART.fullmatch({"any": "always", "none": "no"}.get(written, written))
     if written and not found:
         raise service.keys.error("restart", "must be one of no, always, on-failure, unless-stopped")
     if "condition" in policy:

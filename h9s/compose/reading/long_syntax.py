@@ -52,7 +52,7 @@ class LongSyntax:
             "dns": lambda entry: [entry] if entry else [],
             "dns_search": lambda entry: [entry.lower()],
             "env_file": self._env_file,
-            "expose": lambda entry: [str(entry)],
+            "expose": self._exposed,
             "label_file": lambda entry: [self.path(entry)],
             "ports": self._ports,
             "post_start": self._hook,
@@ -71,11 +71,23 @@ class LongSyntax:
             entries = model.get(section, {})
             for name, entry in entries.items():
                 entries[name] = self._resource(entry or {})
+        for name, volume in model.get("volumes", {}).items():
+            options = volume.get("driver_opts") or {}
+            if volume.get("driver") == "local" and options.get("o") == "bind" and options.get("device"):
+                options["device"] = self._checked(("volumes", name), self._device, str(options["device"]))
         return self._warnings
 
     def path(self, text: str) -> str:
         """The absolute form of a path in the file."""
         return os.path.normpath(self._directory / os.path.expanduser(text))
+
+    def _device(self, text: str) -> str:
+        if text.startswith("/"):
+            return text
+        self._warn(
+            f"{self.path(text)} has to exist on a node: to copy it, mount {text} in the service itself"
+        )
+        return self.path(text)
 
     def _value(self, path: KeyPath, value: Any) -> Any:
         key = str(path[-1])
@@ -124,6 +136,12 @@ class LongSyntax:
         if self._port_count > _MAX_PORTS:
             raise ValueError(f"a file has at most {_MAX_PORTS} ports; network_mode: host opens all")
         return ports
+
+    def _exposed(self, entry: Any) -> list[str]:
+        outside, _, port = str(entry).rpartition(":")
+        if outside:
+            self._warn(f"only {port} counts: to publish it, move the entry to ports")
+        return [port]
 
     def _env_file(self, entry: Any) -> list[Model]:
         long = {"path": entry} if isinstance(entry, str) else entry

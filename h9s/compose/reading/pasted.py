@@ -22,6 +22,9 @@ class _WithoutHome(LongSyntax):
     def path(self, text: str) -> str:
         return super().path(text.lstrip("~"))
 
+    def _device(self, text: str) -> str:
+        return text
+
 
 def _needing_files(model: Model) -> Iterator[KeyPath]:
     if model.get("include"):

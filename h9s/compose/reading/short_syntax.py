@@ -65,7 +65,7 @@ def volume(text: str, warn: Callable[[str], None]) -> Model:
     """`[SOURCE:]TARGET[:OPTIONS]`."""
     words = text.split(":")
     if re.match(r"[a-zA-Z]:\\", text):
-        raise ValueError(f"{text!r} is a path of Windows, and nodes run Linux")
+        raise ValueError(f"{text!r} is a path of Windows, and nodes run Linux: use a relative path")
     if len(words) > 3 or not all(words):
         raise ValueError(f"{text!r} is not SOURCE:TARGET or SOURCE:TARGET:OPTIONS")
     if len(words) == 1:

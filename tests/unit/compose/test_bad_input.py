@@ -20,7 +20,7 @@ from tests.unit.compose.projects import refusal, web, write
         ("ports: ['1:1', '1:2']", "ports[1]: the service web publishes port 1 too"),
         ("depends_on: [wbe]", "depends_on: 'wbe' is not defined under services, did you mean 'web'?"),
         ("volumes: ['data:/d']", "volumes: 'data' is not defined under volumes"),
-        ("volumes: ['./a.conf:/a.conf']", "volumes[0]: a.conf does not exist"),
+        ("volumes: ['./a.org:/a.org']", "volumes[0]: a.org does not exist: create the file or folder"),
         ("env_file: a.env", "env_file: the file a.env does not exist"),
         ("user: ${WHO:?ask Ann}", "user: the variable WHO is not set: ask Ann"),
         ("user: ${WHO", "user: '${WHO' is no variable: write ${NAME} or ${NAME:-default}, and $$ for a $"),

@@ -82,11 +82,11 @@ def test_a_small_copy_keeps_modes_and_a_large_one_has_a_claim_for_each_content()
     assert mounts(objects(text))["/big"] != before
 
 
-def test_what_is_missing_is_empty_unless_it_looks_like_a_file():
+def test_what_is_missing_is_empty_unless_it_may_be_a_file_or_a_folder():
     found = Converted(web("volumes: [./none:/none:ro]"))
     assert found.volume_at("/none")["emptyDir"] == {}
     assert "none: it does not exist" in found.warnings[0]
-    assert "a.conf does not exist" in refusal(web("volumes: [./a.conf:/a.conf]"))
+    assert "a.org does not exist" in refusal(web("volumes: [./a.org:/a.org]"))
 
 
 def test_folders_with_like_names_stay_apart_at_each_deploy():
