@@ -57,7 +57,7 @@ class DockerViewsServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def FindProxies(self, request, context):
-        """What a deploy has to know about the proxies of all stacks. For whoever may create Deployments in the namespace.
+        """What a deploy has to know about the proxies of all stacks. For whoever may list Secrets in the namespace, as a deploy does.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -34,7 +34,7 @@ class DockerViewsStub:
     ReadDockerView: _grpc.UnaryUnaryMultiCallable[_docker_view_pb2.ReadDockerViewRequest, _docker_view_pb2.DockerView]
     """What a pod's docker.sock shows. For the pod's node, and with the rights of the pod's ServiceAccount."""
     FindProxies: _grpc.UnaryUnaryMultiCallable[_docker_view_pb2.FindProxiesRequest, _docker_view_pb2.FindProxiesResponse]
-    """What a deploy has to know about the proxies of all stacks. For whoever may create Deployments in the namespace."""
+    """What a deploy has to know about the proxies of all stacks. For whoever may list Secrets in the namespace, as a deploy does."""
 
 @_typing.type_check_only
 class DockerViewsAsyncStub(DockerViewsStub):
@@ -42,7 +42,7 @@ class DockerViewsAsyncStub(DockerViewsStub):
     ReadDockerView: _aio.UnaryUnaryMultiCallable[_docker_view_pb2.ReadDockerViewRequest, _docker_view_pb2.DockerView]  # type: ignore[assignment]
     """What a pod's docker.sock shows. For the pod's node, and with the rights of the pod's ServiceAccount."""
     FindProxies: _aio.UnaryUnaryMultiCallable[_docker_view_pb2.FindProxiesRequest, _docker_view_pb2.FindProxiesResponse]  # type: ignore[assignment]
-    """What a deploy has to know about the proxies of all stacks. For whoever may create Deployments in the namespace."""
+    """What a deploy has to know about the proxies of all stacks. For whoever may list Secrets in the namespace, as a deploy does."""
 
 class DockerViewsServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -59,6 +59,6 @@ class DockerViewsServicer(metaclass=_abc_1.ABCMeta):
         request: _docker_view_pb2.FindProxiesRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_docker_view_pb2.FindProxiesResponse, _abc.Awaitable[_docker_view_pb2.FindProxiesResponse]]:
-        """What a deploy has to know about the proxies of all stacks. For whoever may create Deployments in the namespace."""
+        """What a deploy has to know about the proxies of all stacks. For whoever may list Secrets in the namespace, as a deploy does."""
 
 def add_DockerViewsServicer_to_server(servicer: DockerViewsServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

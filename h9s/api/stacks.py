@@ -14,6 +14,9 @@ STACK_LABEL = "h9s.io/stack"
 SERVICE_LABEL = "h9s.io/service"
 #: Of a workload: replicated, global, replicated-job, or one-off for a Job that need not end.
 MODE = "h9s.io/mode"
+#: The label of a workload: `proxy` for a Traefik that reads the cluster's docker.sock, and `proxied` for a
+#: service that leaves its labels to one.
+ROUTING_LABEL, PROXY, PROXIED = "h9s.io/routing", "proxy", "proxied"
 
 #: A pod's scheduling gate, and its annotation that says what it waits for: `db=service_healthy,...`.
 DEPENDS_ON = "h9s.io/depends-on"
@@ -117,3 +120,8 @@ def keeps_client_address(service: services_pb2.Service) -> bool:
 def aliases(service: services_pb2.Service) -> list[str]:
     """The further names of a Service."""
     return [name for name in service.metadata.annotations.get(ALIASES, "").split(",") if name][:MAX_ALIASES]
+
+
+def is_proxy(workload: meta_pb2.ObjectMeta) -> bool:
+    """Whether it is a Traefik that reads the cluster's docker.sock."""
+    return workload.labels.get(ROUTING_LABEL) == PROXY

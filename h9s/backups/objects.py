@@ -18,9 +18,11 @@ from h9s.api.kinds import ADMISSION_GROUP, ApiObject, M, is_custom_group, kind_o
 from h9s.api.objects import controller_of, object_name
 from h9s.api.patch.undo import new_from_old
 from h9s.api.rules.jobs import JOB_UID_LABELS
+from h9s.api.stacks import ROUTING_LABEL
 from h9s.backups import isolation
 from h9s.backups.inventory import is_provisioned
 from h9s.client.operations import creation_order
+from h9s.conventions import docker_view
 from h9s.conventions.stack_volumes import is_helper, may_hold_data
 from h9s.errors import RefusedError
 from h9s.stacks.members import service_of, stack_of
@@ -122,6 +124,8 @@ def _why_not_copied(obj: ApiObject, *, is_isolated: bool) -> str:
     for spec in _pod_specs(obj):
         if spec.host_network:
             return "it would take the original's ports on the machines"
+        if stack_of(obj) and spec.service_account_name == docker_view.account_name(stack_of(obj)):
+            return "only the original may read the cluster's docker.sock"
         if is_isolated and (path := isolation.socket_of(spec)):
             return f"it could reach the original through {path}"
         if is_isolated and (spec.host_pid or spec.host_ipc):
@@ -152,6 +156,8 @@ def _references(obj: ApiObject) -> Iterator[tuple[str, str]]:
         yield "PersistentVolume", obj.spec.volume_name
     if isinstance(obj, rbac_pb2.RoleBinding):
         yield obj.role_ref.kind, obj.role_ref.name
+    if isinstance(obj, config_pb2.ServiceAccount) and stack_of(obj):
+        yield "ClusterRoleBinding", docker_view.binding_name(obj.metadata.namespace, stack_of(obj))
     for spec in () if kind_of(obj).built_in_name == "ReplicaSet" and controller_of(obj) else _pod_specs(obj):
         yield from (("PriorityClass", spec.priority_class_name), ("RuntimeClass", spec.runtime_class_name))
         for container in (*spec.init_containers, *spec.containers):
@@ -164,6 +170,8 @@ def _is_needed(
     if isinstance(obj, volumes_pb2.PersistentVolume) and (
         spec.copy_to or is_provisioned(obj) or host_folders.is_folder(obj)
     ):
+        return False
+    if isinstance(obj, rbac_pb2.ClusterRoleBinding) and spec.copy_to:
         return False
     if isinstance(obj, CustomResourceDefinition) and (obj.spec.group, obj.spec.names.kind) in kinds:
         return True
@@ -220,6 +228,7 @@ def _make_copy(new: ApiObject, spec: BackupRestoreSpec, remarks: list[str]) -> N
         new.metadata.labels.pop("kubernetes.io/metadata.name", "")
     elif new.metadata.namespace:
         new.metadata.namespace = spec.copy_to
+        new.metadata.labels.pop(ROUTING_LABEL, "")
         if _HELM_NAMESPACE in new.metadata.annotations:
             new.metadata.annotations[_HELM_NAMESPACE] = spec.copy_to
         if isinstance(new, services_pb2.Service) and stack_of(new):

@@ -9,14 +9,15 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, TypeVar
 
 from h9s._pb.api_pb2 import Operation
+from h9s.api import smb, storage
 from h9s.api.kinds import ApiObject
 from h9s.client import operations
 from h9s.conventions.resource_versions import object_revision
-from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError
+from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError, RefusedError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -70,6 +71,14 @@ async def read_merge_write(
             before, state = state, await read()
             if not is_race(error, before, state):
                 raise
+
+
+async def require_support(client: Client, objects: Iterable[ApiObject]) -> None:
+    """Raise RefusedError for what an older apiserver would take and misread: it makes an emptyDir of a
+    share."""
+    has_shares = any(storage.mentions(each, "csi") for each in objects)
+    if has_shares and (await client.cluster_status()).feature_level < smb.LEVEL:
+        raise RefusedError(smb.TOO_OLD)
 
 
 def write_operation(

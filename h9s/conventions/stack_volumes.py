@@ -31,6 +31,8 @@ UNNAMED = "h9s.io/unnamed-volumes"
 FOLDER = "h9s.io/folder"
 #: Of a claim: `true` if it is a read-only copy, which a deploy deletes when nothing uses it.
 IS_COPY = "h9s.io/is-copy"
+#: Of a claim: `true` once the stack mounts the SMB share in whose place an earlier version made it.
+REPLACED = "h9s.io/replaced-by-share"
 #: Of a claim: `PUSHED,PULLED`, the last fingerprints of local files; `pending` before the first push ends.
 CONTENT, PENDING = "h9s.io/content", "pending"
 #: In place of `PUSHED` while a later push writes among the old files. It stays if howbectl is killed.

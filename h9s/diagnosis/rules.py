@@ -104,7 +104,7 @@ def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict:
     if isinstance(obj, workloads.Replicated | Job) and not is_deleted(obj):
         pods = workloads.pods_of(obj, snapshot)
         if verdict.level == "ok":
-            verdict = missing_folder(pods, snapshot) or verdict
+            verdict = missing_folder(pods, snapshot) or workloads.missing_proxy(obj, snapshot) or verdict
         verdict = with_full_claims(verdict, pods, snapshot)
     return (
         verdict._replace(next_step=look_closer(obj))

@@ -18,6 +18,7 @@ from h9s._pb.core_pb2 import Event, Node, Pod
 from h9s._pb.networking_pb2 import Ingress
 from h9s.api.details import NO_DETAILS, Details
 from h9s.api.kinds import ApiObject, M, kind_of
+from h9s.api.stacks import PROXY, is_proxy
 from h9s.diagnosis.verdict import Verdict, condition
 from h9s.presentation.columns.events import event_order
 
@@ -315,6 +316,8 @@ def _terms(obj: ApiObject, namespace: str, *, by_label: bool) -> set[Hashable]:
     if by_label:
         labels = obj.metadata.labels
         terms.update([(cls, namespace, ("label", key, labels[key])) for key in labels])
+    if is_proxy(obj.metadata):
+        terms.add((cls, "", (PROXY,)))
     if isinstance(obj, Ingress):
         terms.update(
             (cls, where, ("host", rule.host)) for rule in obj.spec.rules for where in ("", namespace)

@@ -14,11 +14,11 @@ from h9s.api.details import Details
 from h9s.api.kinds import ApiObject
 from h9s.api.labels import Selector
 from h9s.api.objects import is_controlled_by
-from h9s.api.stacks import SERVER_LABEL, STACK_LABEL
+from h9s.api.stacks import PROXIED, PROXY, ROUTING_LABEL, SERVER_LABEL, STACK_LABEL
 from h9s.diagnosis import messages
 from h9s.diagnosis.pending import PATIENCE_SECONDS
 from h9s.diagnosis.pods import delay_of, of_pod, trouble_of
-from h9s.diagnosis.snapshot import Snapshot
+from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.verdict import State, Verdict, command, condition, count, is_deleted, look_closer, worst
 from h9s.presentation.columns.events import event_time
 from h9s.syntax.durations import human_duration
@@ -196,6 +196,24 @@ def _of_rollout(workload: Replicated, counts: Counts, snapshot: Snapshot) -> Ver
     if not wanted and isinstance(workload, DaemonSet):
         return _without_nodes(workload, snapshot)
     return Verdict("ok", "Ready") if wanted else Verdict("idle", "Scaled to zero")
+
+
+def missing_proxy(workload: ApiObject, snapshot: Snapshot) -> Verdict | None:
+    """A warning about a service whose Traefik was removed or stopped. One that fails has its own verdict."""
+    if workload.metadata.labels.get(ROUTING_LABEL) != PROXIED:
+        return None
+    queries = [Query(cls, labels=f"{ROUTING_LABEL}={PROXY}") for cls in (Deployment, DaemonSet, Job)]
+    if not snapshot.may_read(*queries):
+        return None
+    found = (it for each in queries for it in snapshot.find(each.cls, by=(PROXY,), labels=each.labels))
+    if any(not isinstance(each, Deployment) or each.spec.replicas for each in found):
+        return None
+    return Verdict(
+        "warning",
+        "No proxy",
+        "it leaves its labels to Traefik, but none runs",
+        "deploy Traefik's stack with --docker-socket cluster, or this stack with --routing ingress",
+    )
 
 
 def _without_nodes(daemon_set: DaemonSet, snapshot: Snapshot) -> Verdict:

@@ -10,6 +10,7 @@ from h9s._pb.docker_view_pb2 import FindProxiesResponse
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import ApiObject
 from h9s.compose import Deployed
+from h9s.conventions.stack_volumes import REPLACED
 from h9s.errors import ForbiddenError
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, stack_of
 
@@ -40,9 +41,9 @@ def deployed_of(
     """What the conversion has to know of them."""
     volumes = [each for workload in workloads for each in workload.spec.template.spec.volumes]
     paths = {each.host_path.path for each in volumes}
-    unused = (
-        claims.keys() - {each.persistent_volume_claim.claim_name for each in volumes} if workloads else ()
-    )
+    # After `stack rm`, no workload tells which claims the stack has given up.
+    unused = {name for name, each in claims.items() if workloads or REPLACED in each.metadata.annotations}
+    unused -= {each.persistent_volume_claim.claim_name for each in volumes}
     own = (each for each in claims.values() if stack_of(each) in ("", stack.name))
     return Deployed(
         {each.metadata.name: dict(each.metadata.annotations) for each in own},

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -93,6 +94,17 @@ async def read_members(
     """Return the objects of a stack."""
     found = await list_labelled(client, kinds, stack.namespace, stack.selector)
     return [each for each in found if was_deployed(each)]
+
+
+@contextmanager
+def advising_own_namespace(client: Client, stack: Stack) -> Iterator[None]:
+    """Add to a ForbiddenError how to deploy into the user's own namespace, if there is one."""
+    try:
+        yield
+    except ForbiddenError as error:
+        if client.config.namespace not in ("default", stack.namespace):
+            error.message += f"; -n {client.config.namespace} deploys into your own namespace"
+        raise
 
 
 async def no_such_stack(client: Client, stack: Stack) -> RefusedError:

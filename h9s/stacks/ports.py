@@ -9,7 +9,8 @@ from h9s._pb.core_pb2 import Node
 from h9s._pb.services_pb2 import Service
 from h9s.api.services import uses_builtin_load_balancer
 from h9s.conventions.ingress_ports import TURN_OFF_INGRESS, ingress_ports
-from h9s.stacks.members import service_of, stack_of
+from h9s.placement.node_affinity import matches
+from h9s.stacks.members import Workload, service_of, stack_of
 from h9s.syntax import int_or_string
 
 
@@ -39,11 +40,23 @@ def port_conflict(wanted: Sequence[Service], others: Iterable[Service]) -> str:
 
 def ingress_conflict(service: Service, nodes: Sequence[Node]) -> str:
     """Name the first port that a Service shares with howbe-ingress, and the way out; "" if there is none."""
+    return _held_by_ingress(service_of(service), claims(service), nodes)
+
+
+def host_port_conflict(workload: Workload, nodes: Sequence[Node]) -> str:
+    """The same for the ports that pods take of their machine. howbe-ingress listens at all its addresses."""
+    spec = workload.spec.template.spec
+    ports = (port for each in (*spec.init_containers, *spec.containers) for port in each.ports)
+    wanted = [f"{each.host_port}/{(each.protocol or 'TCP').lower()}" for each in ports]
+    return _held_by_ingress(service_of(workload), wanted, [each for each in nodes if matches(spec, each)])
+
+
+def _held_by_ingress(service: str, wanted: Iterable[str], nodes: Sequence[Node]) -> str:
     held = {node.metadata.name: {f"{port}/tcp" for port in ingress_ports(node)} for node in nodes}
-    for claim in claims(service):
+    for claim in wanted:
         if holders := [name for name, ports in held.items() if claim in ports]:
             return (
-                f"service {service_of(service)} cannot publish port {claim} on {', '.join(holders)}, where"
+                f"service {service} cannot publish port {claim} on {', '.join(holders)}, where"
                 f" h9s serves Ingresses at that port: publish another one, or {TURN_OFF_INGRESS}"
             )
     return ""

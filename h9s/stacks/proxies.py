@@ -17,7 +17,14 @@ from h9s.api.stacks import STACK_LABEL
 from h9s.compose.conversion.traefik.proxy import Proxy
 from h9s.conventions import docker_view
 from h9s.errors import ForbiddenError, RefusedError
-from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, list_labelled, stack_of
+from h9s.stacks.members import (
+    WORKLOAD_KINDS,
+    Stack,
+    Workload,
+    advising_own_namespace,
+    list_labelled,
+    stack_of,
+)
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -31,12 +38,12 @@ WHO_GRANTS = (
 async def read_surroundings(client: Client, stack: Stack, given: StackOptions) -> FindProxiesResponse:
     """Return what the conversion has to know, with the given options on top of the remembered ones.
 
-    Raises RefusedError if the cluster is too old for these options, or if a remembered one lacks its right.
+    Raises ForbiddenError, and RefusedError if the cluster is too old for these options, or if a remembered
+    one lacks its right.
     """
     found = FindProxiesResponse()
     if (await client.cluster_status()).feature_level >= docker_view.FEATURE_LEVEL:
-        # Who may not deploy gets the refusal of the deploy itself, which has more to say.
-        with suppress(ForbiddenError):
+        with advising_own_namespace(client, stack):
             found = await client.find_proxies(stack.namespace, stack.name)
     elif given.ListFields():
         raise RefusedError(

@@ -13,21 +13,21 @@ from h9s._pb.core_pb2 import Namespace, Node, Pod
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.rbac_pb2 import ClusterRoleBinding
 from h9s._pb.services_pb2 import Service
-from h9s.api import smb, storage
 from h9s.api.kinds import APPLICATIONS_LEVEL, ApiObject
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.objects import object_name
-from h9s.api.stacks import NODE_FEATURE, STACK_LABEL, keeps_client_address
-from h9s.client.updates import read_merge_write
+from h9s.api.stacks import NODE_FEATURE, STACK_LABEL, is_proxy, keeps_client_address
+from h9s.client.updates import read_merge_write, require_support
 from h9s.concurrency.bounded import gather_bounded
 from h9s.conventions import ingress_classes
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks import data, proxies
 from h9s.stacks.host_folders import HostFolders
-from h9s.stacks.members import Stack, read_members, service_of
+from h9s.stacks.members import Stack, Workload, advising_own_namespace, read_members, service_of
+from h9s.stacks.networks import unshared_networks
 from h9s.stacks.new_images import with_new_images
 from h9s.stacks.plan import Plan, Present, plan_deploy, pods_in_use
-from h9s.stacks.ports import claims, ingress_conflict, port_conflict
+from h9s.stacks.ports import claims, host_port_conflict, ingress_conflict, port_conflict
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -92,9 +92,7 @@ class StackWriter:
         """Plan and commit; again if an object has changed in between, as a status often does.
         `objects` are those of the conversion; a missing namespace is created with them. `check` may
         refuse the steps before each attempt."""
-        has_shares = any(storage.mentions(each, "csi") for each in objects)
-        if has_shares and (await self.client.cluster_status()).feature_level < smb.LEVEL:
-            raise RefusedError(smb.TOO_OLD)
+        await require_support(self.client, objects)
         objects, doubts, changes = await with_new_images(self.client, self.stack, objects, pull=self.pull)
         # Each deploy begins with a dry run, so it says both once.
         for warning in changes if dry_run else doubts:
@@ -113,18 +111,16 @@ class StackWriter:
             await self._check_ports(planned, stored)
             await self._check_web_ports(planned, stored)
             await self._check_ingresses(objects)
+            for loss in await unshared_networks(self.client, self.stack, objects):
+                self.warn(loss)
             for effect in await proxies.effects_on_others(self.client, self.stack, planned.steps):
                 self.warn(effect)
         return replace(planned, stored=stored)
 
     async def _plan(self, manifests: Sequence[ApiObject]) -> Plan:
-        try:
+        with advising_own_namespace(self.client, self.stack):
             named = await gather_bounded(self._look_up(manifest) for manifest in manifests)
             members = await read_members(self.client, self.stack)
-        except ForbiddenError as error:
-            if self.client.config.namespace not in ("default", self.stack.namespace):
-                error.message += f"; -n {self.client.config.namespace} deploys into your own namespace"
-            raise
         in_use = await self.pods_in_use(members)
         if not self.unmounts:
             data.require_data_kept(members, manifests)
@@ -191,11 +187,17 @@ class StackWriter:
     async def _check_web_ports(self, planned: Plan, stored: Sequence[ApiObject]) -> None:
         """Raise RefusedError if a proxy would publish a port of howbe-ingress. Other services get a warning:
         they still answer at nodes without it."""
-        if not (wanted := [each for each in planned.written_services(stored) if claims(each)]):
+        wanted = [each for each in planned.written_services(stored) if claims(each)]
+        written = (it.message for it in planned.steps if it.action in (Action.CREATE, Action.UPDATE))
+        traefiks = [it for it in written if isinstance(it, Workload) and is_proxy(it.metadata)]
+        if not (wanted or traefiks):
             return
         # `_check_ports` warns whoever cannot see the whole cluster.
         with suppress(ForbiddenError):
             nodes = (await self.client.list(Node)).items
+            for workload in traefiks:
+                if conflict := host_port_conflict(workload, nodes):
+                    raise RefusedError(conflict)
             for service in wanted:
                 if (conflict := ingress_conflict(service, nodes)) and keeps_client_address(service):
                     raise RefusedError(conflict)

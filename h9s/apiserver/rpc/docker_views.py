@@ -6,8 +6,7 @@ import asyncio
 from dataclasses import dataclass
 
 from h9s._pb import docker_view_pb2_grpc
-from h9s._pb.apps_pb2 import Deployment
-from h9s._pb.config_pb2 import ConfigMap, ServiceAccount
+from h9s._pb.config_pb2 import ConfigMap, Secret, ServiceAccount
 from h9s._pb.core_pb2 import Namespace, Pod
 from h9s._pb.docker_view_pb2 import (
     DockerView,
@@ -70,9 +69,8 @@ class DockerViewsService(Service, docker_view_pb2_grpc.DockerViewsServicer):
         self, request: FindProxiesRequest, caller: Identity, context: ServicerContext
     ) -> FindProxiesResponse:
         """Editors can write any record, so a proxy counts as running only if its stack may read the view."""
-        await self.authorize(
-            caller, Attributes.of_kind("create", kind_of(Deployment), request.namespace), context
-        )
+        # Every deploy needs this right, and viewers lack it.
+        await self.authorize(caller, Attributes.of_kind("list", kind_of(Secret), request.namespace), context)
         view = await self.current_view(context)
         ingresses = await of_stacks(view, Ingress, request.namespace)
         _, own = _record(view, request.namespace, docker_view.record_name(request.stack))

@@ -14,6 +14,7 @@ from h9s.api.manifests.unsupported_fields import WHOLE_KIND
 from h9s.api.objects import from_any, kind_of_any
 from h9s.cli.errors import print_warning
 from h9s.cli.printers.objects import key_name, object_name
+from h9s.client.updates import require_support
 from h9s.errors import H9sError, TimeoutExpiredError, TooLargeError
 
 if TYPE_CHECKING:
@@ -45,6 +46,7 @@ async def commit(
 ) -> api_pb2.CommitResponse:
     """Commit one atomic transaction and, if `warn`, print its warnings. After a timeout, the error says
     that the change may have been made."""
+    await require_support(client, (from_any(each.object) for each in operations if each.HasField("object")))
     try:
         response = await client.commit(operations, dry_run=dry_run, strict=strict)
     except TimeoutExpiredError as error:

@@ -115,6 +115,7 @@ class StackDeployment:
             raise
         for each in carried:
             await self.volumes.release(each)
+        await self.volumes.mark_replaced(conversion)
         if done.has_changes or self.prune:
             await self._remove_unused_images()
         return done

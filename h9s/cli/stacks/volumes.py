@@ -7,6 +7,7 @@ import posixpath
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -24,6 +25,7 @@ from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.printers.tables import printable
 from h9s.cli.resources.leftovers import ClaimListing
 from h9s.cli.resources.transfers import PARENT, Transfer, wait_for_pod
+from h9s.client.updates import read_merge_write, write_operation
 from h9s.compose import Conversion, Folder, files
 from h9s.conventions import stack_volumes
 from h9s.conventions.stack_volumes import ARCHIVE, CONTENT, IMAGE_VOLUMES, PENDING
@@ -188,6 +190,19 @@ class StackVolumes:
         """Delete the stopped pod, once its successor will get the claim."""
         with suppress(NotFoundError):
             await self.client.delete(Pod, carry.pod.metadata.name, self.stack.namespace)
+
+    async def mark_replaced(self, conversion: Conversion) -> None:
+        """Mark the claims that have given way to SMB shares, so that no later deploy mounts them again."""
+
+        async def mark(claim: PersistentVolumeClaim) -> None:
+            claim.metadata.annotations[stack_volumes.REPLACED] = "true"
+            await self.client.commit([write_operation(claim, patch=True)])
+
+        for name in sorted(conversion.replaced_claims):
+            if stack_volumes.REPLACED not in self.claims[name].metadata.annotations:
+                read = partial(self.client.get, PersistentVolumeClaim, name, self.stack.namespace)
+                with suppress(NotFoundError):
+                    await read_merge_write(self.client, read, mark)
 
     async def tell_of_unnamed(self) -> None:
         """Name the claims that the cluster has made for images' VOLUMEs since the deploy began."""

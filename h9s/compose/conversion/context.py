@@ -56,6 +56,8 @@ class Stack:
     manifests: dict[tuple[str, str], tuple[Model, Keys]] = field(default_factory=dict)
     #: The shares in whose place services keep the volume that an earlier version made.
     stand_ins: set[str] = field(default_factory=set)
+    #: Such claims that have given way to their shares.
+    replaced_claims: set[str] = field(default_factory=set)
 
     def entry(self, section: str, name: str) -> Keys:
         """A service, network, volume, config or secret."""
@@ -112,6 +114,8 @@ class Service:
     routed_ports: dict[int, bool] = field(default_factory=dict)
     #: It has labels for a Traefik that runs.
     is_proxied: bool = False
+    #: That Traefik runs in its pod.
+    has_traefik: bool = False
     #: Clients reach a proxy at its published ports.
     has_proxy_ports: bool = False
     #: Its `ports` and `expose`.

@@ -24,6 +24,10 @@ def mark_proxies(services: Mapping[str, Service]) -> None:
         host.is_proxied |= service.is_proxied
         has_web_ports = any(each.get("published") in ("80", "443") for each in host.keys.peek("ports") or ())
         host.has_proxy_ports |= name in routing.proxy_services or (name in routing.readers and has_web_ports)
+        host.has_traefik |= name in routing.proxy_services
+        if host.keys.peek("network_mode") == "host" and routing.proxy_services == [name]:
+            # The scheduler, and the check against the ports of the Ingress, see only declared ports.
+            host.container["ports"] = [{"containerPort": it, "hostPort": it} for it in routing.own.tcp_ports]
         if (
             host.has_proxy_ports
             and host.keys.peek("network_mode") == "host"

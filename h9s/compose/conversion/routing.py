@@ -13,6 +13,7 @@ from h9s.compose.conversion.traefik.labels import labels_of, named
 from h9s.compose.conversion.traefik.middlewares import items
 from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy, has_socket
 from h9s.compose.project import Project
+from h9s.conventions.stack_names import object_name
 from h9s.errors import InvalidError
 from h9s.syntax.suggestions import suggestion
 
@@ -107,6 +108,9 @@ def _readers(project: Project, choice: str) -> frozenset[str]:
 def _shared_networks(project: Project, chosen: Sequence[str], proxies: Sequence[str]) -> frozenset[str]:
     """Other stacks join the network of a proxy by Docker's name for it, such as `traefik_default`."""
     networks = project.model["networks"]
+    # The cluster knows `my_net` only as `my-net`, and its warnings call it that.
+    written = {object_name(name): name for name in networks}
+    chosen = [name if name in networks else written.get(name, name) for name in chosen]
     for name in chosen:
         if name not in (*networks, "default"):
             raise InvalidError(

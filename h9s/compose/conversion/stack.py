@@ -54,6 +54,8 @@ class Conversion:
     losses: list[str]
     #: What later deploys of this stack and of others get to know.
     record: StackRecord
+    #: The claims that give way to SMB shares of their names.
+    replaced_claims: set[str]
 
     @property
     def notes(self) -> list[str]:
@@ -124,7 +126,15 @@ def convert(
     objects = [_object(manifest, origin) for manifest, origin in context.manifests.values()]
     losses = context.top.warnings(losses=True)
     warnings = [*project.warnings, *losses, *context.top.warnings(losses=False)]
-    return Conversion(objects, warnings, list(services), list(folders.used.values()), losses, record)
+    return Conversion(
+        objects,
+        warnings,
+        list(services),
+        list(folders.used.values()),
+        losses,
+        record,
+        context.replaced_claims,
+    )
 
 
 def _note_left_out(stack: Stack, name: str) -> None:

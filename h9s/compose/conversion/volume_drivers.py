@@ -65,6 +65,7 @@ def _check_share(stack: Stack, name: str, keys: Keys, deployed: Deployed) -> Non
         )
         keys.lose("driver_opts", text, about=name)
     elif name in deployed.claims:
+        stack.replaced_claims.add(name)
         text = "the share takes the place of this claim: save the files that you need, and delete the claim"
         keys.note("driver_opts", text, about=name)
 

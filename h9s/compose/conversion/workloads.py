@@ -66,6 +66,8 @@ def add_workload(service: Service, awaited: set[str]) -> None:
         mode = "one-off"
     metadata = service.metadata_of(deploy)
     metadata["annotations"][stacks.MODE] = mode
+    if service.has_traefik or service.is_proxied:
+        metadata["labels"][stacks.ROUTING_LABEL] = stacks.PROXY if service.has_traefik else stacks.PROXIED
     claim = unnamed_claim(service.stack, service.name)
     # A task that only prepares something should not wait for the machine of its last run.
     if claim and (mode != "replicated-job" or ("PersistentVolumeClaim", claim) in service.stack.manifests):

@@ -70,10 +70,10 @@ class Stacks:
     def at(self, stack, line, *words, **options):
         return self.run(line, *words, "-n", self.namespace(stack), **options)
 
-    def deploy(self, stack, services, options="", *, code=0):
+    def deploy(self, stack, services, options="", *, code=0, **top):
         self.names.add(stack)
         line = f"stack deploy -d -c - -n {self.namespace(stack)} {options} {stack}"
-        result = self.howbectl(line, stdin=json.dumps({"services": services}))
+        result = self.howbectl(line, stdin=json.dumps({"services": services, **top}))
         assert result.exit_code == code, result.stderr
         return result
 
@@ -257,6 +257,11 @@ def test_the_ports_of_the_web_have_one_owner(stacks):
     refusal = stacks.deploy("edge", edge(), CLUSTER, code=1).stderr
     assert "cannot publish port 80/tcp on door" in refusal
     assert "--no-ingress" in refusal
+    on_host = {"traefik": edge(ports=[])["traefik"] | {"network_mode": "host"}}
+    for services in (edge(ports=["192.0.2.1:80:80"]), on_host):
+        assert "port 80/tcp on door" in stacks.deploy("edge", services, CLUSTER, code=1).stderr
+        services["traefik"]["deploy"] = {"placement": {"constraints": ["node.hostname == other"]}}
+        stacks.deploy("edge", services, f"{CLUSTER} --dry-run")
     stacks.deploy("edge", edge(ports=["8080:80"]), CLUSTER)
     stacks.run("delete node door")
     stacks.deploy("edge", edge())
@@ -303,3 +308,49 @@ def test_a_handover_names_what_it_could_break(stacks):
     assert "the entry points of stack edge guard only Ingresses" in said
     assert "does not assume port 80" in said
     assert "lose the protection" in stacks.deploy("edge", edge()).stderr
+
+
+def test_guards_hold_for_a_user_who_may_only_change_what_exists(stacks):
+    stacks.deploy("edge", edge("office"))
+    stacks.deploy("wiki", wiki())
+    name = stacks.namespace("wiki")
+    stacks.at("wiki", f"user create {name}")
+    rules = [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["get", "list", "patch"]}]
+    role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "change"}}
+    stacks.at("wiki", "create -f -", stdin=json.dumps(role | {"rules": rules}))
+    stacks.at("wiki", f"create rolebinding change --role=change --user={name}")
+    assert (
+        "cannot create"
+        in stacks.howbectl(f"create deployment a --image a --config {name}/howbectl.yaml").stderr
+    )
+    changed = stacks.deploy("wiki", wiki({"team": "a"}), f"--config {name}/howbectl.yaml")
+    assert "deployment.apps/web configured" in changed.lines
+    assert stacks.ingress("wiki")[ALLOWED] == "192.0.2.0/24"
+
+
+def test_both_stacks_are_warned_until_a_joined_network_is_shared(stacks):
+    def deploy(stack, network, entry, options=""):
+        services = {stack: {"image": "a", "networks": [network]}}
+        return stacks.deploy(stack, services, options, networks={network: entry}).stderr
+
+    owner, guest = ("db", "its_clients", None), ("app", "db_its_clients", {"external": True})
+    assert deploy(*owner) == ""
+    warning = deploy(*guest)
+    assert "LOST FUNCTION" in warning
+    assert f"deploy db -n {stacks.namespace('db')} with --share-networks its-clients" in warning
+    assert deploy(*owner) == warning
+    assert deploy(*owner, "--share-networks its-clients") == deploy(*guest) == ""
+
+
+def test_a_claim_that_gave_way_to_its_share_does_not_come_back(stacks):
+    def mounts_share(volume, options=""):
+        services = {"web": {"image": "web", "volumes": ["media:/media"]}}
+        stacks.deploy("films", services, options, volumes={"media": volume})
+        return "//nas/media" in stacks.at("films", "get deployment/web -o json")
+
+    share = {"driver_opts": {"type": "cifs", "device": "//nas/media"}}
+    assert not mounts_share({})
+    assert not mounts_share(share)
+    assert mounts_share(share, "--unmount-volumes")
+    assert stacks.howbectl(f"stack rm -d -n {stacks.namespace('films')} films").exit_code == 0
+    assert mounts_share(share)

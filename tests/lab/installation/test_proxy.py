@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from tests.lab.churn.workload import add_backup_target
 from tests.lab.installation.support import await_equal, three_machines
 from tests.waiting import expiring
 
@@ -112,6 +113,15 @@ def test_the_socket_outlives_restarts_and_the_majority(site):
     site.run(f"cd docs; {DEPLOY}")
     await_equal(lambda: site.ask("docs", "-u", "ann:made-up", scheme="https"), (200, "admin"))
     assert site.pods("proxy")[0]["status"]["containerStatuses"][0]["containerID"] == before
+
+
+def test_a_removed_proxy_is_missed_and_comes_back_from_a_backup(site, tmp_path):
+    add_backup_target(site.lab, tmp_path / "target")
+    site.run("howbectl backup create monday; howbectl stack rm --volumes proxy")
+    assert "No proxy" in site.run("howbectl why stack/whoami")
+    site.run("howbectl backup restore monday --stack proxy")
+    await_equal(lambda: site.ask("whoami"), (200, site.office))
+    assert "No proxy" not in site.run("howbectl why -A")
 
 
 def test_the_socket_closes_when_its_right_is_taken_and_goes_with_the_stack(site):

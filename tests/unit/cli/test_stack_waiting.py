@@ -12,6 +12,7 @@ from h9s._pb import cluster_pb2, core_pb2
 from h9s._pb.apps_pb2 import DaemonSet, Deployment
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.services_pb2 import Service
+from h9s.api import smb
 from h9s.api.kinds import APPLICATIONS_LEVEL
 from h9s.cli.stacks import waiting
 from h9s.client.client import Client
@@ -24,6 +25,11 @@ from tests.unit.cli.objects import pod
 WEB = "services: {web: {image: 'web:1'}}"
 JOB = "services: {web: {image: 'web:1', restart: 'no'}}"
 GLOBAL = "services: {web: {image: 'web:1', deploy: {mode: global}}}"
+WITH_SHARE = """
+services: {web: {image: web, volumes: ["media:/media"]}}
+volumes:
+  media: {driver_opts: {type: cifs, device: //nas/media}}
+"""
 DEPLOY = "stack deploy -c - shop"
 
 
@@ -220,4 +226,12 @@ def test_removal_does_not_wait_for_a_lost_node(howbectl: Howbectl, cluster: Fake
 def test_an_older_cluster_is_named(howbectl: Howbectl, cluster: FakeCluster) -> None:
     set_level(cluster, APPLICATIONS_LEVEL - 1)
     assert "the cluster is too old for stacks" in howbectl(DEPLOY, stdin=WEB).stderr
+    assert cluster.stored(Deployment, "web", "shop") is None
+
+
+def test_an_older_cluster_gets_no_share_which_it_would_take_for_an_empty_folder(howbectl, cluster):
+    set_level(cluster, smb.LEVEL - 1)
+    printed = howbectl("stack deploy --print -c - shop", stdin=WITH_SHARE).stdout
+    for line, text in ((DEPLOY, WITH_SHARE), ("apply -f -", printed), ("create -f -", printed)):
+        assert smb.TOO_OLD in howbectl(line, stdin=text).stderr
     assert cluster.stored(Deployment, "web", "shop") is None

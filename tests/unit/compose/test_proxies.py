@@ -7,6 +7,9 @@ import json
 
 import pytest
 
+from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec
+from h9s.api.manifests.codec import from_dict
+from h9s.backups.objects import select
 from h9s.errors import InvalidError
 from tests.unit.compose.projects import Converted, web, write
 
@@ -122,3 +125,20 @@ def test_client_certificates_of_an_entry_point_close_its_routers():
 def test_options_that_cannot_act_are_refused(flags, message):
     with pytest.raises(InvalidError, match=message):
         Converted(web(SOCKET, TRAEFIK), flags=flags)
+
+
+def test_a_restore_brings_back_the_right_to_the_view_but_gives_it_to_no_copy():
+    saved = [from_dict(each) for each in Converted(web(SOCKET, TRAEFIK), flags=CLUSTER).manifests]
+    both = {"ClusterRoleBinding", "Deployment"}
+    for stack, copy, expected in (("shop", "", both), ("", "", both), ("shop", "copy", set())):
+        spec = BackupRestoreSpec(namespace=saved[0].metadata.namespace, stack=stack, copy_to=copy)
+        assert {type(each).__name__ for each in select(saved, spec, [])} & both == expected
+
+
+def test_workloads_say_which_side_of_the_proxy_they_are_on():
+    for found, side in (
+        (Converted(web(SOCKET, TRAEFIK, ROUTED), flags=CLUSTER), "proxy"),
+        (Converted(web(ROUTED), flags=BY_PROXY), "proxied"),
+        (Converted(web("expose: [80]"), flags=BY_PROXY), None),
+    ):
+        assert found.one("Deployment", "web")["metadata"]["labels"].get("h9s.io/routing") == side

@@ -72,6 +72,13 @@ class Proxy:
             or ["web"]
         )
 
+    @property
+    def tcp_ports(self) -> list[int]:
+        """Those of its entry points. If none is known, that of Traefik's default one."""
+        addresses = [self.options.get(f"entrypoints.{it}.address", "") for it in self.known_entry_points]
+        found = (re.search(r":([1-9][0-9]{0,4})(/tcp)?$", each) for each in addresses or [":80"])
+        return sorted({int(each[1]) for each in found if each})
+
     def running(self) -> StackProxy:
         """What other stacks have to know if it runs on the cluster's view."""
         lag = _LAG_SECONDS + self._seconds("providers.providersthrottleduration", 2)
