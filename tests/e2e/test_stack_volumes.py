@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import os
+import shlex
 import uuid
 from pathlib import Path
 
@@ -155,3 +157,27 @@ async def test_a_second_push_names_what_stays_or_replaces_it(project, tmp_path):
         return str((await project.howbectl.run(*command)).out).split() == ["db", "friday"]
 
     await until(seen)
+
+
+async def test_a_fresh_clone_runs_after_the_steps_that_the_check_lists(project, tmp_path):
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data/text").write_text("given\n")
+    keys = "volumes: [./acme.json:/acme.json, old_data:/old], secrets: [db_pw], configs: [my.conf]"
+    (file := tmp_path / "compose.yaml").write_text(
+        f"name: {project.name}\nservices: {{app: {{image: {BUSYBOX}, {SLEEPS}, {keys}}}}}\n"
+        "volumes: {old_data: {external: true}}\n"
+        "secrets: {db_pw: {external: true}}\n"
+        "configs: {my.conf: {external: true}}\n"
+    )
+    (checked,) = json.loads(await project.howbectl.ok("stack", "check", "-o", "json", str(tmp_path)))[
+        "stacks"
+    ]
+    for line in (*checked["prerequisites"], checked["command"]):
+        filled = line.replace("FILE", "FOLDER/text").replace("FOLDER", str(tmp_path / "data"))
+        await project.howbectl.ok(*shlex.split(filled)[1:])
+    script = "cat /old/text /run/secrets/db_pw /my.conf; stat -c %a,%s /acme.json; echo kept >/acme.json"
+    assert (await project.shell("app", script)).split() == ["given", "given", "given", "600,0"]
+
+    await project.howbectl.ok("stack", "rm", project.name)
+    await project.howbectl.ok("stack", "deploy", "-c", str(file))
+    assert (await project.shell("app", "cat /acme.json")).split() == ["kept"]

@@ -40,6 +40,7 @@ def _lines(stack: Checked, *, notes: bool) -> list[str]:
         *(f"  error: {each}" for each in stack.refusals),
         *(f"  lost: {each}" for each in stack.losses),
         *(f"  note: {each}" for each in (stack.notes if notes else about_input)),
+        *(f"  first: {each}" for each in stack.prerequisites),
         *([] if stack.refusals else [f"  {stack.command}"]),
     ]
 
@@ -50,6 +51,7 @@ def _document(stack: Checked) -> dict[str, object]:
         "files": [*map(shown, stack.found.files)],
         "verdict": stack.verdict,
         "command": stack.command,
+        "prerequisites": stack.prerequisites,
         "errors": stack.refusals,
         "lostFunctions": stack.losses,
         "notes": stack.notes,

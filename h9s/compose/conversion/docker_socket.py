@@ -21,7 +21,9 @@ _REPLACEMENTS = {
     r"watchtower|ouroboros|shepherd|diun|wud|whats-up-docker|cup": (
         "`howbectl stack deploy --pull` updates images"
     ),
-    r"portainer.*|dockge|yacht|komodo.*|periphery|swarmpit|arcane": "`howbectl web` manages the cluster",
+    r"portainer.*|dockge|dockhand|yacht|komodo.*|periphery|swarmpit|arcane": (
+        "`howbectl web` manages the cluster"
+    ),
     r"dozzle|logspout|promtail": "`howbectl logs` and `howbectl web` show the logs of all machines",
     r"autoheal|deunhealth": "with deploy.restart_policy, an unhealthy service is restarted",
     r"ofelia|swarm-cronjob": "a CronJob runs tasks on a schedule",
@@ -69,11 +71,14 @@ def convert_socket(service: Service, entry: Keys, target: str) -> bool:
 
 
 def note_remote_engine(service: Service) -> None:
-    """Warn of a program that reaches Docker through another service, and needs more than either socket
-    has."""
+    """Warn of a program that reaches Docker through another service or a folder, and needs more than either
+    socket has."""
     keys = service.keys
     given = [*(keys.peek("command") or ()), *(keys.peek("environment") or {}).values()]
     program = _program(keys.peek("image"))
+    folders = {str(each.get("source")).rstrip("/") for each in keys.peek("volumes") or ()}
+    if folders & {"/run", "/var/run"} and (replacement := _replacement(program)):
+        keys.lose("volumes", f"{_OF_ONE_MACHINE}; {replacement}")
     if not any(":2375" in str(each) for each in given):
         return
     if replacement := _replacement(program):

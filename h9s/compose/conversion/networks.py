@@ -37,6 +37,8 @@ def convert_networking(services: Sequence[Service]) -> None:
             links.setdefault(target, []).append(alias or target)
     used = {name for service in services for name in service.keys.peek("networks") or ()}
     taken: _Published = {}
+    if services:
+        _note_merged_networks(services[0].stack, sorted(used))
     for service in services:
         _resolver(service)
         mode = service.keys.peek("network_mode")
@@ -56,6 +58,15 @@ def convert_networking(services: Sequence[Service]) -> None:
         _name(service, targets, links.get(service.name, []))
         if mode in (None, "", "none") and (mode or used != {"default"} or networks[0][1]):
             _policy(service, networks, published)
+
+
+def _note_merged_networks(stack: Stack, networks: Sequence[str]) -> None:
+    first: dict[str, str] = {}
+    for network in networks:
+        name = docker_name(stack, network)
+        if (other := first.setdefault(object_name(name), name)) != name:
+            text = f"it is not kept apart from {other}, whose name is too similar: rename one"
+            stack.entry("networks", network).lose("", text)
 
 
 def _port(number: int, protocol: str, target: int = 0) -> Model:
@@ -233,6 +244,13 @@ def _network(service: Service, name: str) -> tuple[Model, bool]:
     keys.accept("driver", "bridge", "overlay")
     keys.accept("enable_ipv4", True)
     keys.accept("enable_ipv6", False)
+    for option in (options := keys.section("driver_opts")):
+        if option == "encrypted":
+            options.lose(
+                option, "traffic is encrypted only if the cluster's network has the transport wireguard"
+            )
+        elif option.endswith(".mtu"):
+            options.note(option, "ignored: the cluster's network sets the MTU of all pods", harmless=True)
     # Any pod with the label is a member.
     keys.take("attachable")
     if is_shared(stack, name):

@@ -17,7 +17,7 @@ from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy, has_socket
 from h9s.compose.files import shown
 from h9s.conventions.stack_names import SHARED_NETWORK
 from h9s.errors import InvalidError, UsageError
-from h9s.stacks.host_folders import written_paths
+from h9s.stacks.installation.assumptions import doubts, prerequisites
 from h9s.stacks.installation.search import Found
 from h9s.stacks.members import Stack, Workload, plain_name, service_of
 from h9s.stacks.ports import claims
@@ -35,6 +35,7 @@ class Checked:
     refusals: list[str] = field(default_factory=list)
     losses: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    prerequisites: list[str] = field(default_factory=list)
 
     @property
     def verdict(self) -> str:
@@ -115,19 +116,16 @@ class _Cluster:
         stack = Stack(checked.found.name, plain_name(checked.found.name))
         if (other := self._namespaces.setdefault(stack.namespace, checked.found)) is not checked.found:
             raise InvalidError(
-                f"{shown(other.files[0])} is the stack {other.name} too: deploy only one, or give this one"
-                " another name"
+                f"{shown(other.files[0])} is the stack {other.name} too: deploy only one, or give"
+                f" {shown(checked.found.files[0])} another name"
             )
         self._around.options.CopyFrom(checked.options)
         made = convert(
             project, stack=stack.name, namespace=stack.namespace, deployed=Deployed(surroundings=self._around)
         )
         checked.conversion, checked.losses, checked.notes = made, list(made.losses), made.notes
-        if paths := written_paths(made.objects):
-            checked.notes.append(
-                f"it stops with the machine that has {', '.join(paths)}, until `howbectl volume move` adopts"
-                " that folder"
-            )
+        checked.notes += doubts(project, made.objects)
+        checked.prerequisites += prerequisites(project, stack)
         ports = {
             port: service_of(it) for it in made.objects if isinstance(it, Service) for port in claims(it)
         }

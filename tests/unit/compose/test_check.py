@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
 from click.testing import CliRunner
 
 from h9s.cli.root import howbectl
@@ -113,3 +114,47 @@ def test_a_folder_that_another_stack_writes_to_is_lost():
     _, stacks = check(files)
     assert stacks["a"]["verdict"] == "runs"
     assert "without later changes by a" in stacks["b"]["lostFunctions"][0]
+
+
+def test_what_only_docker_has_is_listed_before_the_deploy():
+    top = "secrets: {db_pw: {external: true}, unused: {external: true}}\nvolumes: {d: {external: true}}"
+    _, stacks = check(
+        {"a/compose.yaml": web("secrets: [db_pw]", "volumes: [d:/d]", "build: ./gone", top=top)}
+    )
+    assert stacks["a"]["prerequisites"] == [
+        "howbectl create namespace a",
+        "howbectl create secret generic -n a db-pw --from-file=db_pw=FILE",
+        "howbectl volume push -n a d FOLDER",
+        "provide a/gone, from which the service web is built",
+    ]
+    assert run("check").stdout.count("  first: ") == 4
+
+
+@pytest.mark.parametrize(
+    ("line", "note"),
+    [
+        ("environment: [TRUSTED=172.16.0.0/12]", "if 172.16.0.0/12 means Docker's networks"),
+        ("environment: ['TRUSTED=10.0.0.0/8,172.16.0.0/12']", ""),
+        ("ports: ['7359:7359/udp']", "no broadcasts"),
+        ("devices: [/dev/ttyUSB0]", "a machine without /dev/ttyUSB0"),
+        ("devices: [/dev/net/tun]", ""),
+        ("volumes: ['/srv/a:/a:ro']", "stops with the machine that has /srv/a"),
+    ],
+)
+def test_what_may_need_the_old_machine_gets_a_note(line, note):
+    code, stacks = check({"a/compose.yaml": web(line)})
+    assert (code, [note in each for each in stacks["a"]["notes"]]) == (0, [True] if note else [])
+
+
+@pytest.mark.parametrize(
+    ("text", "loss"),
+    [
+        (web(top="networks: {default: {driver_opts: {encrypted: ''}}}"), "wireguard"),
+        (web(top="networks: {default: {driver_opts: {com.docker.network.driver.mtu: 1400}}}"), ""),
+        (web("networks: [a_b, a-b]", top="networks: {a_b: , a-b: }"), "not kept apart"),
+        ("services: {a: {image: watchtower, volumes: ['/var/run:/var/run']}}", "--pull"),
+    ],
+)
+def test_less_obvious_losses_are_named(text, loss):
+    lost = check({"a/compose.yaml": text})[1]["a"]["lostFunctions"]
+    assert [loss in each for each in lost] == ([True] if loss else [])
