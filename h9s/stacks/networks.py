@@ -39,7 +39,7 @@ def _warnings(owners: Sequence[ApiObject], guests: Sequence[ApiObject]) -> Itera
             yield (
                 f"{LOST}: the network {network} of stack {owner.name} is private, so connections from and to"
                 f" {', '.join(sorted(joined[name]))} can be dropped: deploy {owner.arguments} with"
-                f" --share-networks {network}"
+                f" --share-networks {network}, and name the networks that it shares already too"
             )
 
 

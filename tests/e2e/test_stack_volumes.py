@@ -172,7 +172,9 @@ async def test_a_fresh_clone_runs_after_the_steps_that_the_check_lists(project, 
     (checked,) = json.loads(await project.howbectl.ok("stack", "check", "-o", "json", str(tmp_path)))[
         "stacks"
     ]
-    for line in (*checked["prerequisites"], checked["command"]):
+    *commands, optional = checked["prerequisites"]
+    assert optional.endswith("acme.json, unless it may start empty")
+    for line in (*commands, checked["command"]):
         filled = line.replace("FILE", "FOLDER/text").replace("FOLDER", str(tmp_path / "data"))
         await project.howbectl.ok(*shlex.split(filled)[1:])
     script = "cat /old/text /run/secrets/db_pw /my.conf; stat -c %a,%s /acme.json; echo kept >/acme.json"

@@ -77,7 +77,7 @@ Create it. |
 | more than 2,000 ports in a file | Use `network_mode: host`. |
 | `ports`, `hostname`, `dns` or `extra_hosts` beside `network_mode: service:NAME` | Move them to NAME. |
 | a path of Windows | Use a relative path. |
-| a relative `device` of a volume without `driver: local` | Write the absolute path. |
+| a relative `device`, except with `driver: local` and only `o: bind` | Write the absolute path. |
 | a volume driver that h9s does not know, or a mount of `type: image` | Put the files on the machines, and \
 mount that path. |
 | a wrong value that `config` does not check, such as `restart: sometimes`, `mem_limit: -1`, or more memory \

@@ -137,7 +137,10 @@ async def existing_stack(session: Session, client: Client, name: str) -> Stack:
     ),
 )
 @click.option(
-    "--share-networks", metavar="NAME,...", help="Let other stacks join these networks as STACK_NAME."
+    "--share-networks",
+    metavar="NAME,...",
+    multiple=True,
+    help="Let other stacks join these networks as STACK_NAME.",
 )
 @click.option(
     "--harmless-middlewares",
@@ -176,7 +179,7 @@ def _deploy(
     question: Question | None = None,
     docker_socket: str | None = None,
     routing: str | None = None,
-    share_networks: str | None = None,
+    share_networks: tuple[str, ...] = (),
     harmless_middlewares: str | None = None,
 ) -> None:
     """Create or update a stack, all of it or nothing, and wait until its services are up.
@@ -213,7 +216,7 @@ def _deploy(
     options = StackOptions(
         docker_socket=docker_socket,
         routing=routing,
-        shared_networks=share_networks,
+        shared_networks=",".join(share_networks) if share_networks else None,
         harmless_middlewares=harmless_middlewares,
     )
     if only_print:

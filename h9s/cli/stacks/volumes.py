@@ -201,8 +201,10 @@ class StackVolumes:
         for name in sorted(conversion.replaced_claims):
             if stack_volumes.REPLACED not in self.claims[name].metadata.annotations:
                 read = partial(self.client.get, PersistentVolumeClaim, name, self.stack.namespace)
-                with suppress(NotFoundError):
+                try:
                     await read_merge_write(self.client, read, mark)
+                except (ForbiddenError, NotFoundError) as error:
+                    print_warning(f"cannot mark the claim {name} as replaced by its share: {error.message}")
 
     async def tell_of_unnamed(self) -> None:
         """Name the claims that the cluster has made for images' VOLUMEs since the deploy began."""

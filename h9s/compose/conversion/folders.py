@@ -22,7 +22,7 @@ DATA_ENDINGS = (".json", ".db", ".sqlite", ".sqlite3", ".log", ".txt")
 _FILE_ENDINGS = (
     *DATA_ENDINGS,
     *(".conf", ".cfg", ".cnf", ".ini", ".env", ".yml", ".yaml", ".toml", ".xml", ".properties"),
-    *(".pem", ".crt", ".key", ".php", ".py", ".sh", ".sql", ".html", ".css"),
+    *(".pem", ".crt", ".key", ".php", ".py", ".sql", ".html", ".css"),
 )
 
 
@@ -93,7 +93,7 @@ class Folders:
             path
             for path, entry, _ in binds
             if not os.path.lexists(path) and shared_ending(str(path), entry["target"]) in _FILE_ENDINGS
-        }
+        } - {parent for path, _, _ in binds for parent in path.parents}
         for path, entry, service in sorted(binds, key=lambda bind: len(bind[0].parts)):
             if self.holding(path) is None and self._needs_claim(path, entry, service):
                 user = str(service.get("user", "")).partition(":")[0]
@@ -116,6 +116,10 @@ class Folders:
         is_filled = claim is not None and claim.get(stack_volumes.CONTENT) != stack_volumes.PENDING
         is_kept = outer is not None and (outer.path != path or is_filled)
         return not (is_kept or self.stays_on_node(path))
+
+    def has_claim(self, folder: Folder) -> bool:
+        """Whether its claim exists, filled or not."""
+        return folder.claim in self._deployed.claims
 
     def has_content(self, container: str, target: str) -> bool:
         """Whether the deployed container mounts anything there but the stand-in for a missing file."""

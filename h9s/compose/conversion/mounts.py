@@ -218,12 +218,15 @@ def _missing_file(service: Service, entry: Keys, target: str, folders: Folders, 
         raise entry.error(
             "", f"{shown} does not exist, but the deployed service has {target}: put the file back"
         )
+    if folder and folders.has_claim(folder):
+        raise entry.error("", f"{shown} does not exist, and its last push has not finished: provide the file")
     if folder:
         _mount_folder(service, folder, folders, target, path, read_only=read_only)
     else:
         name = service.stack.add_files("Secret", f"{service.object_name}-empty", {_COPY: b""}, service.keys)
         _mount(service, {"secret": {"secretName": name}}, target, subPath=_COPY, read_only=True)
-    text = "it does not exist, so the service starts with an empty file: if it needs content, create it first"
+    advice = "send it with `howbectl volume push`" if folder else "create it and deploy again"
+    text = f"it does not exist, so the service starts with an empty file: if it needs content, {advice}"
     (entry.note if folder and path.suffix in DATA_ENDINGS else entry.lose)("", text, about=shown)
 
 

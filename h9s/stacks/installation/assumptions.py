@@ -9,7 +9,8 @@ from collections.abc import Iterator, Sequence
 
 from h9s.api import host_folders
 from h9s.api.kinds import ApiObject
-from h9s.compose import Project, builds
+from h9s.compose import Folder, Project, builds
+from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.traefik.labels import labels_of
 from h9s.compose.conversion.traefik.proxy import find_proxy
 from h9s.compose.files import shown
@@ -23,10 +24,12 @@ _DISCOVERY_PORTS = {67, 137, 1900, 3702, 5353, 7359, 10001, 21027, 32410}
 _ON_EVERY_MACHINE = ("/dev/fuse", "/dev/kmsg", "/dev/net/tun")
 
 
-def prerequisites(project: Project, stack: Stack) -> Iterator[str]:
+def prerequisites(project: Project, stack: Stack, folders: Sequence[Folder]) -> Iterator[str]:
     """Yield what has to be done before the deploy: Docker has these things, and a new cluster does not."""
     if commands := list(_creating_externals(project, stack)):
         yield from (f"howbectl create namespace {stack.namespace}", *commands)
+    for folder in (each for each in folders if each.is_file and not os.path.exists(each.path)):
+        yield f"provide {shown(folder.path)}, unless it may start empty"
     for build in builds(project, stack=stack.name):
         if os.path.isabs(build.context) and not os.path.isdir(build.context):
             yield f"provide {shown(build.context)}, from which the service {build.service} is built"
@@ -36,7 +39,7 @@ def _creating_externals(project: Project, stack: Stack) -> Iterator[str]:
     for section, kind in (("secrets", "secret generic"), ("configs", "configmap"), ("volumes", "")):
         used = {it.get("source") for each in project.services.values() for it in each.get(section, ())}
         for key, entry in project.model[section].items():
-            if key in used and entry and entry.get("external"):
+            if key in used and Keys(entry or {}, (section, key), project.places).boolean("external"):
                 given = entry.get("name", key)
                 where = f"-n {stack.namespace} {object_name(given)}"
                 yield (

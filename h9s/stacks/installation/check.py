@@ -125,7 +125,7 @@ class _Cluster:
         )
         checked.conversion, checked.losses, checked.notes = made, list(made.losses), made.notes
         checked.notes += doubts(project, made.objects)
-        checked.prerequisites += prerequisites(project, stack)
+        checked.prerequisites += prerequisites(project, stack, made.folders)
         ports = {
             port: service_of(it) for it in made.objects if isinstance(it, Service) for port in claims(it)
         }

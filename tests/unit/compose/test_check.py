@@ -158,3 +158,16 @@ def test_what_may_need_the_old_machine_gets_a_note(line, note):
 def test_less_obvious_losses_are_named(text, loss):
     lost = check({"a/compose.yaml": text})[1]["a"]["lostFunctions"]
     assert [loss in each for each in lost] == ([True] if loss else [])
+
+
+def test_a_missing_file_is_a_prerequisite_and_a_volume_of_the_stack_is_none():
+    text = web("volumes: [d:/d, ./a.json:/a.json]", top="volumes: {d: {external: '${E:-false}'}}")
+    assert check({"a/compose.yaml": text})[1]["a"]["prerequisites"] == [
+        "provide a/a.json, unless it may start empty"
+    ]
+
+
+def test_shared_networks_add_up():
+    write({"compose.yaml": web("networks: [p, q]", top="networks: {p: , q: }")})
+    printed = run("deploy", "--print", "--share-networks=p", "--share-networks=q", "shop").stdout
+    assert all(f"shared-network.h9s.io/shop-{each}" in printed for each in "pq")

@@ -138,3 +138,15 @@ def test_a_relative_device_is_a_path_of_the_machine_unless_the_file_is_pasted():
 
 def test_a_folder_as_a_secret_is_refused_with_the_way_out():
     assert "mount it under volumes" in refusal(web("secrets: [s]", top="secrets: {s: {file: .}}"))
+
+
+def test_an_empty_file_does_not_finish_an_interrupted_push():
+    (claim,) = (each for each in objects(ACME) if isinstance(each, PersistentVolumeClaim))
+    claim.metadata.annotations[stack_volumes.CONTENT] = stack_volumes.PENDING
+    with pytest.raises(InvalidError, match="has not finished"):
+        objects(ACME, deployed([claim]))
+
+
+@pytest.mark.parametrize("volumes", ["./acme.sh:/acme.sh", "./graph.db:/graph.db, ./graph.db/x:/x"])
+def test_what_may_be_a_folder_is_not_taken_for_a_file(volumes):
+    assert "create the file or folder" in refusal(web(f"volumes: [{volumes}]"))

@@ -142,3 +142,13 @@ def test_workloads_say_which_side_of_the_proxy_they_are_on():
         (Converted(web("expose: [80]"), flags=BY_PROXY), None),
     ):
         assert found.one("Deployment", "web")["metadata"]["labels"].get("h9s.io/routing") == side
+
+
+@pytest.mark.parametrize(
+    ("command", "ports"),
+    [("--providers.docker --entrypoints.a.address=:81", [81]), ("--providers.docker", [80]), ("--ping", [])],
+)
+def test_a_proxy_on_the_host_network_declares_the_ports_that_are_known(command, ports):
+    text = f"services: {{web: {{image: traefik, network_mode: host, {SOCKET}, command: '{command}'}}}}"
+    (container,) = Converted(text, flags=CLUSTER).template()["spec"]["containers"]
+    assert [each["hostPort"] for each in container.get("ports", ())] == ports

@@ -74,9 +74,11 @@ class Proxy:
 
     @property
     def tcp_ports(self) -> list[int]:
-        """Those of its entry points. If none is known, that of Traefik's default one."""
+        """Those of its entry points. Empty if its configuration is not in the project."""
         addresses = [self.options.get(f"entrypoints.{it}.address", "") for it in self.known_entry_points]
-        found = (re.search(r":([1-9][0-9]{0,4})(/tcp)?$", each) for each in addresses or [":80"])
+        if self.providers and not addresses:
+            return [80]
+        found = (re.search(r":([1-9][0-9]{0,4})(/tcp)?$", each) for each in addresses)
         return sorted({int(each[1]) for each in found if each})
 
     def running(self) -> StackProxy:
