@@ -131,6 +131,8 @@ class Identity:
     impersonation: tuple[tuple[str, ...], ...] = field(default=(), compare=False, repr=False)
     #: What ends a user's credential. None for the certificates of the fixed roles.
     validity: Validity | None = field(default=None, compare=False, repr=False)
+    #: The sync and the commit for which a service account calls.
+    sync: str = field(default="", compare=False, repr=False)
 
     @property
     def is_revocable(self) -> bool:

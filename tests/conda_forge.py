@@ -1,4 +1,4 @@
-"""Programs of conda-forge that only slow tests need, fetched once into the cache of tools."""
+"""Programs of conda-forge that only a few tests need, fetched once into the cache of tools."""
 
 from __future__ import annotations
 
@@ -12,14 +12,20 @@ from cluster.slowness import scaled
 from tests.kubernetes.tools import cached
 
 
-def conda_forge_program(name: str, version: str) -> Path:
-    """The program of the package with this name. It must need no other file."""
+def conda_forge_program(name: str, version: str, *, package: str = "") -> Path:
+    """A program, by default of the package with its name. It must need no other file."""
 
     def install(scratch: Path, folder: Path) -> None:
         if shutil.which("micromamba") is None:
             pytest.skip(f"needs micromamba, to get {name} from conda-forge")
         options = ["--yes", "--quiet", "--no-deps", "--override-channels", "--channel=conda-forge"]
-        command = ["micromamba", "create", *options, f"--prefix={scratch / 'prefix'}", f"{name}={version}"]
+        command = [
+            "micromamba",
+            "create",
+            *options,
+            f"--prefix={scratch / 'prefix'}",
+            f"{package or name}={version}",
+        ]
         subprocess.run(command, check=True, stdin=subprocess.DEVNULL, timeout=scaled(600))
         shutil.copy(scratch / "prefix/bin" / name, folder)
 

@@ -1,4 +1,7 @@
-"""`howbe-backups`: the coordinator of backups. One is active, and the others stand by."""
+"""`howbe-backups`: the coordinators of backups and of syncs, which both need the cluster's keys.
+
+Each has its own Lease: it is active on one server, and stands by on the others.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +20,7 @@ from h9s.client.events import EventRecorder
 from h9s.clock import SystemClock, system_random
 from h9s.monitoring.metrics import try_to_serve_metrics
 from h9s.programs.daemon import Daemon, DaemonCommand
+from h9s.sync.coordinator import Coordinator as SyncCoordinator
 
 COMPONENT = "backups"
 
@@ -36,7 +40,7 @@ COMPONENT = "backups"
 def main(
     client_config: str, identity: str, apiserver_config: Path, metrics_address: str, nice: int
 ) -> Daemon:
-    """Carry out the backups and restores of `howbectl backup`."""
+    """Carry out the backups and restores of `howbectl backup`, and the syncs of `howbectl sync`."""
 
     async def serve() -> None:
         if metrics_address:
@@ -49,6 +53,8 @@ def main(
             recorder = EventRecorder(client, COMPONENT, host=identity)
             group.create_task(recorder.run(), name="events")
             group.create_task(CertificateRenewal(Path(client_config), client).run(), name="certificate")
+            syncs = SyncCoordinator(client, recorder, server=identity, apiserver_config=apiserver_config)
+            group.create_task(syncs.run(), name="syncs")
             await Coordinator(client, recorder, server=identity, apiserver_config=apiserver_config).run()
 
     return Daemon(COMPONENT, serve, nice)

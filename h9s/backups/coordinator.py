@@ -16,13 +16,13 @@ from h9s.api import backups, pods, storage
 from h9s.api.backups import LEASE
 from h9s.api.revisions import REVISION_GAP
 from h9s.backups import records
-from h9s.backups.tasks import Tasks
 from h9s.client import operations
 from h9s.client.client import Client
 from h9s.client.election import LeaderElection, LeaseTimings
 from h9s.client.events import EventRecorder
 from h9s.client.informer import Informer, follow_new_kind
 from h9s.concurrency.imports import load_modules
+from h9s.concurrency.named_tasks import Tasks
 from h9s.concurrency.time_limit import is_set_within
 from h9s.conventions.heartbeats import give_up_time
 from h9s.conventions.last_copies import ready_names
@@ -81,11 +81,7 @@ class Coordinator:
         async with Tasks(self._has_work) as tasks:
             while True:
                 self._has_work.clear()
-                wanted = self._work(owner)
-                for name in tasks.running() - wanted.keys():
-                    await tasks.stop(name)
-                for name, work in wanted.items():
-                    tasks.start(name, work)
+                await tasks.keep(self._work(owner))
                 await is_set_within(self._has_work, DAY)
 
     def _work(self, owner: str) -> dict[str, Callable[[], Awaitable[object]]]:

@@ -33,6 +33,7 @@ from h9s.backups.state import (
 )
 from h9s.backups.target import Target
 from h9s.backups.trial import give_up_repository
+from h9s.client.updates import change_status
 from h9s.clock import now_timestamp
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import DamagedError, H9sError, RefusedError
@@ -84,11 +85,11 @@ class Creation:
         logger.info("backup %s: %s %s", backup.metadata.name, status.phase, status.message)
         if any(TARGET_FULL in each for each in (status.message, *self._given_up.values())):
             # Otherwise what a broken upload has left stays until the next cleanup: it need not be sent again.
-            await records.change(self._client, target, lambda it: it.status.unswept.append(status.repository))
+            await change_status(self._client, target, lambda it: it.status.unswept.append(status.repository))
         await self._record()
 
     async def _record(self) -> None:
-        await records.change(self._client, self._backup, lambda it: it.status.CopyFrom(self._backup.status))
+        await change_status(self._client, self._backup, lambda it: it.status.CopyFrom(self._backup.status))
 
     def _progress(self) -> str:
         done = sum(bool(part.snapshot) for part in self._parts)

@@ -19,11 +19,12 @@ from h9s.backups.create import Creation
 from h9s.backups.inventory import node_problem
 from h9s.backups.state import DAMAGED_TAG, NAME_TAG, UID_TAG, damage_of, garbage_among, read_description
 from h9s.backups.target import Target
-from h9s.backups.tasks import Tasks
 from h9s.backups.trial import give_up_repository, try_backup
 from h9s.client import operations
+from h9s.client.updates import change_status
 from h9s.clock import now_timestamp
 from h9s.concurrency.bounded import gather_bounded
+from h9s.concurrency.named_tasks import Tasks
 from h9s.concurrency.time_limit import is_set_within
 from h9s.errors import DamagedError, H9sError, NotFoundError
 from h9s.restic.credentials import CLUSTER
@@ -129,7 +130,7 @@ class Keeper:
         return backups.newest_first(each for each in finished if each.status.owner == self._owner)
 
     async def _change(self, edit: Callable[[BackupTarget], None]) -> None:
-        self.target.record = await records.change(self._client, self.target.record, edit)
+        self.target.record = await change_status(self._client, self.target.record, edit)
 
     async def _note(self, **fields: object) -> None:
         self.target.record = await records.note(self._client, self.target.record, **fields)
@@ -249,7 +250,7 @@ class Keeper:
             status.phase, status.message, status.snapshot = backups.DAMAGED, error.message, snapshot.id
             status.owner, status.start_time.seconds = snapshot.host, int(snapshot.time)
         if known is not None:
-            await records.change(self._client, known, lambda it: it.status.CopyFrom(backup.status))
+            await change_status(self._client, known, lambda it: it.status.CopyFrom(backup.status))
             return
         given_up = int(backup.status.repository.partition("-")[2] or 1) - 1
         if given_up > self.target.record.status.damaged_repositories:

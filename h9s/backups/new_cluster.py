@@ -23,6 +23,7 @@ from h9s._pb.network_pb2 import Allocation
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.services_pb2 import EndpointSlice
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
+from h9s._pb.sync_pb2 import Sync
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api import backups, pods
 from h9s.api.kinds import ApiObject, kind_of
@@ -162,6 +163,9 @@ def _changed(state: SavedState, backup: ClusterBackup) -> Iterator[ApiObject]:
     for image in state.of(LoadedImage):
         image.ClearField("status")
         yield image
+    for sync in state.of(Sync):
+        sync.spec.awaits_volumes = True
+        yield sync
     taken = {(part.namespace, part.name) for part in backup.status.parts}
     for claim in state.of(PersistentVolumeClaim):
         volume = state.find(PersistentVolume, "", claim.spec.volume_name)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import copy
 import logging
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
@@ -11,9 +10,9 @@ from typing import Any, TypeVar
 
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
 from h9s.client.client import Client
-from h9s.client.updates import read_merge_write
+from h9s.client.updates import change_status
 from h9s.concurrency.tasks import cancel_and_wait
-from h9s.errors import H9sError, NotFoundError
+from h9s.errors import H9sError
 
 logger = logging.getLogger(__name__)
 
@@ -25,19 +24,6 @@ _FIRST_REPORT_SECONDS, _REPORT_SECONDS, _SLOWDOWN = 1.0, 15.0, 1.1
 _MOST_LINES = 1500
 
 
-async def change(client: Client, obj: R, edit: Callable[[R], None]) -> R:
-    """Let `edit` change the current status in place. Raises NotFoundError if the object is gone."""
-
-    async def write(current: R) -> R:
-        if current.metadata.uid != obj.metadata.uid:
-            raise NotFoundError(f"{obj.metadata.name!r} was deleted meanwhile")
-        changed = copy.deepcopy(current)
-        edit(changed)
-        return current if changed == current else await client.update_status(changed)
-
-    return await read_merge_write(client, lambda: client.get(type(obj), obj.metadata.name), write)
-
-
 async def note(client: Client, obj: R, **fields: object) -> R:
     """Replace these fields of the status."""
 
@@ -47,7 +33,7 @@ async def note(client: Client, obj: R, **fields: object) -> R:
             status.ClearField(name)
         status.MergeFrom(type(status)(**fields))
 
-    return await change(client, obj, edit)
+    return await change_status(client, obj, edit)
 
 
 @asynccontextmanager

@@ -22,6 +22,7 @@ from h9s.backups import records
 from h9s.backups.inventory import node_problem
 from h9s.backups.state import DAMAGED_TAG, UID_TAG, read_description, read_state
 from h9s.backups.target import Target
+from h9s.client.updates import change_status
 from h9s.clock import now_timestamp
 from h9s.errors import DamagedError, H9sError, RefusedError
 
@@ -36,7 +37,7 @@ async def give_up_repository(target: Target, name: str) -> None:
     def count(record: BackupTarget) -> None:
         record.status.damaged_repositories += backups.volumes_repository(record) == name
 
-    target.record = await records.change(target.client, target.record, count)
+    target.record = await change_status(target.client, target.record, count)
 
 
 async def _mark_as_damaged(target: Target, backup: ClusterBackup, message: str) -> None:

@@ -7,8 +7,10 @@ error of the cluster, `error: ...` for everything else.
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import ClassVar
 
 import click
@@ -44,6 +46,10 @@ _FROM_SERVER = (
 )
 
 
+#: If it is set, warnings are added to this list instead of being printed.
+WARNINGS: ContextVar[list[str] | None] = ContextVar("warnings", default=None)
+
+
 class CommandError(H9sError):
     """howbectl understands the command but cannot do what it asks."""
 
@@ -62,7 +68,21 @@ def naming_duration_option() -> Iterator[None]:
 
 def print_warning(text: str) -> None:
     """Print a warning on stderr, as kubectl does."""
-    click.echo(f"Warning: {printable(text)}", err=True)
+    if (collected := WARNINGS.get()) is not None:
+        collected.append(text)
+    else:
+        click.echo(f"Warning: {printable(text)}", err=True)
+
+
+def confirm(question: str) -> bool:
+    """Ask the user. Raises CommandError if the input ends without an answer."""
+    try:
+        return click.confirm(question, err=True)
+    except click.Abort:
+        if sys.stdin.isatty():
+            raise
+        click.echo(err=True)
+        raise CommandError("nobody has answered, so nothing was changed: a script needs --yes") from None
 
 
 def format_error(error: H9sError) -> str:

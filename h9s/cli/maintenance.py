@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -14,7 +13,7 @@ from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.maintenance_pb2 import Maintenance, MaintenanceSpec
 from h9s.api import maintenance
 from h9s.api.kinds import MAINTENANCE_LEVEL
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import CommandError, confirm, print_warning
 from h9s.cli.options import output_option, timeout_option
 from h9s.cli.printers.tables import align, printable
 from h9s.cli.session import Session
@@ -80,7 +79,7 @@ def carry_out(
         if dry_run:
             return
         if spec.action == maintenance.DRILL:
-            agrees = yes or _confirm(f"Cut {names} off for {spec.cut_seconds} s?")
+            agrees = yes or confirm(f"Cut {names} off for {spec.cut_seconds} s?")
         else:
             agrees = goes_on_despite(f"Reboot {names}{' if required' * spec.if_required}?", yes=yes)
         if not agrees:
@@ -90,16 +89,6 @@ def carry_out(
     if not no_wait:
         order = session.run(partial(_follow, order=order))
     _print_result(order, output, expected=maintenance.CANCELLED if cancel else maintenance.SUCCEEDED)
-
-
-def _confirm(question: str) -> bool:
-    try:
-        return click.confirm(question, err=True)
-    except click.Abort:
-        if sys.stdin.isatty():
-            raise
-        _say("")
-        raise CommandError("nobody has answered, so nothing was changed: a script needs --yes") from None
 
 
 async def _show_plan(client: Client, order: Maintenance) -> list[str]:

@@ -47,6 +47,7 @@ _SECTIONS: dict[str, dict[str, str]] = {
         "set": "Set images, variables and resources of containers",
         "rollout": "Follow, undo, restart, pause or resume rollouts",
         "stack": "Run Compose files: deploy, list and remove stacks",
+        "sync": "Deploy stacks and manifests from a Git repository",
         "logs": "Print the logs of containers",
         "exec": "Run a command in a container",
         "cp": "Copy files and folders to and from containers",

@@ -75,7 +75,9 @@ class Session:
         clock: Clock | None = None,
         rng: random.Random | None = None,
         open_client: ClientOpener = open_client,
+        config: ClientConfig | None = None,
     ) -> None:
+        """With `config`, no configuration file is read."""
         self.clock = clock or SystemClock()
         self.rng = rng or system_random()
         self._open_client = open_client
@@ -98,7 +100,7 @@ class Session:
         self.show_managed_fields = False
         #: The manager of the fields that the command writes, such as `howbectl-scale`.
         self.field_manager = "howbectl"
-        self._config: ClientConfig | None = None
+        self._config = config
         self._tokens: TokenFile | None = None
 
     @property
@@ -114,7 +116,7 @@ class Session:
         try:
             self.find_config()
         except UsageError:
-            return False
+            return self._config is not None
         return True
 
     @cached_property

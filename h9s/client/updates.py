@@ -8,13 +8,15 @@ was faster, everything starts again.
 from __future__ import annotations
 
 import asyncio
+import copy
 import re
-from collections.abc import Awaitable, Callable, Iterable
-from typing import TYPE_CHECKING, TypeVar
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import TYPE_CHECKING, TypeVar, cast
 
 from h9s._pb.api_pb2 import Operation
 from h9s.api import smb, storage
-from h9s.api.kinds import ApiObject
+from h9s.api.kinds import ApiObject, M
+from h9s.api.objects import from_object
 from h9s.client import operations
 from h9s.conventions.resource_versions import object_revision
 from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError, RefusedError
@@ -71,6 +73,27 @@ async def read_merge_write(
             before, state = state, await read()
             if not is_race(error, before, state):
                 raise
+
+
+async def change_status(
+    client: Client, obj: M, edit: Callable[[M], None], *, guards: Sequence[Operation] = ()
+) -> M:
+    """Let `edit` change the current status in place, and write it if it differs. Raises NotFoundError if the
+    object is gone."""
+
+    async def write(current: M) -> M:
+        if current.metadata.uid != obj.metadata.uid:
+            raise NotFoundError(f"{obj.metadata.name!r} was deleted meanwhile")
+        changed = copy.deepcopy(current)
+        edit(changed)
+        if changed == current:
+            return current
+        response = await client.commit([operations.update_status(changed), *guards])
+        return cast("M", from_object(response.objects[0]))
+
+    return await read_merge_write(
+        client, lambda: client.get(type(obj), obj.metadata.name, obj.metadata.namespace), write
+    )
 
 
 async def require_support(client: Client, objects: Iterable[ApiObject]) -> None:

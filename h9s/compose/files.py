@@ -9,6 +9,7 @@ import stat
 import tempfile
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
 from pathlib import Path
 from typing import NamedTuple
 
@@ -34,6 +35,38 @@ class Tree(NamedTuple):
     empty_folders: list[str]
 
 
+class Source:
+    """Where a project's files come from. This class stands for the user's own machine, and limits nothing."""
+
+    #: The user and group that files get in volumes, in place of their own.
+    owner: tuple[int, int] | None = None
+
+    def admit(self, path: str | Path) -> None:
+        """Raise InvalidError if a project may not use this path."""
+
+    def content(self, _path: str | Path, stored: bytes) -> bytes:
+        """Return what a file means. For an encrypted one, that is a placeholder."""
+        return stored
+
+    def variable(self, _path: str | Path, _name: str, value: str) -> str:
+        """Return what a variable of a file means. For an encrypted one, that is a placeholder."""
+        return value
+
+    def reveal(self, content: bytes) -> bytes:
+        """Replace the placeholders. The result may only go into a Secret."""
+        return content
+
+
+#: Not a parameter, so that no reader of files can forget to pass it on.
+SOURCE = ContextVar("source", default=Source())  # noqa: B039 - it has no state
+
+
+def admitted(path: str | Path) -> str:
+    """The path in its normal form. Raises InvalidError if a project may not use it."""
+    SOURCE.get().admit(normal := os.path.normpath(path))
+    return normal
+
+
 def shown(path: str | Path) -> str:
     """The path as messages name it: relative if it is below the current folder."""
     return str(path).removeprefix(os.getcwd().rstrip("/") + "/")
@@ -41,6 +74,11 @@ def shown(path: str | Path) -> str:
 
 def read_bytes(path: str | Path) -> bytes:
     """Raises InvalidError if the file cannot be read or is too large."""
+    return SOURCE.get().content(path, _stored_bytes(path))
+
+
+def _stored_bytes(path: str | Path) -> bytes:
+    SOURCE.get().admit(path)
     try:
         with open(path, "rb") as file:
             return within_limit(file.read(MAX_BYTES + 1), shown(path))
@@ -92,6 +130,7 @@ def or_empty_file(path: Path) -> Iterator[Path]:
 def walk(root: Path, holes: Collection[Path] = ()) -> Iterator[tuple[str, Path, os.stat_result]]:
     """`root` as "", and all below it but `holes` by relative name, each folder before its content. Nothing
     if `root` does not exist. Raises InvalidError."""
+    SOURCE.get().admit(root)
     waiting = [("", root)] if os.path.exists(root) else []
     try:
         while waiting:
@@ -121,7 +160,7 @@ def fingerprint(root: Path, holes: Collection[Path] = ()) -> str:
             facts = os.readlink(path)
         elif stat.S_ISREG(status.st_mode):
             is_large = status.st_size > MAX_BYTES
-            content = int(status.st_mtime) if is_large else hashlib.sha256(read_bytes(path)).hexdigest()
+            content = int(status.st_mtime) if is_large else hashlib.sha256(_stored_bytes(path)).hexdigest()
             facts = status.st_size, status.st_mode & 0o111, content
         found.update(ascii((name, facts)).encode())
     return "" if is_empty(root) else found.hexdigest()[:16]

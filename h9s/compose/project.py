@@ -31,6 +31,10 @@ class Places(dict[KeyPath, str]):
         return InvalidError(self.describe(path, message))
 
 
+class Reference(str):
+    """`$(NAME)` as a word of a command: the howbelet replaces it with that variable of the container."""
+
+
 def refuse(problems: Sequence[str]) -> None:
     """Raise one InvalidError with the first problems, if there are any."""
     more = [f"and {len(problems) - _MAX_PROBLEMS} more"] if len(problems) > _MAX_PROBLEMS else []
@@ -57,6 +61,8 @@ class Project:
     #: The real paths of the files that it includes, and of other files whose services it extends.
     included: frozenset[str] = frozenset()
     extended: frozenset[str] = frozenset()
+    #: Whether it uses variables that have no value.
+    lacks_variables: bool = False
     #: Of large read-only folders, so that each is read once however often the project is converted.
     fingerprints: dict[object, str] = field(default_factory=dict, compare=False)
 

@@ -23,6 +23,7 @@ from h9s.diagnosis.pods import of_pod, stale_ready_count, trouble_of
 from h9s.diagnosis.rules import diagnose
 from h9s.diagnosis.snapshot import Snapshot, UnreadError
 from h9s.diagnosis.storage import of_claim
+from h9s.diagnosis.syncs import with_origin
 from h9s.diagnosis.verdict import State, Verdict, condition, is_deleted, look_closer, warning
 from h9s.diagnosis.workloads import Replicated, counts_of, of_job, pods_of, telling_jobs
 
@@ -32,7 +33,7 @@ def problem_of(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
 
     Raises only UnreadError."""
     try:
-        return _judge(obj, snapshot)
+        return (found := _judge(obj, snapshot)) and with_origin(found, obj)
     except UnreadError:
         raise
     except Exception as error:  # noqa: BLE001 - one odd object must not end the messages about all others

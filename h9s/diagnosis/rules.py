@@ -19,6 +19,7 @@ from h9s.diagnosis.maintenance import of_maintenance
 from h9s.diagnosis.nodes import of_node
 from h9s.diagnosis.pods import of_pod
 from h9s.diagnosis.snapshot import Query, Snapshot, UnreadError, identity_of
+from h9s.diagnosis.syncs import of_sync, with_origin
 from h9s.diagnosis.verdict import STATELESS, Verdict, is_deleted, look_closer, quoted
 
 #: By the name of the class, which no custom kind has.
@@ -37,6 +38,7 @@ _RULES: dict[str, Callable[[Any, Snapshot], Verdict]] = {
     "BackupTarget": storage.of_target,
     "ClusterBackup": storage.of_backup,
     "BackupRestore": storage.by_phase,
+    "Sync": of_sync,
     "Maintenance": of_maintenance,
     "HorizontalPodAutoscaler": limits.of_autoscaler,
     "PodDisruptionBudget": limits.of_budget,
@@ -45,7 +47,7 @@ _RULES: dict[str, Callable[[Any, Snapshot], Verdict]] = {
 WORKLOAD_KINDS = (*(cls.__name__ for cls in workloads.REPLICATED), "CronJob", "Job", "Pod")
 #: Claims speak for their volumes, and targets for their backups.
 _SURVEYED = (
-    *("Node", "Namespace", "BackupTarget", *WORKLOAD_KINDS, "Service", "Ingress", "Secret"),
+    *("Node", "Namespace", "BackupTarget", "Sync", *WORKLOAD_KINDS, "Service", "Ingress", "Secret"),
     *("PersistentVolumeClaim", "HorizontalPodAutoscaler", "PodDisruptionBudget", "ResourceQuota"),
 )
 
@@ -64,7 +66,7 @@ def _diagnose(obj: ApiObject, snapshot: Snapshot) -> Verdict:
     if isinstance(obj, Pod):
         return with_full_claims(of_pod(obj, snapshot), [obj], snapshot)
     key = obj.metadata.uid if isinstance(obj, CustomObject) else identity_of(obj)
-    return snapshot.remembered(key, lambda: _judge(obj, snapshot))
+    return snapshot.remembered(key, lambda: with_origin(_judge(obj, snapshot), obj))
 
 
 def listed_objects(namespace: str, snapshot: Snapshot, kinds: Sequence[str]) -> list[ApiObject]:

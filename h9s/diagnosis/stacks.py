@@ -16,6 +16,7 @@ from h9s.diagnosis import rollouts
 from h9s.diagnosis.pods import delay_of, stale_ready_count
 from h9s.diagnosis.rules import diagnose, listed_objects
 from h9s.diagnosis.snapshot import Snapshot
+from h9s.diagnosis.syncs import origin_of
 from h9s.diagnosis.verdict import State, Subject, Verdict, look_closer, worst
 from h9s.errors import NotFoundError, RefusedError
 
@@ -51,8 +52,8 @@ def _of_members(stack: Subject, snapshot: Snapshot) -> Verdict:
             continue
         verdict, title = diagnose(obj, snapshot), f"{type(obj).__name__} {obj.metadata.name}"
         if isinstance(obj, Workload):
-            title = f"service {_service_of(obj)}"
-            states.append(f"{title}: {replicas_of(obj, snapshot)}, {verdict.label}")
+            title, origin = f"service {_service_of(obj)}", origin_of(obj)
+            states.append(f"{title}: {replicas_of(obj, snapshot)}, {verdict.label}{origin and ', '}{origin}")
             verdict = _rolled_back(obj) or verdict if not verdict.is_unwell else verdict
             # A one-off that serves is a Job that never completes.
             if verdict.level == "busy" and is_up(obj, snapshot):

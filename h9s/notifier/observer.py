@@ -8,6 +8,7 @@ from functools import cache, partial
 
 from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s._pb.core_pb2 import Node
+from h9s._pb.sync_pb2 import Sync
 from h9s.api import backups
 from h9s.api.kinds import kind_of
 from h9s.client.certificate_expiry import Certificates, read_certificates
@@ -18,6 +19,7 @@ from h9s.diagnosis.ingresses import PARTLY_SERVED
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.rules import WORKLOAD_KINDS, listed_objects, top_level
 from h9s.diagnosis.storage import BACK_UP, of_waiting_volumes
+from h9s.diagnosis.syncs import problems_of
 from h9s.diagnosis.verdict import Subject, Verdict, subject_of, warning
 from h9s.errors import ForbiddenError
 from h9s.notifier.alerts import CERTIFICATE, Observation
@@ -32,6 +34,7 @@ _KINDS = (
     "PersistentVolumeClaim",
     "BackupTarget",
     "Maintenance",
+    "Sync",
 )
 #: How long one replica may take to list the certificates that it knows, in seconds.
 _REPLICA_SECONDS = 1.0
@@ -67,9 +70,14 @@ class Observer:
         found = {_with_topic(subject_of(obj), problem): problem for obj, problem in problems if problem}
         found |= await _waiting_volumes([each for each in objects if isinstance(each, Node)], reader, now)
         unreadable = self._refused_kinds(reader)
-        for target in objects:
-            if isinstance(target, BackupTarget):
-                found |= _backup_problems(target, now)
+        for each in objects:
+            if isinstance(each, BackupTarget):
+                found |= _backup_problems(each, now)
+            elif isinstance(each, Sync):
+                name = each.metadata.name
+                found |= {
+                    Subject("Sync", "", f"{name}/{topic}"): it for topic, it in problems_of(each).items()
+                }
         found |= {server: verdict for server, verdict in servers.items() if verdict.is_unwell}
         existing, kinds = {*map(subject_of, objects), *servers}, {*_KINDS, *(each.kind for each in servers)}
         if not self._namespace:

@@ -52,11 +52,11 @@ def read_files(options: dict[str, Any]) -> dict[str, bytes]:
     found = _variables(paths.pop("env_file")) if "env_file" in paths else {}
     if (path := paths.pop("password_file", None)) is not None:
         # As restic reads such a file.
-        found[PASSWORD] = _text(path).strip()
+        found[PASSWORD] = read_key_file(path).strip()
         if not found[PASSWORD] or "\n" in found[PASSWORD]:
             raise UsageError(f"{path} must have one line, with the password")
     keys = {"ssh_key": SSH_KEY, "known_hosts": KNOWN_HOSTS, "ca_file": CA}
-    found |= {keys[name]: _text(path).strip() + "\n" for name, path in paths.items()}
+    found |= {keys[name]: read_key_file(path).strip() + "\n" for name, path in paths.items()}
     return {key: value.encode() for key, value in found.items()}
 
 
@@ -92,7 +92,8 @@ def access_to(spec: BackupTargetSpec, data: Mapping[str, bytes], name: str = CLU
     )
 
 
-def _text(path: str) -> str:
+def read_key_file(path: str) -> str:
+    """The text of a small file, with Unix line ends. Raises H9sError."""
     with usage_error_from_os(f"cannot read {path}"), Path(path).open("rb") as file:
         content = file.read(_LARGEST_FILE_BYTES + 1)
     if len(content) > _LARGEST_FILE_BYTES:
@@ -107,7 +108,7 @@ def _variables(path: str) -> dict[str, str]:
     from dotenv.parser import parse_stream
 
     found = {}
-    for binding in parse_stream(io.StringIO(_text(path))):
+    for binding in parse_stream(io.StringIO(read_key_file(path))):
         name, text = (binding.key or "").upper(), binding.original.string
         if binding.value is not None and VARIABLES.fullmatch(name):
             found[name] = binding.value

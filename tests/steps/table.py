@@ -136,6 +136,17 @@ GATE = (
         _BACKUPS,
     ),
     Step(
+        "journey-sync",
+        "a cluster follows a repository, which gets nothing of the server",
+        (
+            Tests(
+                _cases("e2e/sync/test_following.py", "a_good_commit_a_broken_one_and_its_revert")
+                + " e2e/sync/test_trust.py"
+            ),
+        ),
+        _BACKUPS,
+    ),
+    Step(
         "journey-kubectl",
         "kubectl and Helm",
         (
@@ -293,6 +304,12 @@ AREAS = (
         ),
         _BACKUPS,
     ),
+    Step(
+        "sync",
+        "syncs from Git, with the real git, sshd and sops",
+        (Tests("e2e/sync", processes=2),),
+        _BACKUPS,
+    ),
     Step("web", "the web page in Chromium", (Tests("web"),), ("browser",)),
     Step(
         "machines",
@@ -360,6 +377,13 @@ SLOW_AREAS = (
         "twelve-stacks",
         "an installation moves from Compose, and loses its proxy's machine; needs the kernel of smb",
         (Tests("lab/installation/test_move.py"),),
+        _GUESTS,
+    ),
+    Step(
+        "sync-machines",
+        "three machines follow twelve stacks in Git, lose a server, and are restored; needs the kernel of"
+        " smb",
+        (Tests("lab/installation/test_sync.py"),),
         _GUESTS,
     ),
     Step("smb", "SMB shares of Samba; the first run builds a kernel", (_volumes("smb"),), _GUESTS),

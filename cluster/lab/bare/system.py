@@ -34,7 +34,7 @@ _PACKAGES = (
     *("docker.io", "docker-cli", "docker-compose", "python3", "python3-venv", "ca-certificates"),
     *("haproxy", "nftables", "iptables", "conntrack", "ufw", "firewalld", "wireguard-go", "wireguard-tools"),
     *("nfs-common", "nfs-kernel-server", "iproute2", "iputils-ping", "procps", "mount", "curl", "less"),
-    *("drbd-utils", "dmsetup", "e2fsprogs", "restic", "openssh-client"),
+    *("drbd-utils", "dmsetup", "e2fsprogs", "restic", "openssh-client", "git"),
     # For the laboratory itself: its name server, and the first process and the door of guests.
     *("dnsmasq-base", "busybox-static", "dropbear-bin"),
 )

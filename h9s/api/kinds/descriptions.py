@@ -36,6 +36,7 @@ from h9s._pb import (
     replication_pb2,
     services_pb2,
     snapshots_pb2,
+    sync_pb2,
     volumes_pb2,
     webhooks_pb2,
 )
@@ -103,6 +104,7 @@ ApiObject: TypeAlias = (
     | cluster_backups_pb2.BackupRestore
     | cluster_settings_pb2.ClusterSettings
     | maintenance_pb2.Maintenance
+    | sync_pb2.Sync
 )
 
 RBAC_GROUP = "rbac.authorization.k8s.io"
@@ -125,6 +127,8 @@ _IMAGE_PINS_LEVEL = 13
 SETTINGS_LEVEL = 14
 #: The feature level that brought reboots and drills.
 MAINTENANCE_LEVEL = 15
+#: The feature level that brought Syncs.
+_SYNC_LEVEL = 15
 
 
 # There is one of each: comparing and hashing them field by field would take long for nothing.
@@ -431,6 +435,10 @@ BUILT_IN = (
           feature_level=MAINTENANCE_LEVEL, is_owner=False,
           columns={"Action": "spec.action", "Status": "status.phase", "Message": "status.message"},
           description="An order to reboot machines one at a time, or to cut one off in a drill."),
+    _kind(sync_pb2.Sync, "h9s.io/v1", "syncs", namespaced=False, rules="syncs", name_format="label",
+          feature_level=_SYNC_LEVEL, is_owner=False,
+          columns={"URL": "spec.url", "Commit": "status.commit", "Error": "status.error"},
+          description="A Git repository whose Compose files and manifests the cluster deploys."),
 )
 # fmt: on
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -49,7 +50,10 @@ _SYSTEM_CLOCK = SystemClock()
 
 
 def author_of(caller: Identity) -> str:
-    """The caller's name in the history: `admin/alice`, `component/scheduler`, `node/n1`."""
+    """The caller's name in the history: `admin/alice`, `component/scheduler`, `node/n1`,
+    `sync/home@3f9c2d1a7b`."""
+    if caller.sync:
+        return f"sync/{caller.sync}"
     return f"{caller.role.removeprefix('h9s:')}/{caller.name}"
 
 
@@ -158,12 +162,15 @@ class Authenticator:
         self._require_impersonation(caller)
 
     async def _bearer(self, context: _Context) -> Identity:
-        """The user of the call's ID token. The cluster's own tokens work only through gateways: a session
-        must not do what needs an administrator's certificate."""
+        """The user of the call's ID token, or the account of a sync. The cluster's other tokens work only
+        through gateways: a session must not do what needs an administrator's certificate."""
         metadata: Iterable[Any] = context.invocation_metadata() or ()
         scheme, _, token = dict(tuple(metadata)).get(AUTHORIZATION_KEY, "").partition(" ")
         user = await self._provider.user_of(token) if scheme.lower() == "bearer" else None
         if user is None:
+            with suppress(UnauthenticatedError):
+                if (account := self._tokens.verify(token).user).sync:
+                    return account
             raise UnauthenticatedError(
                 "the call has no ID token of the cluster's OpenID Connect provider: run `howbectl login`"
             )

@@ -3,8 +3,8 @@ them: `authorizer` decides about those.
 
 - admin: everything, but only the apiserver writes Allocations.
 - component (scheduler, controllers, other clients of the control plane): everything but join tokens, and
-  writing the ClusterNetwork, the ClusterSettings, Maintenances, or the orders and Leases of upgrades; a list
-  or watch of all kinds leaves out Secrets.
+  writing the ClusterNetwork, the ClusterSettings, Maintenances, Syncs, or the orders and Leases of upgrades;
+  a list or watch of all kinds leaves out Secrets.
   Users, backups, and what intercepts requests (webhooks, ...), it may only delete or release. h9s's own
   components have only the permissions that they need (`component_permissions`), and write no roles either.
 - node (a howbelet, and what serves beside it: howbe-proxy, howbe-ingress): reads everything but join
@@ -44,6 +44,7 @@ from h9s._pb import (
     networking_pb2,
     replication_pb2,
     snapshots_pb2,
+    sync_pb2,
     volumes_pb2,
 )
 from h9s.api import snapshots, storage
@@ -88,7 +89,12 @@ _API_KINDS = (kind_of(extensions_pb2.CustomResourceDefinition), kind_of(extensio
 _IMAGE_KIND = kind_of(images_pb2.LoadedImage)
 _STANDBY_KIND = kind_of(image_pins_pb2.StandbyImageSet)
 _MAINTENANCE_KIND = kind_of(maintenance_pb2.Maintenance)
-_ADMINISTERED_KINDS = (CLUSTER_NETWORK, kind_of(cluster_settings_pb2.ClusterSettings), _MAINTENANCE_KIND)
+_ADMINISTERED_KINDS = (
+    CLUSTER_NETWORK,
+    kind_of(cluster_settings_pb2.ClusterSettings),
+    _MAINTENANCE_KIND,
+    kind_of(sync_pb2.Sync),
+)
 #: Who writes them decides where the cluster's keys go, and which data is replaced.
 _BACKUP_KINDS = (
     kind_of(cluster_backups_pb2.BackupTarget),

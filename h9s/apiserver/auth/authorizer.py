@@ -13,6 +13,8 @@ from h9s._pb import api_pb2, cluster_pb2, coordination_pb2, core_pb2, network_pb
 from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.maintenance_pb2 import Maintenance
+from h9s._pb.sync_pb2 import Sync
+from h9s.api import syncs
 from h9s.api.kinds import RBAC_GROUP, ApiObject, Kind, is_unknown_kind, kind_of
 from h9s.api.objects import object_key
 from h9s.apiserver.admission.node_restriction import (
@@ -304,6 +306,9 @@ class Authorizer:
         elif isinstance(new, ClusterSettings) and _changes_window(operation, new, old):
             wanted = operation_attributes(operation, kind, "", name)
             self._require_administrator(caller, wanted, "change the reboot window")
+        elif kind.message is Sync and operation.verb != _Op.CHECK:
+            for sync in (each for each in (new, old) if isinstance(each, Sync)):
+                self._require_use(caller, sync)
         elif type(new) in NAMING_PARAMS and new is not None:
             # A policy can show its parameters in its messages.
             needed = needed_to_write(new, old, self._store.view(), self.definitions.custom_kinds())
@@ -319,6 +324,12 @@ class Authorizer:
             for subresource in reserved_changes(kind, new, old):
                 through = _Op(verb=_Op.UPDATE, patch=operation.patch, subresource=subresource)
                 self._require(caller, operation_attributes(through, kind, new.metadata.namespace, name))
+
+    def _require_use(self, user: Identity, sync: Sync) -> None:
+        """Whoever chooses a sync's URL acts as its account, and can have its token sent anywhere."""
+        namespace, name = syncs.account_of(sync)
+        self._require(user, Attributes("impersonate", "", "serviceaccounts", "", namespace, name))
+        self._require(user, Attributes("get", "", "secrets", "", namespace, syncs.own_name(sync)))
 
     def _require(self, user: Identity, attributes: Attributes) -> None:
         if not self.allows(user, attributes):

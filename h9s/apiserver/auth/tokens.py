@@ -30,7 +30,7 @@ SERVICE_ACCOUNT_PREFIX = "system:serviceaccount:"
 
 _ALGORITHM = "ES256"
 _CLAIM, _OWN_CLAIM = "kubernetes.io", "h9s.io"
-_SESSION_CLAIM = "h9s.io/session"
+_SESSION_CLAIM, _SYNC_CLAIM = "h9s.io/session", "h9s.io/sync"
 #: With another issuer, nobody takes what is signed about a link for a token.
 _LINK_ISSUER = "h9s.io/sign-in-link"
 #: The issuer of tokens that stand in for a provider's ID token.
@@ -83,6 +83,13 @@ class Tokens:
     def sign_for_secret(self, account: ApiObject, secret: ApiObject) -> str:
         """A token for the API that does not expire: it ends only with the account or the Secret."""
         return self._sign({**_subject_claims(account, [secret]), "aud": [ISSUER]}, int(self._clock.wall()))
+
+    def sign_for_sync(self, account: ApiObject, lease: ApiObject, origin: str, *, seconds: int) -> str:
+        """A token with which a sync deploys one commit. It ends with the Lease."""
+        now, metadata = int(self._clock.wall()), lease.metadata
+        own = {"origin": origin, "lease": [metadata.namespace, metadata.name, metadata.uid]}
+        claims = {**_subject_claims(account, ()), _SYNC_CLAIM: own, "aud": [ISSUER], "exp": now + seconds}
+        return self._sign(claims, now)
 
     def sign_session(self, link: Link, lease: ApiObject) -> str:
         """A token for the API with the rights of the link's owner. It ends with the Lease."""
@@ -272,7 +279,10 @@ def _token_of(claims: Mapping[str, Any]) -> Token:
             objects.append((kind, "" if kind == "Node" else namespace, bound["name"], bound["uid"]))
         for name in ("node", "pod"):
             extra |= {f"{name}-{key}": value for key, value in own.get(name, {}).items() if value}
+    if sync := claims.get(_SYNC_CLAIM, {}):
+        objects.append(("Lease", *sync["lease"]))
     user = Identity(
+        sync=sync.get("origin", ""),
         name=claims["sub"],
         role=role,
         uid=owner["uid"],

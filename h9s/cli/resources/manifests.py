@@ -65,10 +65,19 @@ def read_manifests(
     parsed, if an object is given twice or is not in the namespace of -n; if `strict`, also instead of a
     warning. `offline`: the command also works if the cluster does not answer.
     """
+    files = list(read_manifest_files(paths, recursive=session.recursive))
+    if not (manifests := parse_manifests(files, session, strict=strict, offline=offline)):
+        raise CommandError(f"there are no objects in {', '.join(map(source_name, paths))}")
+    return manifests
+
+
+def parse_manifests(
+    files: Sequence[tuple[str, str]], session: Session, *, strict: bool = False, offline: bool = False
+) -> list[Manifest]:
+    """As `read_manifests`, for the names and texts of files. These need not have any object."""
     # It loads YAML, which most commands never need.
     from h9s.api.manifests.pasted_text import is_compose_file
 
-    files = list(read_manifest_files(paths, recursive=session.recursive))
     if composed := [source for source, text in files if is_compose_file(text)]:
         raise ComposeFileError(composed)
     manifests, unknown = _load(files, ())
@@ -79,8 +88,6 @@ def read_manifests(
             manifests, unknown = _load(files, custom)
     if unknown:
         _report_unknown(unknown, skip=session.skip_unknown)
-    if not manifests:
-        raise CommandError(f"there are no objects in {', '.join(map(source_name, paths))}")
     for manifest in manifests:
         _set_namespace(manifest, session)
     _reject_duplicates(manifests)

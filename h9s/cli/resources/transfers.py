@@ -330,6 +330,7 @@ def _add(archive: tarfile.TarFile, root: Path, holes: Collection[Path]) -> None:
 def _with_numbers(member: tarfile.TarInfo) -> tarfile.TarInfo:
     """A bind mount knows no names of users either."""
     member.uname = member.gname = ""
+    member.uid, member.gid = files.SOURCE.get().owner or (member.uid, member.gid)
     return member
 
 

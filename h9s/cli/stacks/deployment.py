@@ -50,6 +50,8 @@ class StackDeployment:
     #: The registries are asked what the tags mean now.
     pull: bool = False
     surroundings: FindProxiesResponse = field(default_factory=FindProxiesResponse)
+    #: Further annotations of its workloads. They replace no pod.
+    annotations: Mapping[str, str] = field(default_factory=dict)
 
     async def check(self, built: Mapping[str, str] | None = None) -> Plan:
         """Return what a deploy would do, with the cluster's consent. Changes and builds nothing."""
@@ -145,9 +147,12 @@ class StackDeployment:
         stack = self.stack
         deployed = deployed_of(stack, self.volumes.claims, self.volumes.workloads, self.surroundings)
         deployed = replace(deployed, unmounts=self.unmounts)
-        return convert(
+        made = convert(
             self.project, stack=stack.name, namespace=stack.namespace, images=built, deployed=deployed
         )
+        for workload in (each for each in made.objects if isinstance(each, Workload)):
+            workload.metadata.annotations.update(self.annotations)
+        return made
 
     @property
     def _writer(self) -> StackWriter:

@@ -45,13 +45,16 @@ class Removal:
 
 
 async def remove_stack(
-    client: Client, stack: Stack, *, volumes: bool, custom_kinds: Sequence[Kind]
+    client: Client, stack: Stack, *, volumes: bool, custom_kinds: Sequence[Kind], is_pruning: bool = False
 ) -> Removal:
     """Delete the objects of a stack in one transaction; its claims only if `volumes`. Its namespace goes
-    too if the stack has created it and nothing else is in it. Its built images go as well."""
+    too if the stack has created it and nothing else is in it. Its built images go as well. `is_pruning`: the
+    namespace stays, and so do the claims of copied folders."""
     members = await read_members(client, stack)
     data = [
-        c for c in members if isinstance(c, PersistentVolumeClaim) and IS_COPY not in c.metadata.annotations
+        c
+        for c in members
+        if isinstance(c, PersistentVolumeClaim) and (is_pruning or IS_COPY not in c.metadata.annotations)
     ]
     kept = [] if volumes else data
     doomed = [each for each in members if each not in kept]
@@ -60,7 +63,9 @@ async def remove_stack(
     # A howbectl that was killed may have left one, which would hold its claim.
     claims = [each.metadata.name for each in doomed if isinstance(each, PersistentVolumeClaim)]
     doomed += await helpers_of(client, stack.namespace, claims) if claims else []
-    if not kept and (namespace := await _unused_namespace(client, stack, doomed, custom_kinds)):
+    if not (kept or is_pruning) and (
+        namespace := await _unused_namespace(client, stack, doomed, custom_kinds)
+    ):
         doomed.append(namespace)
     deletions = [operations.delete(each, propagation_policy="Background") for each in doomed]
     async for _ in commit_in_batches(client, deletions):

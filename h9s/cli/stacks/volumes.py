@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import posixpath
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -77,8 +77,9 @@ class StackVolumes:
             )
         ]
 
-    def warn_of_changes(self, conversion: Conversion) -> None:
-        """Name the local folders that differ from what their claims got."""
+    def changed_folders(self, conversion: Conversion) -> Iterator[tuple[Folder, str]]:
+        """Yield the local folders that differ from what their claims got, each with a sentence that says
+        so."""
         for folder in conversion.folders:
             if folder.is_copy or folder.claim not in self.claims or self._content(folder) == PENDING:
                 continue
@@ -90,8 +91,15 @@ class StackVolumes:
                 fact = f"{shown} has changed since the volume {folder.claim} took its place"
             except InvalidError as error:
                 fact = f"{shown} may have changed ({error.message})"
-            command = f"howbectl volume push -n {self.stack.namespace} {folder.claim} {shown}"
-            print_warning(f"{fact}, and services do not see that: `{command}` sends it")
+            yield folder, f"{fact}, and services do not see that"
+
+    def warn_of_changes(self, conversion: Conversion) -> None:
+        """Name the `changed_folders`."""
+        for folder, fact in self.changed_folders(conversion):
+            command = (
+                f"howbectl volume push -n {self.stack.namespace} {folder.claim} {files.shown(folder.path)}"
+            )
+            print_warning(f"{fact}: `{command}` sends it")
 
     async def push(self, conversion: Conversion, nodes: Mapping[str, str]) -> None:
         """Create and fill the claims of `to_push`. One that is not filled stays pending for the next time.

@@ -9,7 +9,7 @@ from h9s.compose.conversion import extras
 from h9s.compose.conversion.context import Service
 from h9s.compose.conversion.health import convert_health_check
 from h9s.compose.conversion.keys import Keys
-from h9s.compose.project import Model
+from h9s.compose.project import Model, Reference
 from h9s.syntax.durations import DAY
 
 _PULL_POLICIES = {"always": "Always", "never": "Never"}
@@ -51,6 +51,8 @@ def convert_container(service: Service) -> None:
 
 def _literal(text: str) -> str:
     """The howbelet reads `$(NAME)` as a variable and `$$` as `$`."""
+    if isinstance(text, Reference):
+        return str(text)
     return text.replace("$", "$$") if "$(" in text or "$$" in text else text
 
 

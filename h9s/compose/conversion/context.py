@@ -11,12 +11,13 @@ from h9s._pb.docker_view_pb2 import DescribedPort
 from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.routing import Routing
+from h9s.compose.files import SOURCE
 from h9s.compose.project import Model
 from h9s.conventions.stack_names import digest as digest
 from h9s.conventions.stack_names import object_name as object_name
 from h9s.syntax import names
 
-_PASSWORDS = re.compile(r"traefik\..*auth.*\.users", re.IGNORECASE)
+PASSWORD_LABELS = re.compile(r"traefik\..*auth.*\.users", re.IGNORECASE)
 _SWARM_KEYS = ("mode", "replicas", "placement", "restart_policy", "update_config")
 
 
@@ -31,7 +32,7 @@ def metadata_of(keys: Keys, key: str = "labels", *, is_described: bool = False) 
     found: Model = {"labels": {}, "annotations": {}}
     given = keys.take(key, {})
     for name, value in given.items():
-        if _PASSWORDS.fullmatch(name):
+        if PASSWORD_LABELS.fullmatch(name):
             # They go into a Secret: whoever may see pods sees their annotations.
             continue
         if names.label_key_problem(name):
@@ -86,7 +87,8 @@ class Stack:
         """Add a ConfigMap or Secret and return its name. The name changes with the content: so a change
         replaces the pods as an update does, and the old pods keep the old content."""
         body: Model = {"immutable": True}
-        for key, content in files.items():
+        for key, given in files.items():
+            content = SOURCE.get().reveal(given) if kind == "Secret" else given
             text = _text(content) if kind == "ConfigMap" else None
             part = "binaryData" if kind == "ConfigMap" and text is None else "data"
             body.setdefault(part, {})[key] = base64.b64encode(content).decode() if text is None else text

@@ -278,10 +278,10 @@ def _file(service: Service, section: str, entry: Keys, folder: str) -> None:
     if definition.boolean("external"):
         definition.note("external", f"pods wait until its {kind} exists", about=f"{name} with the key {key}")
     else:
-        key = source
-        name = service.stack.add_files(
-            kind, name, {key: _content(definition)}, definition, metadata_of(definition)
-        )
+        key, content = source, _content(definition)
+        if files.SOURCE.get().reveal(content) != content:
+            kind = "Secret"
+        name = service.stack.add_files(kind, name, {key: content}, definition, metadata_of(definition))
     mode = _mode(entry)
     for owner in ("uid", "gid"):
         entry.accept(owner, "0")

@@ -8,6 +8,7 @@ from urllib.parse import unquote
 from h9s.api import smb
 from h9s.compose.conversion.context import Stack
 from h9s.compose.conversion.keys import Keys
+from h9s.compose.files import SOURCE
 from h9s.compose.project import Model
 
 SHARE_TYPES = ("cifs", "smb3")
@@ -39,7 +40,8 @@ def _read_options(text: str, keys: Keys) -> tuple[dict[str, bytes], list[str]]:
     for number, option in enumerate(_OPTION.findall(text), 1):
         key, has_value, value = option.partition("=")
         if key in smb.LOGIN_KEYS and has_value:
-            login[smb.LOGIN_KEYS[key]] = value.replace(",,", ",").encode(errors="surrogateescape")
+            written = SOURCE.get().reveal(value.encode(errors="surrogateescape"))
+            login[smb.LOGIN_KEYS[key]] = written.replace(b",,", b",")
         elif key in ("credentials", "cred"):
             names_file = True
         elif not _WITHOUT_EFFECT.fullmatch(option.strip()):

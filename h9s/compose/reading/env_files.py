@@ -42,11 +42,13 @@ def read_env_file(
     """The variables of a file. Values may refer to those in `known` and, after these, to earlier lines and
     to those of `earlier` files. A name alone has its value in `known`. `raw`: quotes and `$` mean nothing.
     Raises InvalidError."""
-    text = _text(path).replace("\r\n", "\n")
+    origin, stored = files.SOURCE.get(), files.read_bytes(path)
+    content = origin.reveal(stored)
+    text = _text(path, content).replace("\r\n", "\n")
     if "\n" not in text:
         text = text.replace("\r", "\n")
     if raw:
-        return _raw(text, known)
+        return {name: origin.variable(path, name, value) for name, value in _raw(text, known).items()}
     found: dict[str, str] = {}
     visible = ChainMap(dict(known), found, dict(earlier))
     size, position, line, source = 0, 0, 1, files.shown(path)
@@ -60,22 +62,24 @@ def read_env_file(
         if name and statement["gap"] is not None:
             remarks: list[str] = []
             try:
-                found[name] = _value(statement, visible, remarks)
+                value = _value(statement, visible, remarks)
             except InvalidError as error:
-                raise InvalidError(f"{place}: {name}: {error.message}") from error
-            if "\ufffd" in found[name]:
+                # The message quotes a part of the value.
+                cause = error.message if content == stored else "a variable in it is wrong; '...' keeps a $"
+                raise InvalidError(f"{place}: {name}: {cause}") from None
+            found[name] = origin.variable(path, name, value)
+            if "\ufffd" in value:
                 remarks.append("it has characters that are not UTF-8, and these are lost")
             for remark in dict.fromkeys(remarks):
                 warn(f"{place}: {name}: {remark}")
-            if (size := size + len(found[name])) > files.MAX_BYTES:
+            if (size := size + len(value)) > files.MAX_BYTES:
                 raise InvalidError(f"{place}: the values are larger than 1 MiB")
         elif name in known:
             found[name] = known[name]
     return found
 
 
-def _text(path: str | Path) -> str:
-    content = files.read_bytes(path)
+def _text(path: str | Path, content: bytes) -> str:
     # Comments are often in an older encoding. Only UTF-16 and UTF-32 have zeros.
     if b"\0" in content:
         return text_encoding.decode(content, files.shown(path))

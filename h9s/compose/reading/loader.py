@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from h9s.api.manifests import text_encoding, yaml_text
-from h9s.compose.files import MAX_BYTES, read_text, shown, within_limit
+from h9s.compose.files import MAX_BYTES, admitted, read_text, shown, within_limit
 from h9s.compose.project import SECTIONS, KeyPath, Model, Places, Project, refuse
 from h9s.compose.reading import references, schema
 from h9s.compose.reading.document import Document, read_documents
@@ -113,7 +113,8 @@ def _project(
         for profile in sorted(active - known - {"", "*"})
     )
     inactive = {key: services.pop(key) for key in list(services) if not loader.is_active(services[key])}
-    warnings[:0] = [*loader.strays, *loader.unset_variables(inactive)]
+    unset = loader.unset_variables(inactive)
+    warnings[:0] = [*loader.strays, *unset]
     if not services:
         hint = f" without --profile: there are {', '.join(sorted(known))}" if inactive else ""
         raise loader.places.error((), f"there is no service{hint}")
@@ -136,6 +137,7 @@ def _project(
         [*dict.fromkeys(warnings)],
         frozenset(loader.included),
         frozenset(loader.extended.difference(map(os.path.realpath, files))),
+        bool(unset),
     )
 
 
@@ -148,7 +150,7 @@ def _variables(
     environment: Mapping[str, str], env_files: Sequence[str | Path], directory: Path, warnings: list[str]
 ) -> dict[str, str]:
     found: dict[str, str] = {}
-    for path in env_files or [path for path in [directory / ".env"] if path.is_file()]:
+    for path in env_files or [path for path in [directory / ".env"] if os.path.isfile(admitted(path))]:
         found |= read_env_file(path, environment, warnings.append, earlier=found)
     return found | dict(environment)
 
@@ -302,7 +304,7 @@ class _Loader:
         chain = (*chain, (file, name))
         other, wanted = document, extends["service"]
         if "file" in extends:
-            named = Path(os.path.normpath(directory / extends["file"]))
+            named = Path(admitted(directory / extends["file"]))
             file, directory = os.path.realpath(named), named.parent
             if not named.exists():
                 raise document.places.error(path, f"the file {shown(named)} does not exist")
@@ -327,7 +329,7 @@ class _Loader:
         included: Model = {}
         for index, entry in enumerate(document.model.pop("include", ())):
             long = {"path": entry} if isinstance(entry, str) else entry
-            files = [os.path.normpath(directory / path) for path in listed(long.get("path", []))]
+            files = [admitted(directory / path) for path in listed(long.get("path", []))]
             if remote := [path for path in listed(long.get("path", [])) if re.match(r"\w+://|git@", path)]:
                 raise document.places.error(
                     ("include", index), f"h9s reads only local files: download {remote[0]}"

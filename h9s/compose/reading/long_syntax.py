@@ -10,9 +10,11 @@ from pathlib import Path
 from typing import Any
 
 from h9s.api.stacks import STARTED
+from h9s.compose.files import admitted
 from h9s.compose.project import SECTIONS, KeyPath, Model, Places
 from h9s.compose.reading import short_syntax as short
 from h9s.compose.reading.document import InWorkingDirectory
+from h9s.errors import InvalidError
 
 _MAX_PORTS = 2000
 #: Compose takes the values of `restart` for Swarm's conditions too.
@@ -70,7 +72,7 @@ class LongSyntax:
         for section in SECTIONS[1:]:
             entries = model.get(section, {})
             for name, entry in entries.items():
-                entries[name] = self._resource(entry or {})
+                entries[name] = self._checked((section, name), self._resource, entry or {})
         for name, volume in model.get("volumes", {}).items():
             options = volume.get("driver_opts") or {}
             if volume.get("driver") == "local" and options.get("o") == "bind" and options.get("device"):
@@ -104,6 +106,8 @@ class LongSyntax:
             return rewrite(value)
         except ValueError as error:
             raise self._places.error(path, str(error)) from error
+        except InvalidError as error:
+            raise self._places.error(path, error.message) from error
 
     def _warn(self, message: str) -> None:
         self._warnings.append(self._places.describe(self._at, message))
@@ -145,7 +149,7 @@ class LongSyntax:
 
     def _env_file(self, entry: Any) -> list[Model]:
         long = {"path": entry} if isinstance(entry, str) else entry
-        return [{**long, "path": self.path(long["path"])}]
+        return [{**long, "path": admitted(self.path(long["path"]))}]
 
     def _volume(self, entry: Any) -> list[Model]:
         long = short.volume(entry, self._warn) if isinstance(entry, str) else entry
@@ -158,13 +162,14 @@ class LongSyntax:
             long["source"] = self.path(written)
             if written[0] != "/" or any(isinstance(text, InWorkingDirectory) for text in (entry, written)):
                 long["local"] = "home" if written[0] == "~" else True
+                admitted(long["source"])
         return [long]
 
     def _resource(self, entry: Model) -> Model:
         if isinstance(external := entry.get("external"), dict):
             entry |= {**external, "external": True}
         if "file" in entry:
-            entry["file"] = self.path(entry["file"])
+            entry["file"] = admitted(self.path(entry["file"]))
         if entry.get("environment") in self._variables:
             entry["environment_value"] = self._variables[entry["environment"]]
         return _with_labels(entry)

@@ -15,7 +15,7 @@ from h9s.compose.files import read_text, shown
 from h9s.errors import InvalidError
 
 _MAX_STACKS, _MAX_FOLDERS = 1000, 100_000
-_USUAL_NAME = re.compile(r"(docker-)?compose\.ya?ml")
+USUAL_NAME = re.compile(r"(docker-)?compose\.ya?ml")
 #: Names that say what a file is, and not which stack.
 _GENERAL_WORDS = re.compile(r"(?:^|[-_.])(?:docker[-_])?(?:compose|stack|swarm)(?=$|[-_.])")
 _SERVICES = re.compile(r"""^["']?services["']?\s*:""", re.MULTILINE)
@@ -55,7 +55,7 @@ def find_stacks(
     def read(file: Path, name: str = "") -> Found:
         files = [str(file)]
         try:
-            files = default_files(file.parent, environment) if _USUAL_NAME.fullmatch(file.name) else files
+            files = default_files(file.parent, environment) if USUAL_NAME.fullmatch(file.name) else files
             project, problem = (
                 read_project(
                     files, environment=environment, env_files=env_files, profiles=profiles, name=name
@@ -70,17 +70,17 @@ def find_stacks(
         )
 
     for files in _yaml_files(root, data, skipped):
-        usual = [each for each in files if _USUAL_NAME.fullmatch(each.name)]
+        usual = [each for each in files if USUAL_NAME.fullmatch(each.name)]
         others = [each for each in files if each not in usual and _has_services(each, skipped)]
         beside += map(str, [*usual, *others] if usual else ())
         for file in usual[:1] or others:
             stack = read(file)
             # Several files of one folder would all get its name.
-            stem = _GENERAL_WORDS.sub("", file.stem).strip("-_.")
+            stem = name_in(file)
             stem = "" if len(others) == 1 and "compose" in file.stem else stem
             has_own_name = stack.project is not None and ("name",) in stack.project.places
             found.append(read(file, stem) if stem and not has_own_name else stack)
-            data.update(_data_folders(stack.project))
+            data.update(data_folders(stack.project))
             if len(found) > _MAX_STACKS:
                 raise InvalidError(
                     f"{shown(root)} has more than {_MAX_STACKS:,} stacks: check its folders one by one"
@@ -97,8 +97,13 @@ def find_stacks(
         if os.path.realpath(it) not in read_files
     )
     # A stack stays one if another takes a service from it.
-    parts = included | {each for each in extended if not _USUAL_NAME.fullmatch(os.path.basename(each))}
+    parts = included | {each for each in extended if not USUAL_NAME.fullmatch(os.path.basename(each))}
     return [each for each in found if os.path.realpath(each.files[0]) not in parts], skipped
+
+
+def name_in(file: Path) -> str:
+    """Return `shop` for `docker-compose.shop.yml`, and "" for `stack.yml`."""
+    return _GENERAL_WORDS.sub("", file.stem).strip("-_.")
 
 
 def _yaml_files(root: Path, data: set[str], skipped: list[str]) -> Iterator[list[Path]]:
@@ -137,10 +142,15 @@ def _has_services(file: Path, skipped: list[str]) -> bool:
     except InvalidError as error:
         skipped.append(error.message)
         return False
+    return defines_services(text)
+
+
+def defines_services(text: str) -> bool:
+    """Whether a YAML file looks like a Compose file, and not like another one with the key `services`."""
     return bool(_SERVICES.search(text) and _CONTAINER.search(text))
 
 
-def _data_folders(project: Project | None) -> Iterator[str]:
+def data_folders(project: Project | None) -> Iterator[str]:
     """Yield the folders inside a project that its services mount. A manager of stacks mounts theirs, so not
     its folders."""
     if project is not None:

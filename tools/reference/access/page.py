@@ -88,6 +88,8 @@ plane |
 `users/token` give credentials |
 | `maintenances` | all | `howbectl cluster reboot` and `drill`. Writing them, or the reboot window, also \
 needs all rights of `cluster-admin` |
+| `syncs` | all | `howbectl sync`. Writing one also needs `impersonate` on its service account, and `get` on \
+its Secret. The servers connect to any host that it names |
 | `loadedimages` | all | `howbectl image`. Whoever writes them decides what the pods of all namespaces run \
 |
 

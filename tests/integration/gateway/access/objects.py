@@ -45,6 +45,7 @@ _SPECS = {
     "ClusterBackup": {"targetName": NAME},
     "ClaimRestore": {"snapshotName": NAME, "claimName": NAME},
     "ClaimSnapshot": {"claimName": NAME},
+    "Sync": {"url": "https://git.test/stacks.git", "serviceAccount": f"default:{NAME}"},
     "CronJob": {"schedule": "@daily", "jobTemplate": {"spec": _JOB}},
     "DaemonSet": {"selector": _SELECTOR, "template": _TEMPLATE},
     "Deployment": _WORKLOAD,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Self
 
 from h9s.concurrency.tasks import cancel_and_wait
@@ -44,6 +44,13 @@ class Tasks:
         """If it runs."""
         if name in self._tasks:
             await cancel_and_wait(self._tasks[name])
+
+    async def keep(self, wanted: Mapping[str, Callable[[], Awaitable[object]]]) -> None:
+        """Stop all others, and then start those of these that do not run."""
+        for name in self.running() - wanted.keys():
+            await self.stop(name)
+        for name, work in wanted.items():
+            self.start(name, work)
 
     async def _run(self, name: str, work: Callable[[], Awaitable[object]]) -> None:
         try:

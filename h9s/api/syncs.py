@@ -1,0 +1,96 @@
+"""The names and addresses that the apiservers, howbectl and the coordinator agree on for Syncs. Pure."""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+
+from h9s._pb.sync_pb2 import Sync, SyncObject
+from h9s.errors import InvalidError
+
+#: Of the Leases, and of service accounts for the whole cluster.
+NAMESPACE = "h9s-system"
+LEASE = "syncs"
+#: On what `howbectl sync add` has created for a sync.
+LABEL = "h9s.io/sync"
+#: On the workloads that a sync has deployed: the result of `origin`.
+ORIGIN = "h9s.io/synced-from"
+OPTIONS_FILE = ".h9s.yaml"
+
+#: The states of a folder.
+PENDING, SYNCED, FAILED, SKIPPED = "Pending", "Synced", "Failed", "Skipped"
+DIFFERS, ORPHANED, PLANNED = "Differs", "Orphaned", "Planned"
+
+#: The keys of a sync's Secret.
+SSH_KEY, KNOWN_HOSTS, AGE_KEY = "ssh-key", "known-hosts", "age-key"
+USERNAME, TOKEN, CA = "username", "token", "ca.crt"
+
+_HOST = r"(?P<host>[a-zA-Z0-9][\w.-]*|\[[0-9a-fA-F:.]+\])"
+_USER, _PORT, _PATH = r"\w[\w.+-]*@", r"(?::(?P<port>[0-9]{1,5}))?", r"[\w~./][\w~./%+@-]*"
+_URLS = (f"https://{_HOST}{_PORT}/{_PATH}", f"ssh://{_USER}{_HOST}{_PORT}/{_PATH}", f"{_USER}{_HOST}:{_PATH}")
+
+
+class Remote(NamedTuple):
+    """The server of a repository."""
+
+    host: str
+    port: int
+    is_ssh: bool
+
+
+def remote_of(url: str) -> Remote:
+    """Raises InvalidError, whose message does not repeat the URL: it may have a password."""
+    is_ssh = not url.startswith("https:")
+    for pattern in _URLS if len(url) <= 1000 else ():
+        if found := re.fullmatch(pattern, url, re.ASCII):
+            port = found.groupdict().get("port") or (22 if is_ssh else 443)
+            return Remote(found["host"].strip("[]"), int(port), is_ssh)
+    if re.match(r"https://[^/]*@", url):
+        raise InvalidError("must have no user or password: give them with --username and --token-file")
+    raise InvalidError("must be https://HOST/PATH, ssh://USER@HOST[:PORT]/PATH or USER@HOST:PATH")
+
+
+def account_of(sync: Sync) -> tuple[str, str]:
+    """Return the namespace and the name of its service account."""
+    namespace, _, name = sync.spec.service_account.partition(":")
+    return namespace, name
+
+
+def own_name(sync: Sync) -> str:
+    """Return the name of its Secret, and of the account and binding that `sync add` creates."""
+    return f"sync-{sync.metadata.name}"
+
+
+def is_paused(sync: Sync) -> bool:
+    """Whether a person or a restore has paused it."""
+    return sync.spec.paused or sync.spec.awaits_volumes
+
+
+def short(commit: str) -> str:
+    """Return a commit's id as messages show it."""
+    return commit[:10]
+
+
+def origin(sync: Sync, commit: str) -> str:
+    """Return `home@3f9c2d1a7b`."""
+    return f"{sync.metadata.name}@{short(commit)}"
+
+
+def stack_entry(namespace: str, name: str) -> SyncObject:
+    """Return what stands for a whole stack in a status."""
+    return SyncObject(group="h9s.io", kind="Stack", namespace=namespace, name=name)
+
+
+def is_stack(entry: SyncObject) -> bool:
+    """Whether `stack_entry` has made it."""
+    return (entry.group, entry.kind) == ("h9s.io", "Stack")
+
+
+def identity(entry: SyncObject) -> tuple[str, str, str, str]:
+    """Return what tells it from all others."""
+    return entry.group, entry.kind, entry.namespace, entry.name
+
+
+def title(entry: SyncObject) -> str:
+    """Return `deployment/web`."""
+    return f"{entry.kind.lower()}/{entry.name}"

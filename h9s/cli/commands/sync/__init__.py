@@ -1,0 +1,374 @@
+"""`howbectl sync add|ls|now|pause|resume|set|rm`."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import math
+import posixpath
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from h9s._pb.config_pb2 import Secret
+from h9s._pb.meta_pb2 import ObjectMeta
+from h9s._pb.sync_pb2 import Sync, SyncSpec
+from h9s.api import defaults, syncs, validation
+from h9s.api.objects import from_object
+from h9s.cli.commands.sync import access, views
+from h9s.cli.errors import CommandError, confirm, print_warning
+from h9s.cli.options import DURATION, group, output_option, pass_session, timeout_option
+from h9s.cli.printers.objects import print_document
+from h9s.cli.printers.tables import printable
+from h9s.cli.resources.read import watch_object
+from h9s.cli.resources.waiting import first, waiting_for
+from h9s.cli.session import Session
+from h9s.client import operations
+from h9s.client.updates import read_merge_write, write_operation
+from h9s.diagnosis.verdict import listed
+from h9s.errors import UsageError
+from h9s.programs.command_line import combined
+from h9s.syntax.suggestions import suggestion
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+_timeout = timeout_option(900.0, "How long to wait for the run; default 15m, 0 means no limit.")
+_settings = combined(
+    click.option("--branch", help="Default: the repository's default branch."),
+    click.option("--path", help="Deploy only what is below this folder of the repository."),
+    access.key_options,
+    click.option(
+        "--prune/--no-prune",
+        default=None,
+        help="Remove what a commit removes, except claims and namespaces. Default: no.",
+    ),
+    click.option(
+        "--interval",
+        "interval_seconds",
+        type=DURATION,
+        metavar="DURATION",
+        help="The time between polls, from 10s to 24h. Default: 1m.",
+    ),
+    click.option(
+        "--git-timeout",
+        "timeout_seconds",
+        type=DURATION,
+        metavar="DURATION",
+        help="How long a fetch may take, up to 15m. Default: 1m.",
+    ),
+    _timeout,
+)
+
+
+@group("sync")
+def sync_command() -> None:
+    """Deploy stacks and manifests from a Git repository.
+
+    Each folder with a Compose file is a stack, and other folders with manifests are applied. The file
+    .h9s.yaml in the repository gives their options.
+    """
+
+
+@sync_command.command("add")
+@click.argument("name")
+@click.argument("url")
+@click.option(
+    "--service-account", metavar="[NAMESPACE:]NAME", help="The account with whose rights the sync deploys."
+)
+@click.option(
+    "--create-service-account",
+    "creates",
+    is_flag=True,
+    help="Create an account with all rights: in the namespace of -n, or else in the whole cluster.",
+)
+@_settings
+@click.option("--plan", is_flag=True, help="Only show the plan.")
+@click.option("-y", "--yes", is_flag=True, help="Do not ask after the plan.")
+@pass_session
+def _add(
+    session: Session,
+    /,
+    name: str,
+    service_account: str | None,
+    creates: bool,
+    plan: bool,
+    yes: bool,
+    timeout: float,
+    **options: Any,
+) -> None:
+    """Show what a repository would deploy, ask, and follow it from then on.
+
+    What runs already is taken over without a restart. With -n, everything that names no namespace goes into
+    that one. Without --known-hosts, the host key comes from your ~/.ssh/known_hosts.
+
+    \b
+    howbectl sync add home git@git.example.org:team/stacks.git --key-file deploy-key --create-service-account
+    """
+    if service_account and creates:
+        raise UsageError("give --service-account or --create-service-account, not both")
+    sync = Sync(
+        metadata=ObjectMeta(name=name),
+        spec=SyncSpec(namespace=session.explicit_namespace or "", plan_only=True),
+    )
+    account = service_account or f"{session.explicit_namespace or syncs.NAMESPACE}:{syncs.own_name(sync)}"
+    sync.spec.service_account = account if ":" in account else f"{session.namespace}:{account}"
+    given = access.read_keys(options)
+    _configure(sync, options)
+    secret = access.secret_of(sync, access.complete_keys(sync.spec.url, given, {}))
+    click.echo(access.powers(sync, is_created=not service_account))
+    if not (service_account or creates or (not yes and confirm("Create this account?"))):
+        raise UsageError(
+            "a sync needs an account: add --create-service-account, or name one with --service-account"
+        )
+
+    async def create(client: Client) -> Sync:
+        if earlier := (await client.look_up(Sync, name))[0]:
+            if not earlier.spec.plan_only:
+                raise CommandError(f"sync {name} exists already: `howbectl sync set` changes it")
+            # An earlier attempt was killed.
+            await _delete(name, client)
+        objects = [*(() if service_account else access.account_objects(sync)), secret, sync]
+        await client.commit([operations.create(each) for each in objects])
+        return await client.get(Sync, name)
+
+    with asyncio.Runner() as runner:
+        created, agrees = session.run(create, runner), False
+        try:
+            status = session.run(partial(_await_run, created, timeout), runner).status
+            if status.error:
+                raise CommandError(f"{status.error}. The sync was not added")
+            click.echo(f"\nThe plan for commit {syncs.short(status.commit)}:")
+            views.print_folders(status.folders)
+            for warning in views.general_warnings(Sync(metadata=sync.metadata, status=status)):
+                print_warning(warning)
+            if any(each.state == syncs.FAILED for each in status.folders):
+                click.echo(
+                    "A folder that needs another one can fail in the plan, and succeed after that one is"
+                    " deployed."
+                )
+            agrees = not plan and (yes or confirm("Follow this repository?"))
+        finally:
+            if not agrees:
+                session.run(partial(_delete, name), runner)
+        click.echo(f"\nsync {name} added" if agrees else "The sync was not added.")
+        if agrees:
+            session.run(partial(_run_after, name, _activate, timeout, with_warnings=False), runner)
+
+
+@sync_command.command("ls")
+@click.argument("name", required=False)
+@output_option("json", "yaml")
+@pass_session
+def _list(session: Session, name: str | None, output: str | None) -> None:
+    """List each folder with its commit, its state, and the reason. With NAME, also print the warnings."""
+
+    async def work(client: Client) -> list[dict[str, Any]]:
+        found = [await client.get(Sync, name)] if name else (await client.list(Sync)).items
+        return [await views.describe(client, each) for each in found]
+
+    described = session.run(work)
+    if output:
+        print_document(described, output)
+        return
+    for index, each in enumerate(described):
+        click.echo(nl=bool(index))
+        views.print_sync(each, with_warnings=bool(name))
+    if not described:
+        click.echo("No syncs yet: `howbectl sync add` adds one.")
+
+
+@sync_command.command("now")
+@click.argument("name")
+@click.option(
+    "--redeploy",
+    multiple=True,
+    metavar="FOLDER",
+    help="Deploy this folder although no commit has changed it.",
+)
+@click.option(
+    "--confirm-prune", is_flag=True, help="Prune again after the repository was empty or rewritten."
+)
+@click.option("-d", "--detach", is_flag=True, help="Do not wait.")
+@_timeout
+@pass_session
+def _now(
+    session: Session, name: str, redeploy: tuple[str, ...], confirm_prune: bool, detach: bool, timeout: float
+) -> None:
+    """Fetch at once, deploy what has changed, and try failed folders again.
+
+    It waits until the objects are written, not until their pods are ready. The exit code is 1 if the
+    repository or a folder has failed.
+    """
+
+    def edit(sync: Sync) -> None:
+        if syncs.is_paused(sync) or sync.spec.plan_only:
+            raise CommandError(f"sync {name} is paused: `howbectl sync resume {name}` lets it deploy")
+        if confirm_prune and not sync.spec.prune:
+            raise CommandError(
+                f"sync {name} does not prune: `howbectl sync set {name} --prune` turns that on"
+            )
+        known = [each.path for each in sync.status.folders]
+        for path in map(posixpath.normpath, redeploy):
+            if path not in known:
+                raise CommandError(f"sync {name} has no folder {path!r}{suggestion(path, known)}")
+            sync.spec.request.redeploy.append(path)
+        sync.spec.request.confirm_prune |= confirm_prune
+
+    session.run(partial(_change, name, edit, {}) if detach else partial(_run_after, name, edit, timeout))
+
+
+@sync_command.command("pause")
+@click.argument("name")
+@pass_session
+def _pause(session: Session, name: str) -> None:
+    """Stop polling and deploying. What was deployed keeps running."""
+    session.run(partial(_change, name, lambda sync: sync.spec.MergeFrom(SyncSpec(paused=True)), {}))
+    click.echo(f"sync {name} paused")
+
+
+@sync_command.command("resume")
+@click.argument("name")
+@_timeout
+@pass_session
+def _resume(session: Session, name: str, timeout: float) -> None:
+    """Deploy the newest commit and poll again, also in a restored cluster that still lacks volumes."""
+    session.run(partial(_run_after, name, _activate, timeout, done="resumed"))
+
+
+@sync_command.command("set")
+@click.argument("name")
+@click.option("--url", help="The repository's new address.")
+@_settings
+@pass_session
+def _set(session: Session, /, name: str, timeout: float, **options: Any) -> None:
+    """Change a sync's settings or keys, and run it. What you do not give stays as it is."""
+    keys = access.read_keys(options)
+    if not keys and all(each is None for each in options.values()):
+        raise UsageError("give at least one setting or key: `howbectl sync set --help` lists them")
+    session.run(
+        partial(_run_after, name, partial(_configure, options=options), timeout, keys=keys, done="changed")
+    )
+
+
+@sync_command.command("rm")
+@click.argument("name")
+@pass_session
+def _remove(session: Session, name: str) -> None:
+    """Remove a sync, its keys, and the account that was created for it. What it has deployed keeps
+    running."""
+    session.run(partial(_delete, name))
+    click.echo(f"sync {name} removed; what it has deployed keeps running")
+
+
+def _configure(sync: Sync, options: Mapping[str, Any]) -> None:
+    """Checked here too, so that a URL with a password is sent nowhere."""
+    for field, value in options.items():
+        if value is not None:
+            # To the API, a duration of 0 would mean the default.
+            setattr(
+                sync.spec, field, min(math.ceil(value), 2**30) or -1 if field.endswith("_seconds") else value
+            )
+    defaults.set_defaults(sync)
+    if problems := validation.validate_create(
+        Sync(metadata=ObjectMeta(name=sync.metadata.name), spec=sync.spec)
+    ):
+        raise UsageError("; ".join(str(each).partition(".")[2] for each in problems))
+
+
+def _activate(sync: Sync) -> None:
+    sync.spec.paused = sync.spec.plan_only = sync.spec.awaits_volumes = False
+
+
+async def _change(name: str, edit: Callable[[Sync], None], keys: Mapping[str, bytes], client: Client) -> Sync:
+    """Write the edited sync with a new request, which takes over one that is not answered yet."""
+
+    async def write(current: Sync) -> Sync:
+        sync, number = copy.deepcopy(current), current.spec.request.number
+        if number == sync.status.answered_request:
+            sync.spec.ClearField("request")
+        sync.spec.request.number = max(number, sync.status.answered_request) + 1
+        edit(sync)
+        writes = [operations.update(sync)]
+        if keys or sync.spec.url != current.spec.url:
+            stored, _ = await client.look_up(Secret, syncs.own_name(sync), syncs.account_of(sync)[0])
+            secret = stored or access.secret_of(sync, {})
+            data = access.complete_keys(sync.spec.url, keys, dict(secret.data))
+            secret.data.clear()
+            secret.data.update(data)
+            writes.append(write_operation(secret, exists=stored is not None))
+        sync.metadata.CopyFrom(from_object((await client.commit(writes)).objects[0]).metadata)
+        return sync
+
+    return await read_merge_write(client, partial(client.get, Sync, name), write)
+
+
+async def _run_after(
+    name: str,
+    edit: Callable[[Sync], None],
+    timeout: float,
+    client: Client,
+    *,
+    keys: Mapping[str, bytes] | None = None,
+    done: str = "",
+    with_warnings: bool = True,
+) -> None:
+    before = await _change(name, edit, keys or {}, client)
+    if done:
+        click.echo(f"sync {name} {done}")
+    if syncs.is_paused(before):
+        return
+    after = await _await_run(before, timeout, client)
+    status, known = after.status, {each.path: each for each in before.status.folders}
+    if status.error:
+        raise CommandError(status.error)
+    failed = [each.path for each in status.folders if each.state == syncs.FAILED]
+    news = []
+    for each in status.folders:
+        old = known.pop(each.path, None)
+        is_old = old is not None and (each == old or old.state == each.state == syncs.SKIPPED)
+        if not is_old or each.path in (*failed, *before.spec.request.redeploy):
+            each.warnings[:] = [
+                it for it in each.warnings if with_warnings or old is None or it not in old.warnings
+            ]
+            news.append(each)
+    views.print_folders(news)
+    for path in known:
+        click.echo(printable(f"{path}: it has left the repository"))
+    for warning in views.general_warnings(after):
+        print_warning(warning)
+    if failed:
+        raise CommandError(
+            f"sync {name} is at commit {syncs.short(status.commit)}, except for {listed(failed)}"
+        )
+    click.echo(f"sync {name} is at commit {syncs.short(status.commit)}")
+
+
+async def _await_run(sync: Sync, timeout: float, client: Client) -> Sync:
+    name, generation = sync.metadata.name, sync.metadata.generation
+    async with waiting_for(lambda: f"a server to run sync {name}", timeout):
+        found = await first(
+            watch_object(client, Sync, name, ""),
+            lambda it: it is None or it.spec.paused or it.status.observed_generation >= generation,
+        )
+    if found is None or found.spec.paused:
+        raise CommandError(f"sync {name} was {'paused' if found else 'removed'} meanwhile")
+    return found
+
+
+async def _delete(name: str, client: Client) -> None:
+    sync = await client.get(Sync, name)
+    others = {
+        each.spec.service_account for each in (await client.list(Sync)).items if each.metadata.name != name
+    }
+    owns_account = (
+        syncs.account_of(sync)[1] == syncs.own_name(sync) and sync.spec.service_account not in others
+    )
+    deletions = [operations.delete(sync)]
+    for each in (access.secret_of(sync, {}), *(access.account_objects(sync) if owns_account else ())):
+        found, _ = await client.look_up(type(each), each.metadata.name, each.metadata.namespace)
+        if found is not None and found.metadata.labels.get(syncs.LABEL) == name:
+            deletions.append(operations.delete(found))
+    await client.commit(deletions)

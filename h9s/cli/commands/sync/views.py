@@ -1,0 +1,165 @@
+"""Shows a sync's folders. Their health and changes by hand are read from the cluster each time, so no poll
+has to store them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from h9s._pb.api_pb2 import ObjectKey
+from h9s._pb.sync_pb2 import Sync, SyncFolder, SyncObject
+from h9s.api import syncs
+from h9s.cli.errors import print_warning
+from h9s.cli.printers.tables import align, printable
+from h9s.cli.resources.synced import has_changed, read_entries
+from h9s.diagnosis.reading import Reader
+from h9s.diagnosis.rules import WORKLOAD_KINDS
+from h9s.diagnosis.syncs import of_sync, problems_of
+from h9s.diagnosis.verdict import Verdict, count, listed, worst
+from h9s.errors import CompactedError, ForbiddenError, H9sError, InvalidError
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+_NAMED_CHANGES = 3
+
+
+async def describe(client: Client, sync: Sync) -> dict[str, Any]:
+    """Return what `sync ls -o json` prints of a sync."""
+    entries = [(folder.path, each) for folder in sync.status.folders for each in folder.objects]
+    changed: dict[str, list[tuple[SyncObject, bool]]] = {}
+    workloads, unseen = [], set()
+    for (path, entry), obj in zip(
+        entries, await read_entries(client, [it for _, it in entries]), strict=True
+    ):
+        if isinstance(obj, H9sError):
+            unseen.add(entry.kind)
+            continue
+        if has_changed(entry, obj):
+            changed.setdefault(path, []).append((entry, obj is None))
+        if obj is not None and entry.kind in WORKLOAD_KINDS:
+            workloads.append((path, entry, obj))
+    troubles: dict[str, list[Verdict]] = {}
+    for (path, entry, _), it in zip(
+        workloads, await Reader(client).diagnose([each[2] for each in workloads]), strict=True
+    ):
+        if it.is_unwell or it.is_starting:
+            troubles.setdefault(path, []).append(
+                it._replace(cause=f"{syncs.title(entry)}: {it.cause or it.label.lower()}")
+            )
+    folders = []
+    for folder in sync.status.folders:
+        edits = [
+            await _edit(client, *each, with_author=index < _NAMED_CHANGES)
+            for index, each in enumerate(changed.get(folder.path, ()))
+        ]
+        folders.append(_folder(folder, edits, troubles.get(folder.path, ())))
+    hidden = (
+        [f"changes of what you may not read are not shown: {', '.join(sorted(unseen))}"] if unseen else []
+    )
+    spec, status = sync.spec, sync.status
+    return {
+        "name": sync.metadata.name,
+        "url": spec.url,
+        "branch": spec.branch,
+        "path": spec.path,
+        "prune": spec.prune,
+        "state": of_sync(sync).label,
+        "commit": status.commit,
+        "server": status.server,
+        "error": status.error,
+        "warnings": [*general_warnings(sync), *hidden],
+        "folders": folders,
+    }
+
+
+def _folder(folder: SyncFolder, edits: Sequence[str], troubles: Sequence[Verdict]) -> dict[str, Any]:
+    state, trouble = (
+        folder.state,
+        worst(sorted(troubles, key=lambda it: it.is_dependent)) if troubles else None,
+    )
+    if state == syncs.SYNCED and (edits or trouble):
+        state = "Changed" if edits or not trouble else "Unhealthy" if trouble.is_unwell else "Starting"
+    stays = f"commit {syncs.short(folder.deployed_commit)} stays deployed" * (
+        state == syncs.FAILED and bool(folder.deployed_commit)
+    )
+    parts = (folder.message, stays, listed(edits, _NAMED_CHANGES), trouble and trouble.cause)
+    return {
+        "path": folder.path,
+        "stack": folder.stack.name,
+        "namespace": folder.stack.namespace,
+        "state": state,
+        "commit": folder.commit,
+        "deployedCommit": folder.deployed_commit,
+        "message": "; ".join(filter(None, parts)),
+        "warnings": list(folder.warnings),
+        "changes": list(folder.changes),
+    }
+
+
+async def _edit(client: Client, entry: SyncObject, is_deleted: bool, *, with_author: bool) -> str:
+    text = f"{syncs.title(entry)} was {'deleted' if is_deleted else 'changed'}"
+    key = ObjectKey(group=entry.group, kind=entry.kind, namespace=entry.namespace, name=entry.name)
+    # The history may be forbidden or over, and a custom kind may be gone.
+    with suppress(ForbiddenError, CompactedError, InvalidError):
+        for change in (await client.history.revisions(key, limit=100)).changes if with_author else ():
+            if change.author and (
+                change.after is None if is_deleted else not has_changed(entry, change.before)
+            ):
+                return f"{text} by {change.author}"
+    return text
+
+
+def general_warnings(sync: Sync) -> list[str]:
+    """Return what is about no single folder, except the sync's error."""
+    problems = (
+        str(it) for topic, it in problems_of(sync).items() if not topic.startswith(("folders/", "repository"))
+    )
+    return [*problems, *sync.status.warnings]
+
+
+def print_sync(described: dict[str, Any], *, with_warnings: bool) -> None:
+    """Print a sync's line, and the table of its folders."""
+    facts = [described["url"], *(f"{key} {described[key]}" for key in ("branch", "path") if described[key])]
+    facts += [f"commit {syncs.short(described['commit'])}"] if described["commit"] else []
+    click.echo(printable(f"{described['name']}: {described['state']} ({', '.join(facts)})"))
+    if described["error"]:
+        click.echo(printable(f"Error: {described['error']}"))
+    rows = [
+        (
+            it["path"],
+            syncs.short(it["commit"]),
+            it["state"],
+            str(len(it["warnings"])),
+            "; ".join(it["message"].splitlines()),
+        )
+        for it in described["folders"]
+    ]
+    click.echo(align([("FOLDER", "COMMIT", "STATE", "WARNINGS", "MESSAGE"), *rows]) if rows else "", nl=False)
+    for folder in described["folders"] if with_warnings else ():
+        for line in (*(f"in a deploy: {it}" for it in folder["changes"]), *folder["warnings"]):
+            print_warning(f"{folder['path']}: {line}")
+    for warning in described["warnings"]:
+        print_warning(warning)
+
+
+def print_folders(folders: Iterable[SyncFolder]) -> None:
+    """Print what a run has done to these folders, or what a plan expects."""
+    for folder in folders:
+        if folder.state == syncs.PLANNED:
+            outcome = folder.message or (
+                count(len(folder.changes), "change")
+                if folder.changes
+                else "it runs already, and nothing changes"
+            )
+        else:
+            outcome = ": ".join(filter(None, (folder.state, folder.message)))
+        lines = (
+            *f"{folder.path}: {outcome}".splitlines(),
+            *folder.changes,
+            *(f"Warning: {it}" for it in folder.warnings),
+        )
+        click.echo(printable("\n  ".join(lines)))

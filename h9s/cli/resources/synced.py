@@ -1,0 +1,84 @@
+"""The objects that a sync has deployed: how its status names them, and whether they are still as they
+were."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from h9s._pb.sync_pb2 import SyncObject
+from h9s.api import syncs
+from h9s.api.config_changes import CONFIG_CHANGE, CONFIG_VERSIONS
+from h9s.api.custom_kinds import CustomKinds
+from h9s.api.kinds import ApiObject, is_custom_group, kind_by, kind_of
+from h9s.api.manifests.codec import to_dict
+from h9s.api.stacks import ROLLBACK
+from h9s.cli.resources.discovery import discover
+from h9s.client.served_objects import find_object
+from h9s.concurrency.bounded import gather_bounded
+from h9s.conventions.pod_templates import REVISION_ANNOTATION
+from h9s.errors import ForbiddenError, H9sError
+from h9s.syntax.names import LAST_APPLIED
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+#: The cluster changes or deletes these by itself.
+_UNSTEADY = ("Job", "Namespace", "PersistentVolume", "PersistentVolumeClaim", "Pod")
+_BOOKKEEPING = (
+    *(LAST_APPLIED, REVISION_ANNOTATION, ROLLBACK, syncs.ORIGIN),
+    *(CONFIG_CHANGE, CONFIG_VERSIONS, "kubectl.kubernetes.io/restartedAt"),
+)
+
+
+def entry_of(obj: ApiObject, digest: str = "") -> SyncObject:
+    """Return what stands for the object in a status."""
+    kind, metadata = kind_of(obj), obj.metadata
+    namespace = metadata.namespace if kind.namespaced else ""
+    return SyncObject(
+        group=kind.group, kind=kind.kind, namespace=namespace, name=metadata.name, digest=digest
+    )
+
+
+def digest_of(obj: ApiObject, *, with_replicas: bool = True) -> str:
+    """Return a hash of what a person can change in a stored object; "" if the cluster changes that too."""
+    document = to_dict(obj)
+    is_filled = "aggregationRule" in document or document.get("type") == "kubernetes.io/service-account-token"
+    if is_filled or kind_of(obj).built_in_name in _UNSTEADY:
+        return ""
+    metadata = document["metadata"]
+    # Whoever may not read a Secret does not know its uid, and cannot try passwords against the hash.
+    kept = ("labels", "annotations", *(["uid"] if document["kind"] == "Secret" else []))
+    document |= {"apiVersion": None, "status": None, "metadata": {key: metadata.get(key) for key in kept}}
+    spec = document["spec"] if isinstance(document.get("spec"), dict) else {}
+    if not with_replicas:
+        spec.pop("replicas", None)
+    template = {} if kind_of(obj).is_custom else spec.get("template", {})
+    for each in (document["metadata"], template.get("metadata", {})):
+        each["annotations"] = {
+            k: v for k, v in (each.get("annotations") or {}).items() if k not in _BOOKKEEPING
+        }
+    return hashlib.sha256(json.dumps(document, sort_keys=True).encode()).hexdigest()[:10]
+
+
+def has_changed(entry: SyncObject, obj: ApiObject | None) -> bool:
+    """Whether somebody has changed or deleted the object since the sync has deployed it."""
+    return bool(entry.digest) and (
+        obj is None or all(entry.digest != digest_of(obj, with_replicas=it) for it in (True, False))
+    )
+
+
+async def read_entries(client: Client, entries: Sequence[SyncObject]) -> list[ApiObject | H9sError | None]:
+    """Return each object as it is now, None if it does not exist, or the refusal to show it."""
+    custom = CustomKinds(await discover(client) if any(is_custom_group(it.group) for it in entries) else ())
+
+    async def read(entry: SyncObject) -> ApiObject | H9sError | None:
+        kind = (custom.by_name if is_custom_group(entry.group) else kind_by)(entry.group, entry.kind)
+        try:
+            return None if kind is None else await find_object(client, kind, entry.name, entry.namespace)
+        except ForbiddenError as error:
+            return error
+
+    return list(await gather_bounded(map(read, entries)))

@@ -1,0 +1,162 @@
+"""The files of one commit, as the readers of Compose files and manifests get them.
+
+Nothing outside can be read. What sops decrypts is handed out as random placeholders, which only become values
+inside a Secret. So no other object and no message can have such a value.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import secrets
+from collections.abc import Mapping
+from pathlib import Path
+
+from h9s.compose import files
+from h9s.errors import InvalidError
+from h9s.sync import sops
+from h9s.sync.git import Entry
+
+_LFS_POINTER = b"version https://git-lfs.github.com/spec/"
+
+
+class Checkout:
+    """`entries`: what git has written to `root`."""
+
+    def __init__(self, root: Path, entries: Mapping[str, Entry], age_key: str) -> None:
+        self.root, self._entries, self._age_key = root, entries, age_key
+        self._decrypted: dict[bytes, bytes] = {}
+        #: What has no content here, and the folders around it, each with the reason.
+        self._hollow: dict[str, str] = {}
+        for name, entry in entries.items():
+            path = root / name
+            if entry.kind == "commit":
+                self._note_hollow(name, "a submodule")
+            elif entry.size > files.MAX_BYTES:
+                # A deploy tells by its time whether a large file has changed.
+                os.utime(path, (0, 10**9 + int(entry.object_id[:7], 16)), follow_symlinks=False)
+            elif (
+                100 < entry.size < 1024
+                and not path.is_symlink()
+                and path.read_bytes().startswith(_LFS_POINTER)
+            ):
+                self._note_hollow(name, "stored in Git LFS")
+
+    def _note_hollow(self, name: str, what: str) -> None:
+        for each in (name, *map(str, Path(name).parents)):
+            self._hollow.setdefault(each, f"{name} is {what}, which a sync does not fetch")
+
+    def name(self, path: str | Path) -> str:
+        """Return the path relative to the repository."""
+        return os.path.relpath(path, self.root)
+
+    def resolve(self, path: str | Path) -> str:
+        """Return the `name` of what the path leads to. Raises InvalidError if that is outside."""
+        try:
+            # Without `strict`, links behind a path that is too long would stay unresolved.
+            real = os.path.realpath(path, strict=True)
+        except (FileNotFoundError, NotADirectoryError):
+            real = os.path.realpath(path)
+        except (OSError, ValueError, RecursionError):
+            real = "/"
+        if not Path(real).is_relative_to(self.root):
+            shown = self.name(path) if Path(path).is_relative_to(self.root.parents[1]) else path
+            raise InvalidError(f"{shown} leads out of the repository, and a sync reads nothing else")
+        return self.name(real)
+
+    def require_content(self, path: str | Path) -> None:
+        """As `resolve`; also raises InvalidError for submodules and the files of Git LFS."""
+        name = self.resolve(path)
+        outer = (
+            it
+            for it in map(str, Path(name).parents)
+            if it in self._entries and self._entries[it].kind == "commit"
+        )
+        if problem := self._hollow.get(next(outer, name)):
+            raise InvalidError(problem)
+
+    def version(self, name: str) -> str:
+        """Return git's id of what this path leads to, or "" if there is nothing."""
+        try:
+            entry = self._entries.get(self.resolve(self.root / name))
+        except InvalidError:
+            return "outside"
+        return entry.object_id if entry else ""
+
+    def decrypt(self, path: str | Path, stored: bytes) -> bytes:
+        """Return the plain content of an encrypted file. Raises InvalidError."""
+        if stored not in self._decrypted:
+            self._decrypted[stored] = sops.decrypt(stored, self.name(path), self._age_key)
+        return self._decrypted[stored]
+
+
+class FolderSource(files.Source):
+    """Serves one folder's deploy, and notes what that has read."""
+
+    def __init__(self, checkout: Checkout, owner: tuple[int, int] = (0, 0)) -> None:
+        self.checkout, self.owner = checkout, owner
+        #: Relative to the repository. Also what was looked for in vain.
+        self.inputs: set[str] = set()
+        self._prefix = f"sops{secrets.token_hex(8)}x"
+        self._placeholder = re.compile(rf"{self._prefix}(\d+)x".encode(), re.IGNORECASE)
+        #: For each placeholder: what messages call it, and its value.
+        self._hidden: list[tuple[str, bytes]] = []
+        #: By encrypted file: the variables that sops has left readable.
+        self._readable: dict[str, set[bytes]] = {}
+
+    def admit(self, path: str | Path) -> None:
+        # The home folder of a sync does not exist, so `~/data` becomes an empty volume.
+        if Path(os.path.normpath(path)).is_relative_to(Path.home()) and not Path.home().exists():
+            return
+        name = self.checkout.name(path)
+        if Path(path).is_relative_to(self.checkout.root):
+            is_covered = (
+                not self.inputs.isdisjoint(map(str, Path(name).parents))
+                and self.checkout.resolve(path) == name
+            )
+            self.inputs.update(() if is_covered else [name])
+        self.checkout.require_content(path)
+
+    def content(self, path: str | Path, stored: bytes) -> bytes:
+        if not sops.is_encrypted(stored):
+            return stored
+        plain, encrypted = (
+            set(re.findall(rb"(?m)^(?:export +)?([\w.-]+) *=(?%sENC\[)" % it, stored)) for it in (b"!", b"=")
+        )
+        self._readable[str(path)] = plain - encrypted
+        return self.hide(f"the file {self.checkout.name(path)}", self.checkout.decrypt(path, stored)).encode()
+
+    def variable(self, path: str | Path, name: str, value: str) -> str:
+        if str(path) not in self._readable or name.encode() in self._readable[str(path)] or not value:
+            if sops.MARK in value:
+                raise InvalidError(
+                    f"{self.checkout.name(path)}: {name} is encrypted, but the file lacks sops' metadata"
+                )
+            return value
+        return self.hide(f"${{{name}}}", self.reveal(value.encode()))
+
+    def reveal(self, content: bytes) -> bytes:
+        if sum(len(self._hidden[int(it)][1]) for it in self._placeholder.findall(content)) > files.MAX_BYTES:
+            raise InvalidError("a value is larger than 1 MiB with its encrypted variables")
+        return self._placeholder.sub(lambda found: self._hidden[int(found[1])][1], content)
+
+    def hidden_in(self, content: str | bytes) -> str:
+        """Return the name of the first encrypted variable or file in it, or ""."""
+        found = self._placeholder.search(
+            content.encode(errors="replace") if isinstance(content, str) else content
+        )
+        return self._hidden[int(found[1])][0] if found else ""
+
+    def readable(self, message: str) -> str:
+        """Return a message without placeholders and without paths of the server."""
+        named = self._placeholder.sub(
+            lambda found: f"{self._hidden[int(found[1])][0]} (encrypted)".encode(errors="replace"),
+            message.encode(errors="replace"),
+        )
+        root = str(self.checkout.root)
+        return named.decode().replace(f"{root}/", "").replace(root, ".").replace(str(Path.home()), "~")
+
+    def hide(self, name: str, value: bytes) -> str:
+        """Return a new placeholder for the value. Messages show `name` in its place."""
+        self._hidden.append((name, value))
+        return f"{self._prefix}{len(self._hidden) - 1}x"

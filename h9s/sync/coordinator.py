@@ -1,0 +1,121 @@
+"""Runs on every server. While the cluster has a Sync, the one that holds a Lease follows them all."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+from functools import partial
+from pathlib import Path
+
+from h9s._pb.cluster_backups_pb2 import BackupRestore
+from h9s._pb.config_pb2 import Secret
+from h9s._pb.coordination_pb2 import Lease
+from h9s._pb.meta_pb2 import ObjectMeta
+from h9s._pb.sync_pb2 import Sync
+from h9s.api import backups, syncs
+from h9s.client import operations
+from h9s.client.client import Client
+from h9s.client.election import LeaderElection, LeaseTimings
+from h9s.client.events import EventRecorder
+from h9s.client.informer import Informer, follow_new_kind
+from h9s.client.updates import change_status
+from h9s.concurrency.imports import load_modules
+from h9s.concurrency.named_tasks import Tasks
+
+#: The interval is a multiple of the scheduler's, so that their renewals share a write.
+_TIMINGS = LeaseTimings(duration=16.0, renew_deadline=13.0, renew_interval=4.0, longest_duration=40.0)
+_TERM = "syncs-term"
+_RESTORE_SECONDS = 2.0
+
+
+class Coordinator:
+    """`client`: an administrator's. `apiserver_config` names the cluster's keys."""
+
+    def __init__(
+        self, client: Client, recorder: EventRecorder, *, server: str, apiserver_config: Path
+    ) -> None:
+        self._client, self._recorder = client, recorder
+        self._server, self._apiserver_config = server, apiserver_config
+        self._syncs = Informer(client, Sync)
+        self._changed, self._has_work = asyncio.Event(), asyncio.Event()
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        election = LeaderElection(self._client, syncs.LEASE, self._server, timings=_TIMINGS)
+        self._syncs.add_handler(self._wake)
+        async with Tasks(self._changed) as tasks:
+            while True:
+                self._changed.clear()
+                wanted = {_task_name(it): partial(self._report_programs, it) for it in self._syncs.items()}
+                leading = {syncs.LEASE: partial(election.run, self._lead)} if wanted else {}
+                await tasks.keep({"Syncs": partial(follow_new_kind, self._syncs), **leading, **wanted})
+                await self._changed.wait()
+
+    def _wake(self, _old: object, _new: object) -> None:
+        self._changed.set()
+        self._has_work.set()
+
+    async def _lead(self) -> None:
+        await load_modules("h9s.sync.follower")
+        from h9s.sync.follower import Follower
+
+        follower = Follower(
+            self._client, self._recorder, self._server, self._apiserver_config, await self._begin_term()
+        )
+        async with Tasks(self._has_work) as tasks:
+            while True:
+                self._has_work.clear()
+                await tasks.keep(
+                    {
+                        _task_name(each): partial(
+                            self._await_volumes if each.spec.awaits_volumes else follower.follow, each
+                        )
+                        for each in self._syncs.items()
+                        if each.spec.awaits_volumes or not each.spec.paused
+                    }
+                )
+                await self._has_work.wait()
+
+    async def _begin_term(self) -> Lease:
+        """Tokens end with this object. So a server that was frozen cannot deploy an old commit over a newer
+        one."""
+        if earlier := (await self._client.look_up(Lease, _TERM, syncs.NAMESPACE))[0]:
+            await self._client.commit([operations.delete(earlier)])
+        return await self._client.create(Lease(metadata=ObjectMeta(name=_TERM, namespace=syncs.NAMESPACE)))
+
+    async def _await_volumes(self, sync: Sync) -> None:
+        await asyncio.sleep(_RESTORE_SECONDS)
+        whole = [
+            it
+            for it in (await self._client.list(BackupRestore)).items
+            if it.spec.confirmed and not it.spec.namespace
+        ]
+        if any(each.status.phase == backups.SUCCEEDED for each in whole):
+            resumed = copy.deepcopy(sync)
+            resumed.spec.awaits_volumes = False
+            await self._client.update(resumed)
+
+    async def _report_programs(self, sync: Sync) -> None:
+        """Every server says what it lacks, so that this is not first noticed after a failover."""
+        await load_modules("h9s.sync.process")
+        from h9s.sync.process import missing_programs, remove_leftovers
+
+        await asyncio.to_thread(remove_leftovers)
+        secret, _ = await self._client.look_up(Secret, syncs.own_name(sync), syncs.account_of(sync)[0])
+        has_age_key = secret is not None and syncs.AGE_KEY in secret.data
+
+        def edit(current: Sync) -> None:
+            current.status.missing_programs[self._server] = missing
+            if not missing:
+                del current.status.missing_programs[self._server]
+
+        while current := self._syncs.get("", sync.metadata.name):
+            missing = missing_programs(sync.spec.url, with_sops=has_age_key)
+            if current.status.missing_programs.get(self._server, "") != missing:
+                await change_status(self._client, sync, edit)
+            await asyncio.sleep(sync.spec.interval_seconds)
+
+
+def _task_name(sync: Sync) -> str:
+    """Any change of the spec ends the work on the old one."""
+    return f"sync {sync.metadata.name} ({sync.metadata.uid}, generation {sync.metadata.generation})"

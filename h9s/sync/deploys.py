@@ -1,0 +1,290 @@
+"""Reads one folder, and hands it to howbectl's `stack deploy` or `apply`. Everything here raises H9sError."""
+
+from __future__ import annotations
+
+import stat
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from h9s import compose
+from h9s._pb.core_pb2 import PodSpec
+from h9s._pb.docker_view_pb2 import StackOptions
+from h9s._pb.sync_pb2 import SyncObject
+from h9s.api import syncs
+from h9s.api.kinds import ApiObject
+from h9s.api.managed_fields.ownership import ApplyOptions
+from h9s.api.managed_fields.steps import Action, Step
+from h9s.api.manifests.text_encoding import decode
+from h9s.api.objects import object_name
+from h9s.api.stacks import STACK_LABEL
+from h9s.cli.errors import print_warning
+from h9s.cli.resources.apply import apply_manifests
+from h9s.cli.resources.manifests import parse_manifests
+from h9s.cli.resources.synced import digest_of, entry_of
+from h9s.cli.resources.transfers import Transfer
+from h9s.cli.session import Session
+from h9s.cli.stacks.deployment import StackDeployment
+from h9s.cli.stacks.volumes import StackVolumes
+from h9s.client.client import Client
+from h9s.compose import files
+from h9s.compose.conversion.traefik.labels import is_enabled, labels_of
+from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy
+from h9s.diagnosis.rules import WORKLOAD_KINDS as DIAGNOSED_KINDS
+from h9s.errors import ForbiddenError, InvalidError, RefusedError
+from h9s.stacks.installation.search import data_folders
+from h9s.stacks.members import WORKLOAD_KINDS, Stack, list_labelled, plain_name
+from h9s.stacks.proxies import read_surroundings
+from h9s.sync import encrypted, sops
+from h9s.sync.checkout import FolderSource
+from h9s.sync.folders import Folder, rough_text
+
+#: How long the pod that takes a folder's files may need to start.
+_TRANSFER_SECONDS = 180.0
+_MAX_MANIFEST_BYTES = 16 * 2**20
+#: With these, people keep an empty folder in Git.
+_MARKERS = {".gitkeep", ".keep", ".gitignore"}
+
+
+@dataclass(frozen=True)
+class Deployed:
+    """The objects of a folder as they are stored, and the services that its stack has beyond them."""
+
+    objects: Sequence[SyncObject]
+    orphan_services: Sequence[str] = ()
+
+
+class StackFolder:
+    """A folder with a Compose file. `origin` marks its workloads."""
+
+    def __init__(self, folder: Folder, source: FolderSource, origin: str) -> None:
+        self._folder, self._source, self._origin = folder, source, origin
+        options, directory = folder.options, folder.directory
+        environment = {"PWD": str(directory)}
+        chosen = [files.admitted(directory / it) for it in options.compose_file] or compose.default_files(
+            directory, environment
+        )
+        for file in chosen:
+            if source.hidden_in(files.read_bytes(file)):
+                raise InvalidError(
+                    f"{file} is encrypted: keep a Compose file readable, and encrypt its variables"
+                )
+        env_files = [files.admitted(directory / each) for each in options.env_file]
+        self.project = project = compose.read_project(
+            chosen, environment=environment, env_files=env_files, profiles=options.profile, name=options.name
+        )
+        if what := source.hidden_in(project.name):
+            raise InvalidError(f"the stack's name comes from {what}, and {encrypted.ADVICE}")
+        encrypted.move_to_secrets(project, source)
+        for name, service in project.services.items():
+            if "build" in service and not service.get("image"):
+                raise project.places.error(
+                    ("services", name, "build"),
+                    "a sync builds nothing: give the service an `image` from a registry",
+                )
+            if "build" in service:
+                print_warning(f"a sync builds nothing: service {name} runs its `image` as it is")
+        self.stack = Stack(project.name, options.namespace or plain_name(project.name))
+        #: What no other folder may deploy or prune.
+        self.wanted = [syncs.stack_entry(self.stack.namespace, self.stack.name)]
+        self.parts = sorted(map(source.checkout.name, {*project.included, *data_folders(project)}))
+        self.has_proxy = bool(
+            options.docker_socket and find_proxy(project, has_routers=False, is_assumed=True).names
+        )
+        self.has_routes = any(is_enabled(labels_of(each)) for each in project.services.values())
+        #: For a plan: another folder brings a Traefik that may not run yet.
+        self.expects_proxy = False
+
+    async def require_no_twin(self, client: Client, known: Sequence[SyncObject]) -> None:
+        """A stack that was deployed with -n must not get a second copy with empty volumes. Those in `known`
+        are other folders'."""
+        with suppress(ForbiddenError):
+            found = await list_labelled(client, WORKLOAD_KINDS, "", f"{STACK_LABEL}={self.stack.name}")
+            places = {it.metadata.namespace for it in found} - {
+                it.namespace for it in known if it.name == self.stack.name
+            }
+            if places and self.stack.namespace not in places and not self._folder.options.namespace:
+                raise RefusedError(
+                    f"the stack {self.stack.name} runs in namespace {min(places)}: give the folder's"
+                    f" `namespace` in {syncs.OPTIONS_FILE}"
+                )
+
+    async def preview(self, client: Client, *, prune: bool) -> list[Step]:
+        """Return what `deploy` would do."""
+        deployment, overwritten = await self._prepare(client, prune=prune)
+        for each in overwritten:
+            print_warning(
+                f"{each.path} overwrites the files of volume {each.claim}, whose services restart for that"
+            )
+        return await deployment.preview()
+
+    async def deploy(self, client: Client, *, prune: bool) -> Deployed:
+        """Write the stack, and do not wait for its services."""
+        deployment, overwritten = await self._prepare(client, prune=prune)
+        done = await deployment.run()
+        for each in overwritten:
+            await Transfer(client, self.stack.namespace, each.claim, _TRANSFER_SECONDS, True, PodSpec()).push(
+                each.path
+            )
+        for note in done.ties.notes:
+            print_warning(note)
+        stored = {object_name(each): each for each in done.stored}
+        objects = [
+            stored.get(object_name(it.message), it.message)
+            for it in done.steps
+            if it.action is not Action.PRUNE
+        ]
+        return Deployed([_recorded(each) for each in objects], done.orphans)
+
+    async def _prepare(self, client: Client, *, prune: bool) -> tuple[StackDeployment, list[compose.Folder]]:
+        options, stack = self._folder.options, self.stack
+        networks, harmless = (
+            None if it is None else ",".join(it)
+            for it in (options.share_networks, options.harmless_middlewares)
+        )
+        given = StackOptions(
+            docker_socket=options.docker_socket,
+            routing=options.routing,
+            shared_networks=networks,
+            harmless_middlewares=harmless,
+        )
+        volumes = await StackVolumes.read(client, stack, timeout=_TRANSFER_SECONDS, quiet=True)
+        surroundings = await read_surroundings(client, stack, given)
+        if self.expects_proxy and not any(each.runs for each in surroundings.proxies):
+            surroundings.proxies.append(Proxy().running())
+        deployment = StackDeployment(
+            client,
+            stack,
+            self.project,
+            builds=(),
+            prune=prune,
+            quiet=True,
+            volumes=volumes,
+            unmounts=options.unmount_volumes,
+            surroundings=surroundings,
+            annotations={syncs.ORIGIN: self._origin},
+        )
+        conversion = deployment.conversion({})
+        self._check(conversion)
+        chosen = {Path(files.admitted(self._folder.directory / each)) for each in options.overwrite}
+        changed = [
+            pair
+            for pair in volumes.changed_folders(conversion)
+            if pair[0].is_file or not _is_kept_empty(pair[0].path)
+        ]
+        for warning in (
+            *(f"{compose.LOST}: {loss}" for loss in conversion.losses),
+            *(
+                f"{fact}: to send it, list it under `overwrite` in {syncs.OPTIONS_FILE}"
+                for it, fact in changed
+                if it.path not in chosen
+            ),
+            *(
+                f"overwrite: no volume stands for {it}"
+                for it in sorted(chosen - {each.path for each in conversion.folders})
+            ),
+            *self._unused_files(),
+            *conversion.notes,
+        ):
+            print_warning(warning)
+        return deployment, [each for each, _ in changed if each.path in chosen]
+
+    def _check(self, conversion: compose.Conversion) -> None:
+        checkout = self._source.checkout
+        for each in conversion.objects:
+            content = each.SerializeToString()
+            if what := self._source.hidden_in(content):
+                raise InvalidError(f"{object_name(each)} would show {what}, and {encrypted.ADVICE}")
+            if bytes(checkout.root.parents[1]) in content:
+                raise InvalidError(
+                    f"{object_name(each)} needs the path of the checkout, which exists on no node: write an"
+                    " absolute path"
+                )
+        for folder in conversion.folders:
+            for _, path, status in files.walk(folder.path, folder.holes):
+                if stat.S_ISREG(status.st_mode) and sops.is_encrypted(path.read_bytes()):
+                    raise InvalidError(
+                        f"{path} is encrypted, and would go into a volume: mount it by itself with :ro, or"
+                        " as a secret"
+                    )
+
+    def _unused_files(self) -> Iterator[str]:
+        checkout = self._source.checkout
+        for file in self._folder.files:
+            if not self._source.inputs.isdisjoint(map(checkout.name, (file, *file.parents))):
+                continue
+            if file in self._folder.manifests:
+                yield f"{file} is not applied: manifests need a folder without a Compose file"
+            elif sops.MARK in rough_text(checkout, file):
+                yield (
+                    f"nothing reads {file}: for ${{VARIABLES}}, list it under `env-file` in"
+                    f" {syncs.OPTIONS_FILE}"
+                )
+
+
+class ManifestFolder:
+    """A folder with manifests. `origin` marks its workloads."""
+
+    def __init__(self, folder: Folder, source: FolderSource, origin: str, session: Session) -> None:
+        source.inputs.update(map(source.checkout.name, folder.manifests))
+        texts = [
+            (source.checkout.name(file), text) for file in folder.manifests for text in _texts(file, source)
+        ]
+        self._manifests = parse_manifests(texts, session)
+        for each in self._manifests:
+            if not each.message.metadata.name:
+                raise InvalidError(
+                    f"{each.source}: a sync needs metadata.name, to find the {each.kind.kind} again"
+                )
+            if each.kind.built_in_name in DIAGNOSED_KINDS:
+                each.document["metadata"].setdefault("annotations", {})[syncs.ORIGIN] = origin
+        self.wanted = [entry_of(each.message) for each in self._manifests]
+
+    async def preview(self, client: Client, **_: bool) -> list[Step]:
+        """Return what `deploy` would do."""
+        return await apply_manifests(client, self._manifests, ApplyOptions(client.clock.wall()), dry_run=True)
+
+    async def deploy(self, client: Client, **_: bool) -> Deployed:
+        """Apply the manifests. Pruning comes after all folders, since an object may have moved to another."""
+        steps = await apply_manifests(client, self._manifests, ApplyOptions(client.clock.wall()))
+        specs = (each.document.get("spec") for each in self._manifests)
+        # An autoscaler may own the replicas that a manifest leaves out.
+        return Deployed(
+            [
+                _recorded(step.message, with_replicas=isinstance(spec, dict) and "replicas" in spec)
+                for step, spec in zip(steps, specs, strict=True)
+            ]
+        )
+
+
+def _texts(file: Path, source: FolderSource) -> list[str]:
+    source.admit(file)
+    name = source.checkout.name(file)
+    if not file.is_file() or file.stat().st_size > _MAX_MANIFEST_BYTES:
+        raise InvalidError(f"{name} is no file of at most {_MAX_MANIFEST_BYTES // 2**20} MiB")
+    text = decode(stored := file.read_bytes(), name)
+    if sops.is_encrypted(stored):
+        return list(
+            encrypted.checked_manifests(
+                text, source.checkout.decrypt(file, stored).decode(errors="replace"), name
+            )
+        )
+    if sops.MARK in text:
+        raise InvalidError(f"{name} has encrypted values, but lacks sops' metadata")
+    return [text]
+
+
+def _is_kept_empty(folder: Path) -> bool:
+    return all(
+        stat.S_ISDIR(status.st_mode) or path.name in _MARKERS for _, path, status in files.walk(folder)
+    )
+
+
+def _recorded(obj: ApiObject, *, with_replicas: bool = True) -> SyncObject:
+    """As after any apply, a field that the files do not mention stays, and now counts as deployed."""
+    managers = {each.manager for each in obj.metadata.managed_fields if each.operation == "Update"}
+    edits = sorted(it for it in managers if it.partition("-")[2].startswith(("edit", "patch", "set")))
+    if edits:
+        print_warning(f"{object_name(obj)} keeps fields that the files do not have, from {', '.join(edits)}")
+    return entry_of(obj, digest_of(obj, with_replicas=with_replicas))

@@ -1,0 +1,75 @@
+"""Removes a stack or an object that has left the repository, unless data could go with it."""
+
+from __future__ import annotations
+
+from collections.abc import Container
+
+from h9s._pb.apps_pb2 import StatefulSet
+from h9s._pb.sync_pb2 import SyncObject
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api import syncs
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.managed_fields.ownership import DEFAULT_MANAGER, was_applied
+from h9s.cli.resources.synced import entry_of, read_entries
+from h9s.cli.stacks.removal import remove_stack
+from h9s.client import operations
+from h9s.client.client import Client
+from h9s.errors import H9sError
+from h9s.stacks.members import Stack, read_members
+
+_WITH_DATA = ("Namespace", "PersistentVolumeClaim", "PersistentVolume", "CustomResourceDefinition", "Node")
+_KEEPS_DATA = "a sync deletes nothing that may hold data"
+
+
+async def prune(client: Client, entry: SyncObject, wanted: Container[object], obstacle: str) -> str:
+    """Return why something of it stays; "" if it is gone, or is somebody else's now. With an `obstacle`,
+    nothing is deleted.
+
+    `wanted`: the identities of all that the syncs deploy. Raises H9sError.
+    """
+    if syncs.is_stack(entry):
+        stack = Stack(entry.name, entry.namespace)
+        members = await read_members(client, stack)
+        # Its printed manifests may have taken the place of its Compose file.
+        if not members or any(
+            syncs.identity(entry_of(it)) in wanted
+            for it in members
+            if not isinstance(it, PersistentVolumeClaim)
+        ):
+            return ""
+        claims = [each.metadata.name for each in members if isinstance(each, PersistentVolumeClaim)]
+        if len(claims) < len(members):
+            if obstacle:
+                return obstacle
+            await remove_stack(client, stack, volumes=False, custom_kinds=(), is_pruning=True)
+        return (
+            f"only its volumes are left, which `howbectl stack rm --volumes {stack.arguments}` deletes"
+            * bool(claims)
+        )
+    (obj,) = await read_entries(client, [entry])
+    if isinstance(obj, H9sError):
+        raise obj
+    if obj is None or not was_applied(obj, DEFAULT_MANAGER):
+        return ""
+    if await _may_hold_data(client, obj):
+        return _KEEPS_DATA
+    if not obstacle:
+        await client.commit([operations.delete(obj, propagation_policy="Background")])
+    return obstacle
+
+
+async def _may_hold_data(client: Client, obj: ApiObject) -> bool:
+    kind = kind_of(obj)
+    if kind.built_in_name in _WITH_DATA or kind.group == "h9s.io":
+        return True
+    if (
+        isinstance(obj, StatefulSet)
+        and obj.spec.persistent_volume_claim_retention_policy.when_deleted == "Delete"
+    ):
+        return True
+    # An operator may delete claims or namespaces with its object, and the garbage collector follows owners.
+    if kind.is_custom and (obj.metadata.finalizers or not kind.namespaced):
+        return True
+    claims = (await client.list(PersistentVolumeClaim, obj.metadata.namespace)).items
+    owners = [owner for each in claims for owner in each.metadata.owner_references if owner.kind != "Pod"]
+    return any(kind.is_custom or owner.uid == obj.metadata.uid for owner in owners)

@@ -1,0 +1,146 @@
+"""The work on one folder that a commit has changed, and what the status then says of it."""
+
+from __future__ import annotations
+
+import traceback
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from h9s._pb.sync_pb2 import SyncFolder, SyncObject
+from h9s.api import syncs
+from h9s.api.kinds import kind_of
+from h9s.api.managed_fields.steps import Action, Step
+from h9s.api.objects import object_name
+from h9s.cli.errors import WARNINGS
+from h9s.cli.session import Session
+from h9s.compose.files import SOURCE
+from h9s.diagnosis.rules import WORKLOAD_KINDS
+from h9s.diagnosis.verdict import listed
+from h9s.errors import H9sError, InvalidError
+from h9s.presentation.field_changes import field_changes
+from h9s.stacks.plan import verb_of
+from h9s.sync.checkout import Checkout, FolderSource
+from h9s.sync.deploys import ManifestFolder, StackFolder
+from h9s.sync.folders import Folder
+
+
+class Work:
+    """`entry` is changed in place. `room`: how many characters each of its texts and lists may have."""
+
+    def __init__(self, folder: Folder, entry: SyncFolder, checkout: Checkout, room: int) -> None:
+        self.folder, self.entry, self._room = folder, entry, room
+        user, group = map(int, folder.options.owner.split(":"))
+        self._source = FolderSource(checkout, (user, group))
+        #: The files that it has read so far.
+        self.inputs = self._source.inputs
+        self._warnings: list[str] = []
+        #: None if the folder cannot be read.
+        self.content: StackFolder | ManifestFolder | None = None
+
+    def read(self, origin: str, session: Session) -> None:
+        """Set `content`. This may ask the cluster for custom kinds, so it runs outside of an event loop."""
+        self.content, self._warnings = None, []
+        with self.attempt():
+            if self.folder.problem:
+                raise InvalidError(self.folder.problem)
+            if self.folder.is_stack:
+                self.content = StackFolder(self.folder, self._source, origin)
+                self.entry.parts[:] = self.content.parts
+            else:
+                self.content = ManifestFolder(self.folder, self._source, origin, session)
+                del self.entry.parts[:]
+
+    @contextmanager
+    def attempt(self) -> Iterator[None]:
+        """Confine reading to the checkout, collect warnings, and turn any error into the state Failed."""
+        source, warnings = SOURCE.set(self._source), WARNINGS.set(self._warnings)
+        try:
+            yield
+        except H9sError as error:
+            self.end(syncs.FAILED, error.message)
+        except Exception as error:  # noqa: BLE001 - one odd folder must not hold up the others
+            # Its text may have a decrypted value.
+            place = traceback.extract_tb(error.__traceback__)[-1]
+            self.end(
+                syncs.FAILED,
+                f"h9s has failed on it: {type(error).__name__} at {Path(place.filename).name}:{place.lineno}",
+            )
+        finally:
+            SOURCE.reset(source)
+            WARNINGS.reset(warnings)
+
+    def end(self, state: str, message: str = "", steps: Sequence[Step] = ()) -> None:
+        """Record the outcome. `steps`: of a deploy that was not made."""
+        entry = self.entry
+        entry.state, entry.message = state, self._source.readable(message)[: min(self._room, 2000)]
+        entry.warnings[:] = self._fitting(self._warnings)
+        entry.changes[:] = self._fitting(filter(None, map(_change_of, steps)))
+        entry.inputs[:] = sorted(map(self._source.readable, self._source.inputs))
+        entry.fingerprint = self.folder.fingerprint(self._source.checkout, entry.inputs)
+
+    def own(self, objects: Sequence[SyncObject]) -> None:
+        """Record the objects that the folder has now. Its earlier ones become orphans, unless it still wants
+        them."""
+        release(self.entry)
+        self.entry.objects.extend(objects)
+        if isinstance(self.content, StackFolder):
+            self.entry.stack.CopyFrom(self.content.wanted[0])
+        keep_orphans(
+            self.entry, {*map(syncs.identity, self.entry.orphans)} - {*map(syncs.identity, owned(self.entry))}
+        )
+
+    def _fitting(self, lines: Iterable[str]) -> list[str]:
+        found, left = [*dict.fromkeys(self._source.readable(each)[:1000] for each in lines)], self._room
+        for count, line in enumerate(found):
+            if (left := left - len(line)) < 0:
+                return [*found[:count], f"{len(found) - count} more are left out"]
+        return found
+
+
+def owned(entry: SyncFolder) -> list[SyncObject]:
+    """Return the folder's stack, or else its objects."""
+    return [entry.stack] if entry.HasField("stack") else list(entry.objects)
+
+
+def release(entry: SyncFolder) -> None:
+    """Make orphans of what the folder has deployed. What it has only found running is not its to remove."""
+    entry.orphans.extend(owned(entry) if entry.deployed_commit else ())
+    entry.ClearField("stack")
+    del entry.objects[:], entry.orphan_services[:]
+
+
+def keep_orphans(entry: SyncFolder, identities: Iterable[tuple[str, str, str, str]]) -> None:
+    """Replace the folder's orphans."""
+    del entry.orphans[:]
+    for group, kind, namespace, name in sorted(identities):
+        entry.orphans.add(group=group, kind=kind, namespace=namespace, name=name)
+
+
+def stops_pods(step: Step) -> bool:
+    """Whether a step of a dry run would replace or end pods that run."""
+    if (
+        step.before is None
+        or kind_of(step.before).built_in_name not in WORKLOAD_KINDS
+        or step.action is Action.UNCHANGED
+    ):
+        return False
+    paths = ("spec.template", "spec.containers", "spec.replicas")
+    return step.action is not Action.UPDATE or any(each.startswith(paths) for each in _changed_paths(step))
+
+
+def _changed_paths(step: Step) -> list[str]:
+    assert step.before is not None
+    before, after = (type(it).FromString(it.SerializeToString()) for it in (step.before, step.message))
+    for each in (before, after):
+        each.metadata.annotations.pop(syncs.ORIGIN, None)
+        each.metadata.generation = 0
+    return [each.path for each in field_changes(before, after)]
+
+
+def _change_of(step: Step) -> str:
+    """Without values, since whoever reads a Sync need not have the right to read these objects."""
+    if step.action is Action.UPDATE:
+        paths = _changed_paths(step)
+        return f"{object_name(step.message)} configured: {listed(paths, 5)}" if paths else ""
+    return "" if step.action is Action.UNCHANGED else f"{object_name(step.message)} {verb_of(step)}"

@@ -1,0 +1,299 @@
+"""What commits do to a cluster."""
+
+from __future__ import annotations
+
+import json
+
+from cluster.slowness import scaled
+from tests.e2e.sync.conftest import config_map, stack
+from tests.integration.cli.test_stack_proxies import edge
+from tests.waiting import block_until
+
+CLAIM = "{accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}"
+WITH_VOLUME = stack({"volumes": {"data": {}}}, volumes=["data:/mnt"])
+
+
+def test_a_good_commit_a_broken_one_and_its_revert(site):
+    first = site.commit(
+        {
+            "shop/compose.yaml": stack(),
+            "apps/wiki/docker-compose.yml": stack(),
+            "plain/a.yaml": config_map("a"),
+        }
+    )
+    said = site.add(account="", stdin="y\nn\n")
+    assert "become root on every machine" in said
+    assert "deployment.apps/web created" in said
+    assert not site.names("syncs,secrets,serviceaccounts,clusterrolebindings -A -l h9s.io/sync") + site.names(
+        "syncs"
+    )
+    assert "shop" not in site.names("namespaces")
+    site.add()
+    site.await_states()
+    assert {path: it["commit"] for path, it in site.folders().items()} == dict.fromkeys(
+        ("shop", "apps/wiki", "plain"), first
+    )
+
+    broken = site.push(
+        {"shop/compose.yaml": "services: [", "apps/wiki/docker-compose.yml": stack(command=["false"])}, code=1
+    )
+    site.await_states(**{"shop": "Failed", "apps/wiki": "Unhealthy"})
+    assert "shop/compose.yaml:" in site.folders()["shop"]["message"]
+    assert site.folders()["plain"]["commit"] == site.folders()["shop"]["deployedCommit"] == first
+    assert f"ommit {broken} is not deployed from shop" in site.run("why")
+    assert f"from commit {broken} of sync {site.name}" in site.run("why stack/wiki")
+    assert f"sync/{site.name}@{broken}" in site.run("history -n wiki deploy/web")
+
+    pods = site.names("pods -n shop")
+    site.server.git("revert", "--no-edit", "HEAD")
+    site.sync("now")
+    site.await_states()
+    site.sync("rm")
+    assert site.names("pods -n shop") == pods
+
+
+def test_stacks_that_run_are_taken_over_without_a_restart(site, monkeypatch):
+    names = ("same", "ahead", "local")
+    site.commit(
+        {
+            "same/compose.yaml": stack(volumes=["./a.conf:/mnt/a.conf:ro"]),
+            "same/a.conf": "a",
+            "ahead/compose.yaml": stack(),
+            "local/compose.yaml": stack(environment={"A": "$LOCAL"}),
+            "apart/compose.yaml": stack(),
+        }
+    )
+    monkeypatch.setenv("LOCAL", "not in Git")
+    for name in (*names, "apart"):
+        site.run(
+            f"stack deploy -c {site.server.tree}/{name}/compose.yaml -n {name.replace('apart', 'elsewhere')}"
+        )
+    pods = [site.names(f"pods -n {name}") for name in names]
+    site.commit({"ahead/compose.yaml": stack(environment={"A": "1"})})
+    said = site.add(code=1)
+    assert "same: it runs already, and nothing changes" in said
+    assert "ahead: a deploy would restart web" in said
+    assert "runs in namespace elsewhere" in said
+    site.push({"local/README": "", ".h9s.yaml": "folders: {apart: {namespace: elsewhere}}"})
+    site.await_states(ahead="Differs", local="Differs")
+    assert [site.names(f"pods -n {name}") for name in names] == pods
+
+    site.commit({"local/.env": "LOCAL=2"})
+    site.sync("now", "--redeploy ahead/")
+    site.await_states()
+    assert [site.inside(name, "echo $A") for name in names] == ["\n", "1\n", "2\n"]
+
+
+def test_a_change_by_hand_is_shown_and_stays_until_a_commit_changes_the_folder(site):
+    site.commit(
+        {
+            "hand/compose.yaml": stack(env_file="../common.env"),
+            "common.env": "A=1",
+            "notes/a.yaml": config_map("notes", a="1"),
+        }
+    )
+    site.add()
+    site.push({"notes/a.yaml": config_map("notes", a="2")})
+    site.run("rollout restart -n hand deploy/web")
+    site.await_states()
+    site.run("scale -n hand deploy/web --replicas 0")
+    site.run("undo configmap/notes")
+    site.push({"README.md": "other"})
+    site.await_states(hand="Changed", notes="Changed")
+    assert site.folders()["hand"]["message"] == "deployment/web was changed by admin/admin"
+    site.push({"common.env": "A=2"})
+    site.await_states(notes="Changed")
+    assert site.inside("hand", "echo $A") == "2\n"
+    assert site.get("configmap notes")["data"] == {"a": "1"}
+
+
+def test_polls_follow_retry_and_write_nothing_without_news(site):
+    site.commit(
+        {
+            "a/a.yaml": config_map("a, namespace: later"),
+            "b/b.yaml": "apiVersion: v1\nkind: Namespace\nmetadata: {name: later}",
+            "c/c.yaml": config_map("c, namespace: by-hand"),
+            "d/compose.yaml": "{",
+        }
+    )
+    site.add("--interval 10s", code=1)
+    assert site.folders()["a"]["state"] == "Synced"
+    site.run("create namespace by-hand")
+    site.await_states(d="Failed")
+    log, before = site.server.folder / "sshd.log", site.get(f"sync {site.name}")
+    logins = log.read_text().count("Accepted")
+    block_until(lambda: log.read_text().count("Accepted") >= logins + 2, timeout=scaled(60))
+    assert site.get(f"sync {site.name}") == before
+    site.commit({"d": None})
+    site.await_states()
+    site.sync("pause")
+    site.commit({"e/e.yaml": config_map("e")})
+    assert "is paused" in site.sync("now", code=1)
+    assert "e: Synced" in site.sync("resume")
+
+
+def test_stacks_wait_for_their_proxy(site):
+    routed = stack(expose=[80], labels={"traefik.http.routers.a.rule": "Host(`a.test`)"})
+    site.commit(
+        {
+            "app/compose.yaml": routed,
+            "other/compose.yaml": stack(),
+            "proxy/compose.yaml": "services: {traefik: {image: traefik",
+            ".h9s.yaml": "folders:\n  proxy: {docker-socket: cluster}",
+        }
+    )
+    site.add(code=1)
+    site.await_states(app="Failed", proxy="Failed")
+    assert site.folders()["app"]["message"] == "it waits for the proxy in proxy"
+    site.push({"proxy/compose.yaml": json.dumps({"services": edge(ports=())})})
+    assert site.names("deployments,ingresses -n app") == ["web"]
+
+
+def test_pruning_is_optional_and_takes_no_claim_or_namespace(site):
+    data = (
+        f"apiVersion: v1\nkind: Namespace\nmetadata: {{name: kept}}\n---\napiVersion: v1\nkind:"
+        f" PersistentVolumeClaim\nmetadata: {{name: kept}}\nspec: {CLAIM}\n"
+    )
+    two = json.loads(stack({"volumes": {"data": {}}}))
+    two["services"]["db"] = json.loads(WITH_VOLUME)["services"]["web"]
+    site.commit(
+        {
+            "db/compose.yaml": WITH_VOLUME,
+            "bare/compose.yaml": stack(),
+            "two/compose.yaml": json.dumps(two),
+            "m/data.yaml": data,
+            "m/gone.yaml": config_map("gone"),
+        }
+    )
+    site.add()
+    site.push({"db": None, "bare": None, "m": None, "two/compose.yaml": stack()})
+    site.await_states(db="Orphaned", bare="Orphaned", m="Orphaned")
+    assert "service db; pruning is off" in site.folders()["two"]["message"]
+    assert len(site.names("deployments -A -l 'h9s.io/stack in (db,bare,two)'")) == 4
+    site.sync("set", "--prune")
+    site.await_states(db="Orphaned", m="Orphaned")
+    assert len(site.names("deployments -A -l 'h9s.io/stack in (db,bare,two)'")) == 1
+    assert "gone" not in site.names("configmaps")
+    assert {"db", "bare", "kept"} <= {*site.names("namespaces")}
+    assert [site.names(f"pvc -n {it}") for it in ("db", "two", "default")] == [["data"], ["data"], ["kept"]]
+
+
+def test_what_moves_or_is_ignored_is_not_pruned(site):
+    site.commit(
+        {
+            "moved/compose.yaml": stack(),
+            "a/a.yaml": config_map("moving"),
+            "off/inner/compose.yaml": stack(),
+            "c/c.yaml": config_map("spoiled"),
+        }
+    )
+    site.add("--prune")
+
+    def uids():
+        lines = ("-n moved deploy/web", "-n inner deploy/web", "configmap/moving", "configmap/spoiled")
+        return [site.get(it)["metadata"]["uid"] for it in lines]
+
+    before = uids()
+    site.push(
+        {
+            "moved": None,
+            "apps/moved/compose.yaml": "{",
+            "a": None,
+            "b/a.yaml": config_map("moving") + "{",
+            "c/c.yaml": "data: {}",
+            ".h9s.yaml": "folders: {'off': {ignore: true}}",
+        },
+        code=1,
+    )
+    assert uids() == before
+    site.push(
+        {
+            "apps/moved/compose.yaml": stack(environment={"A": "1"}),
+            "b/a.yaml": config_map("moving"),
+            "c/c.yaml": config_map("spoiled"),
+            ".h9s.yaml": None,
+        }
+    )
+    site.await_states()
+    assert uids() == before
+
+
+def test_an_empty_unreachable_or_rewritten_repository_removes_nothing(site):
+    files = {f"{name}/a.yaml": config_map(f"kept-{name}") for name in "abcd"}
+    site.commit(files)
+    site.add("--prune")
+
+    def left():
+        return "".join(name[5:] for name in site.names("configmaps") if name.startswith("kept-"))
+
+    for _ in range(12):
+        site.commit({})
+    site.push({"d": None})
+    assert left() == "abc"
+    away = site.server.tree.rename(site.server.folder / "away")
+    assert "does not appear to be a git repository" in site.sync("now", code=1)
+    away.rename(site.server.tree)
+    site.push(dict.fromkeys("abc"), code=1)
+    assert "has no Compose file and no manifest" in site.sync("ls")
+    site.push({"a/a.yaml": files["a/a.yaml"]})
+    assert left() == "abc"
+    site.push(files)
+    assert "nothing is pruned" not in site.sync("ls")
+    site.push({"b": None}, "--amend")
+    site.push({"README.md": ""})
+    assert left() == "abcd"
+    assert "the branch was rewritten" in site.run(f"why sync/{site.name}")
+    site.sync("now", "--confirm-prune")
+    assert left() == "acd"
+
+
+def test_a_writable_mount_is_overwritten_only_if_the_options_say_so(site):
+    site.commit(
+        {
+            "conf/compose.yaml": stack(volumes=["./etc:/mnt"]),
+            "conf/etc/a": "1",
+            ".h9s.yaml": "folders: {conf: {owner: '7:8'}}",
+        }
+    )
+    site.add()
+    assert site.inside("conf", "echo data >/mnt/own; stat -c %u:%g /mnt/a") == "7:8\n"
+    site.commit({"conf/etc/a": "2"})
+    assert "list it under `overwrite`" in site.sync("now")
+    assert site.inside("conf", "cat /mnt/a") == "1"
+    site.push({".h9s.yaml": "folders: {conf: {overwrite: etc}}"})
+    block_until(lambda: site.inside("conf", "cat /mnt/a /mnt/own") == "2data\n", timeout=scaled(60))
+
+
+def test_what_is_no_stack_of_its_own_is_not_deployed(site):
+    site.commit(
+        {
+            "p/whole/compose.yaml": "include: [part/compose.yaml]\nservices: [",
+            "p/whole/part/compose.yaml": stack(),
+            "p/chart/Chart.yaml": "apiVersion: v2",
+            "p/chart/templates/a.yaml": config_map("templated"),
+            "p/swarm/named.yml": "services: {web: {image: busybox, command: sleep 1000}}",
+            "p/swarm/unnamed.yml": "services: {web: {image: busybox}}",
+            "p/x/named/compose.yaml": stack(),
+            "p/built/compose.yaml": "services: {web: {build: .}}",
+            "p/typo/compose.yaml": stack(),
+            "p/renovate.json": '{"extends": []}',
+            "p/.h9s.yaml": "folders:\r\n  swarm/named.yml:\r\n  typo: {profiles: a}\r\n  none: {}\r\n".encode(
+                "utf-16"
+            ),
+            "beside/compose.yaml": stack(),
+        }
+    )
+    said = site.add("--path p --branch main", code=1)
+    for text in (
+        "deploys stack/named too",
+        "builds nothing",
+        "did you mean 'profile'",
+        "matches none",
+        "does not run Helm",
+    ):
+        assert text in said
+    site.push(
+        {"p/whole/compose.yaml": "include: [part/compose.yaml]", "p/x": None, "p/built": None, "p/typo": None}
+    )
+    site.await_states(**dict.fromkeys(("whole/part", "chart", "swarm"), "Skipped"))
+    assert {"whole", "named", "part", "unnamed", "beside"} & {*site.names("namespaces")} == {"whole", "named"}

@@ -1,0 +1,138 @@
+"""Repositories that cannot be read give one message with the cause."""
+
+from __future__ import annotations
+
+import base64
+import os
+import random
+import shutil
+import socket
+import ssl
+import subprocess
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+import pytest
+
+from h9s import pki
+from h9s.sync.git import MAX_BYTES, MAX_FILES
+from tests.e2e.sync.conftest import HIDDEN, config_map, stack
+from tests.waiting import block_until
+
+FILES = {"a/a.yaml": config_map("a")}
+
+
+def error_of(output):
+    (line,) = (each for each in output.splitlines() if not each.startswith(("The sync acts", "sync s")))
+    return line
+
+
+def test_keys_branches_and_servers(site, tmp_path):
+    assert "the repository is empty" in error_of(site.add(code=1))
+    site.commit(FILES)
+    host = (tmp_path / "known-hosts").read_text().split()[0]
+    (tmp_path / "changed").write_text(f"{host} {(tmp_path / 'deploy-key.pub').read_text()}")
+    (tmp_path / "unknown").write_text(f"other.test {(tmp_path / 'host-key.pub').read_text()}")
+    (tmp_path / "saved").write_text((tmp_path / "deploy-key").read_text().strip(), "utf-16", newline="\r\n")
+    for options, code, cause in (
+        (f"--key-file {tmp_path}/host-key", 1, "127.0.0.1 refuses the SSH key"),
+        (f"--key-file {tmp_path}/deploy-key.pub", 2, "must have a private SSH key"),
+        (f"--known-hosts {tmp_path}/changed", 1, "the host key of 127.0.0.1 has changed"),
+        (f"--known-hosts {tmp_path}/unknown", 1, "the host key of 127.0.0.1 is not known"),
+        ("--branch other", 1, "has no branch other"),
+        ("--path other", 1, "has no folder other"),
+    ):
+        assert cause in error_of(site.add(options, code))
+    assert site.names("syncs") == []
+    site.add(f"--key-file {tmp_path}/saved")
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        said = site.sync(
+            "set", f"--url ssh://git@127.0.0.1:{silent.getsockname()[1]}/a --git-timeout 1s", code=1
+        )
+        assert "has not answered in full within 1 s" in error_of(said)
+    assert "Connection refused" in error_of(site.sync("set", "--git-timeout 1m", code=1))
+
+
+@pytest.mark.parametrize("case", ["packed", "unpacked", "files", "folders"])
+def test_limits(site, case):
+    if case in ("packed", "unpacked"):
+        site.commit(
+            FILES | {"large": (random.Random(1).randbytes if case == "packed" else bytes)(MAX_BYTES + 1)}
+        )
+    else:
+        site.commit(
+            {f"{it}/compose.yaml": "" for it in range(501 if case == "folders" else MAX_FILES // 2 + 1)}
+        )
+    limit = {"files": "20,000 files", "folders": "500 folders"}.get(case, "100 MiB")
+    assert f"more than {limit}" in error_of(site.add(code=1))
+
+
+@pytest.mark.skipif(bool(shutil.which("sops")), reason="this machine's own sops cannot be hidden")
+def test_a_server_says_which_program_it_needs(site):
+    site.commit(FILES | {"needy/compose.yaml": stack(), "needy/.env": site.key.encrypt("A=1\n")})
+    (site.programs / "sops").chmod(0o644)
+    try:
+        site.add(code=1)
+        site.await_states(needy="Failed")
+        assert "needs sops" in site.folders()["needy"]["message"]
+        block_until(lambda: "go-sops" in site.sync("ls"))
+    finally:
+        (site.programs / "sops").chmod(0o755)
+    site.sync("now")
+    block_until(lambda: "sops" not in site.sync("ls"))
+
+
+@pytest.fixture
+def https_url(tmp_path):
+    class Backend(BaseHTTPRequestHandler):
+        def do_GET(self):
+            path, _, query = self.path.partition("?")
+            if (
+                self.headers["Authorization"]
+                != f"Basic {base64.b64encode(f'ann:{HIDDEN}'.encode()).decode()}"
+            ):
+                answer = b"401 No\r\nWWW-Authenticate: Basic\r\n\r\n"
+            elif path.startswith("/moved"):
+                answer = f"301 Moved\r\nLocation: {self.path.replace('moved', 'stacks')}\r\n\r\n".encode()
+            else:
+                variables = {
+                    "GIT_PROJECT_ROOT": str(tmp_path),
+                    "GIT_HTTP_EXPORT_ALL": "1",
+                    "PATH": os.defpath,
+                }
+                variables |= {"REQUEST_METHOD": self.command, "PATH_INFO": path, "QUERY_STRING": query}
+                variables |= {name.upper().replace("-", "_"): value for name, value in self.headers.items()}
+                body = self.rfile.read(int(self.headers["Content-Length"] or 0))
+                answer = b"200 OK\r\n" + subprocess.check_output(
+                    ["git", "http-backend"], input=body, env=variables
+                )
+            head, _, body = answer.partition(b"\r\n\r\n")
+            self.wfile.write(b"HTTP/1.0 %s\r\nContent-Length: %d\r\n\r\n%s" % (head, len(body), body))
+
+        def do_POST(self):
+            self.do_GET()
+
+    ca, context = pki.create_ca("git"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    (tmp_path / "ca").write_bytes(ca.certificate)
+    pki.issue(ca, common_name="git", organization="git", ip_addresses=["127.0.0.1"], server=True).save(
+        tmp_path / "crt", tmp_path / "key"
+    )
+    context.load_cert_chain(tmp_path / "crt", tmp_path / "key")
+    with HTTPServer(("127.0.0.1", 0), Backend) as server:
+        server.socket = context.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield f"https://127.0.0.1:{server.server_port}"
+        server.shutdown()
+
+
+def test_https(site, https_url, tmp_path):
+    site.commit(FILES)
+    (tmp_path / "token").write_text(f"{HIDDEN}\r\n", "utf-8-sig")
+    adding = f"{https_url}/stacks --create-service-account -y --token-file {tmp_path}/token"
+    assert "is not trusted" in error_of(site.sync("add", adding, code=1))
+    assert "refuses access" in error_of(site.sync("add", f"{adding} --ca-file {tmp_path}/ca", code=1))
+    assert "a: Synced" in site.sync("add", f"{adding} --ca-file {tmp_path}/ca --username ann")
+    assert "redirects" in error_of(site.sync("set", f"--url {https_url}/moved", code=1))
+    assert "no user or password" in site.sync(
+        "set", f"--url {https_url.replace('//', f'//ann:{HIDDEN}@')}/stacks", code=2
+    )

@@ -1,0 +1,254 @@
+"""What a repository, and whoever adds one, can and cannot get."""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+import select
+import socket
+from pathlib import Path
+
+from cluster.slowness import scaled
+from h9s.programs.runner import run_blocking, run_to_end
+from tests.age_keys import AgeKey
+from tests.e2e.sync.conftest import HIDDEN, config_map, stack
+from tests.waiting import block_until
+
+SECRET = "apiVersion: v1\nkind: Secret\nmetadata: {name: %s}\n# a comment\n%s\n"
+ONLY_DATA = "--encrypted-regex=^(data|stringData)$"
+
+
+def assert_failures(site, expected):
+    found = {path: it["message"] for path, it in site.folders().items() if it["state"] == "Failed"}
+    assert {
+        path: expected[path] if expected.get(path, "?!") in text else text for path, text in found.items()
+    } == expected
+
+
+def test_nothing_outside_the_checkout_is_read(site):
+    (outside := site.programs / "outside.env").write_text(f"A={HIDDEN}\n")
+    climbing = "../" * 12 + str(outside)
+    cases = {
+        "env-file": stack(env_file=str(outside)),
+        "optional": stack(env_file=[{"path": f"{outside}-missing", "required": False}]),
+        "own-key": stack(volumes=["../../../ssh-key:/key:ro"]),
+        "home": stack(volumes=["~/../ssh-key:/key:ro"]),
+        "labels": stack(label_file=climbing),
+        "include": stack({"include": [climbing]}),
+        "extends": stack(extends={"file": climbing, "service": "a"}),
+        "secret": stack({"secrets": {"a": {"file": climbing}}}, secrets=["a"]),
+        "volume": stack(volumes=[f"{climbing}:/a"]),
+        "linked": stack(volumes=["./link/outside.env:/a:ro"]),
+        "dot-env": stack(),
+        "named": stack(),
+        "option": stack(),
+    }
+    site.commit({f"{name}/compose.yaml": text for name, text in cases.items()})
+    (site.server.tree / "module/inner").mkdir(parents=True)
+    site.server.git("update-index", "--add", "--cacheinfo", f"160000,{'1' * 40},module/inner")
+    site.commit(
+        {
+            "linked/link": site.programs,
+            "dot-env/.env": outside,
+            "named/.env": f"COMPOSE_FILE={outside}",
+            "manifest/a.yaml": outside,
+            "file/compose.yaml": outside,
+            ".h9s.yaml": f"folders: {{option: {{env-file: {outside}}}}}",
+            "module/compose.yaml": stack(volumes=["./inner/conf:/a:ro"]),
+            "large/compose.yaml": stack(volumes=["./files:/a:ro"]),
+            "large/files/a": f"version https://git-lfs.github.com/spec/v1\noid sha256:{'0' * 64}\nsize 1\n",
+            "fine/compose.yaml": stack(environment=["A=[$OF_THE_SERVER$HOME$PATH]"], volumes=["~/data:/mnt"]),
+            "fine/.env": Path("../shared.env"),
+            "shared.env": "HOME=inside",
+        }
+    )
+    site.add(code=1)
+    assert_failures(
+        site,
+        dict.fromkeys([*cases, "manifest", "file"], "leads out of the repository")
+        | {"module": "is a submodule", "large": "Git LFS"},
+    )
+    assert site.inside("fine", 'echo "$A"') == "[inside]\n"
+
+
+def test_decrypted_values_reach_the_containers_through_secrets(site):
+    encrypt, password = site.key.encrypt, f'{HIDDEN} $(A) $$ "ü'
+    service = stack(
+        {"secrets": {"key": {"file": "key.bin"}}, "configs": {"c": {"content": "c=${WORD}"}}},
+        image="${IMAGE_unencrypted}",
+        command=["sh", "-c", 'echo "$$0" >/srv/argument; exec sleep 1000', "--password=${PASSWORD}"],
+        environment=["URL=db://${PASSWORD}@db", "WORD"],
+        env_file=["more.env", "plain.env"],
+        healthcheck={"test": "test ${WORD} = $$WORD", "interval": "1s"},
+        secrets=[{"source": "key", "target": "/srv/key"}],
+        configs=[{"source": "c", "target": "/srv/c"}],
+        volumes=["./conf:/mnt:ro", "/srv"],
+    )
+    variables = f"# a comment\nPASSWORD='{password}'\nIMAGE_unencrypted=busybox\nexport WORD={HIDDEN}"
+    site.commit(
+        {
+            "safe/compose.yaml": service,
+            "safe/.env": encrypt(f"{variables}1\n"),
+            "safe/more.env": encrypt(f"MORE={HIDDEN}\n").replace("\n", "\r\n").encode("utf-16"),
+            "safe/plain.env": "DERIVED=${WORD}!",
+            "safe/key.bin": encrypt(f"{HIDDEN}\n", "binary"),
+            "safe/conf/a.yaml": encrypt(f"a: {HIDDEN}\n", "yaml"),
+            "m/part.yaml": encrypt(
+                SECRET % ("part", f"stringData: {{a: {HIDDEN}}}")
+                + "---\n"
+                + config_map("open").replace("data: {}", ""),
+                "yaml",
+                ONLY_DATA,
+            ),
+            "m/whole.yaml": encrypt(SECRET % ("whole", f"stringData: {{a: {HIDDEN}}}"), "yaml"),
+            "m/json.json": encrypt(
+                json.dumps(
+                    {
+                        "apiVersion": "v1",
+                        "kind": "Secret",
+                        "metadata": {"name": "json"},
+                        "stringData": {"a": HIDDEN},
+                    }
+                ),
+                "json",
+            ),
+        }
+    )
+    site.add()
+    assert site.inside(
+        "safe", "printenv URL WORD MORE DERIVED; cat /srv/argument /srv/key /mnt/a.yaml /srv/c"
+    ).splitlines() == [
+        *(f"db://{password}@db", f"{HIDDEN}1", HIDDEN, f"{HIDDEN}1!", f"--password={password}"),
+        *(HIDDEN, f"a: {HIDDEN}", f"c={HIDDEN}1"),
+    ]
+    for name in ("part", "whole", "json"):
+        assert base64.b64decode(site.get(f"secret {name}")["data"]["a"]).decode() == HIDDEN
+    template = site.get("-n safe deploy/web")["spec"]["template"]
+    site.push({"safe/.env": encrypt(f"{variables}1\n")})
+    assert site.get("-n safe deploy/web")["spec"]["template"] == template
+    site.push({"safe/.env": encrypt(f"{variables}2\n")})
+    assert site.inside("safe", "printenv WORD") == f"{HIDDEN}2\n"
+    site.run("diff --from 1h -A", code=None)
+
+
+def test_any_other_use_of_a_decrypted_value_is_refused_without_it(site):
+    encrypt = site.key.encrypt
+    variables = encrypt(f"A={HIDDEN}\n")
+    cases = {
+        "image": stack(image="$A"),
+        "label": stack(labels=["$A=1"]),
+        "port": stack(ports=["$A:80"]),
+        "asked": stack(user="${NONE:?$A}"),
+        "name": stack({"name": "$A"}),
+        "file": stack(env_file="$A"),
+        "share": stack(
+            {"volumes": {"v": {"driver_opts": {"type": "nfs", "o": "addr=$A", "device": ":/"}}}},
+            volumes=["v:/v"],
+        ),
+    }
+    site.commit(
+        {
+            f"{name}/{file}": it
+            for name, text in cases.items()
+            for file, it in (("compose.yaml", text), (".env", variables))
+        }
+    )
+    site.commit(
+        {
+            "volume/compose.yaml": stack(volumes=["./data:/mnt"]),
+            "volume/data/a.env": variables,
+            "dollar/compose.yaml": stack(),
+            "dollar/.env": encrypt(f"A=${{!{HIDDEN}\n"),
+            "edited/compose.yaml": stack(),
+            "edited/.env": f"B_unencrypted=1\n{variables}",
+            "map/a.yaml": encrypt(config_map("map", a=HIDDEN), "yaml", ONLY_DATA),
+            "base64/a.yaml": encrypt(SECRET % ("a", f"data: {{a: {HIDDEN}}}"), "yaml", ONLY_DATA),
+        }
+    )
+    site.add(code=1)
+    others = {
+        "volume": "would go into a volume",
+        "dollar": "keeps a $",
+        "edited": "changed after sops",
+        "map": "only Secrets",
+        "base64": "not in base64",
+    }
+    assert_failures(site, dict.fromkeys(cases, "${A}") | others)
+
+
+def test_sops_gets_only_the_syncs_key_and_calls_no_service(site, tmp_path):
+    other = AgeKey(tmp_path / "other")
+    with socket.create_server(("127.0.0.1", 0)) as vault:
+        entry = {
+            "vault_address": f"http://127.0.0.1:{vault.getsockname()[1]}",
+            "engine_path": "a",
+            "key_name": "b",
+            "created_at": "2026-01-01T00:00:00Z",
+            "enc": "c",
+        }
+        secret = other.encrypt(SECRET % ("vault", "stringData: {a: b}"), "yaml")
+        site.commit(
+            {
+                "vault/compose.yaml": stack(),
+                "vault/.env": other.encrypt("A=1\n")
+                + "".join(f"sops_hc_vault__list_0__map_{k}={v}\n" for k, v in entry.items()),
+                "m/a.yaml": secret.replace("\nsops:\n", f"\nsops:\n    hc_vault: [{json.dumps(entry)}]\n"),
+            }
+        )
+        site.add(code=1)
+        assert_failures(site, dict.fromkeys(("vault", "m"), "not encrypted for the sync's age key"))
+        assert not select.select([vault], [], [], 0)[0]
+    site.sync("set", f"--age-key-file {other.path}")
+
+
+def test_a_sync_has_the_rights_of_an_account_that_its_editor_may_use(site):
+    site.commit({"own/compose.yaml": stack(), "foreign/a.yaml": config_map("a, namespace: default")})
+    site.run("create namespace team")
+    site.run("create clusterrole syncs --verb='*' --resource=syncs,syncs/status")
+    site.run("create clusterrolebinding syncs --clusterrole=syncs --user=ann --user=bob")
+    site.run("create rolebinding ann -n team --clusterrole=admin --user=ann")
+    assert "anything in namespace team" in site.add("-n team --as ann", code=1)
+    assert_failures(site, {"foreign": f"system:serviceaccount:team:sync-{site.name}"})
+    assert site.names("deployments -n team") == ["web"]
+    spec = {"url": site.server.url, "serviceAccount": "h9s-system:default"}
+    manifest = json.dumps(
+        {"apiVersion": "h9s.io/v1", "kind": "Sync", "metadata": {"name": "more"}, "spec": spec}
+    )
+    assert "cannot impersonate" in site.run("create -f - --as ann", code=1, stdin=manifest)
+    for line in (
+        f"sync set {site.name} --branch other",
+        f"sync pause {site.name}",
+        f"delete sync {site.name}",
+    ):
+        assert "cannot impersonate" in site.run(f"{line} --as bob", code=1)
+    assert "may not read are not shown" in site.sync("ls", "--as bob")
+    site.run(f"delete serviceaccount -n team sync-{site.name}")
+    assert "does not exist" in site.sync("now", code=1)
+
+
+def test_git_runs_without_rights_or_the_servers_variables_and_ends_with_a_pause(site):
+    site.commit({"a/a.yaml": config_map("a")})
+    site.add()
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        silent.settimeout(scaled(30))
+        url = f"ssh://git@127.0.0.1:{silent.getsockname()[1]}/a"
+        site.run(f"patch sync {site.name} --type merge -p '{json.dumps({'spec': {'url': url}})}'")
+        with silent.accept()[0] as connection:
+            process = Path("/proc", run_to_end(["pgrep", "-f", f"^git fetch.* {url}"]).strip())
+            status, scratch = (process / "status").read_text(), (process / "cwd").readlink()
+            for line in (
+                r"Uid:(\t65534){4}",
+                r"Gid:(\t6[01]\d+){4}",
+                r"Groups:\s*\n",
+                r"CapPrm:\t0+\n",
+                r"NoNewPrivs:\t1",
+            ):
+                assert re.search(line, status)
+            assert not re.search("OF_THE_SERVER|AGE-", (process / "environ").read_text())
+            assert run_blocking(["ls", str(scratch)], user=65534, group=65534, extra_groups=[]).code
+            site.sync("pause")
+            block_until(lambda: not (process.exists() or scratch.exists()))
+            connection.settimeout(scaled(30))
+            assert connection.recv(1000, socket.MSG_WAITALL).startswith(b"SSH-")
+            assert connection.recv(1) == b""
