@@ -28,6 +28,7 @@ from benchmarks.scale_peer import SETUP as PEER_SETUP
 from benchmarks.services import ServicesSettings, run_services
 from benchmarks.startup import StartupSettings, run_startup
 from benchmarks.store import StoreSettings, run_store
+from benchmarks.sync import SyncSettings, run_sync
 from benchmarks.versions import measure_version
 from benchmarks.volumes import PARTS, VolumesSettings, run_volumes
 from benchmarks.web import WebSettings, run_web
@@ -49,6 +50,7 @@ S = TypeVar(
     WebSettings,
     VolumesSettings,
     BackupSettings,
+    SyncSettings,
 )
 
 NAMES = (
@@ -65,6 +67,7 @@ NAMES = (
     "web",
     "volumes",
     "backup",
+    "sync",
 )
 
 
@@ -76,12 +79,12 @@ NAMES = (
 @click.option(
     "--seconds",
     type=click.FloatRange(min=0.5),
-    help="store, idle, services, scale, gateway, web, volumes: how long each measurement takes.",
+    help="store, idle, services, scale, gateway, web, volumes, sync: how long each measurement takes.",
 )
 @click.option(
     "--rounds",
     type=click.IntRange(min=1),
-    help="store, failover, startup, machines, services, cli, gateway, web, volumes: how often.",
+    help="store, failover, startup, machines, services, cli, gateway, web, volumes, sync: how often.",
 )
 @click.option(
     "--objects",
@@ -105,7 +108,7 @@ NAMES = (
     "--pods",
     multiple=True,
     type=click.IntRange(min=1),
-    help="scale, cli: how many pods on those nodes. gateway: how many in the long list. web: how many.",
+    help="scale, cli: how many pods on those nodes. gateway: how many in the long list. web, sync: how many.",
 )
 @click.option(
     "--part",
@@ -157,6 +160,7 @@ def main(
     --pods, how long `why` and `plan` take on such a cluster. gateway: the REST API, beside Kubernetes'
     apiserver if its programs are there. web: the web page in Chromium, also with a large recorded cluster.
     backup, as root: backups and restores beside plain restic; with reflinks if --data-dir is on XFS or Btrfs.
+    sync: a commit that changes one of 100 stacks in Git, and polls without news; needs git and sshd.
 
     In a laboratory of hosts, as root: idle: what h9s and Docker take of one of three idle servers.
     machines: how soon four machines are a cluster, and its pauses at power cuts and in an upgrade.
@@ -261,6 +265,9 @@ def _choose(
         case "backup":
             backup = _changed(BackupSettings(), requested)
             return backup, run_backup(folder, backup)
+        case "sync":
+            sync = _changed(SyncSettings(), requested)
+            return sync, run_sync(folder, sync)
         case _:
             idle = _changed(IdleSettings(), requested)
             return idle, run_idle(idle, peer=peer)

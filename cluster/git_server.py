@@ -30,7 +30,8 @@ class GitServer:
         (folder / "sshd_config").write_text(
             f"ListenAddress {address}:{port}\nHostKey {folder}/host-key\nPidFile none\nStrictModes no\n"
             f"AuthorizedKeysFile {folder}/deploy-key.pub\nAuthenticationMethods publickey\n"
-            'DisableForwarding yes\nAcceptEnv GIT_PROTOCOL\nForceCommand git-shell -c "$SSH_ORIGINAL_COMMAND"\n'
+            "DisableForwarding yes\nAcceptEnv GIT_PROTOCOL\n"
+            'ForceCommand git-shell -c "$SSH_ORIGINAL_COMMAND"\n'
         )
         user = f"{getpass.getuser()}@{address}"
         self.url = f"{user}:{self.tree}" if port == 22 else f"ssh://{user}:{port}{self.tree}"

@@ -162,3 +162,13 @@ async def test_installed_machines_are_measured(arguments: str, expected: str, tm
     values = [result["value"] for result in document["results"] if expected in result["name"]]
     assert values, document
     assert min(values) > 0
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+async def test_a_sync_is_measured(tmp_path: Path):
+    system_program("sshd")
+    document = await bench("sync", "--pods=3", "--rounds=1", f"--seconds={scaled(15)}", data_dir=tmp_path)
+    values = {result["name"]: result["value"] for result in document["results"]}
+    assert values["the same, slowest"] > 0
+    assert values["at rest: polls"] > 0

@@ -381,8 +381,7 @@ SLOW_AREAS = (
     ),
     Step(
         "sync-machines",
-        "three machines follow twelve stacks in Git, lose a server, and are restored; needs the kernel of"
-        " smb",
+        "three machines follow twelve stacks in Git, and lose a server; needs the kernel of smb",
         (Tests("lab/installation/test_sync.py"),),
         _GUESTS,
     ),

@@ -33,13 +33,15 @@ _NOT_USED = (
 #: `iptables` lets packets of pods pass where Docker forbids it; volume snapshots use the next three, and
 #: cluster/compose.yaml the others.
 _PROGRAMS = ("iptables", "tar", "du", "sync", "cp", "sh", "cat", "ls", "mount", "rm")
+#: For syncs. git runs the helpers from a folder of its own.
+_SYNC_PROGRAMS, _GIT_HELPERS = ("git", "sops"), ("git", "git-remote-https")
 #: For backups.
 _BACKUP_PROGRAMS, _AUTHORITIES = ("restic", "ssh"), Path("/etc/ssl/certs/ca-certificates.crt")
 _SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 #: Libraries that no other one names: they are loaded when they are needed.
 _LOADED_LATER = ("libnftables.so.1", "libgcc_s.so.1")
 _FILES = {
-    "etc/passwd": "root:x:0:0:root:/root:/bin/sh\n",
+    "etc/passwd": "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534::/nonexistent:/bin/sh\n",
     "etc/group": "root:x:0:\n",
     "etc/nsswitch.conf": "hosts: files dns\n",
 }
@@ -52,6 +54,7 @@ def add_system(root: ImageRoot) -> str:
     library = Path(sysconfig.get_path("stdlib"))
     names = (*_PROGRAMS, *_BACKUP_PROGRAMS)
     programs = [Path(found) for name in names if (found := shutil.which(name, path=_SYSTEM_PATH))]
+    programs += _sync_programs()
     root.copy(interpreter)
     root.add_link("usr/local/bin/python3", str(interpreter))
     root.copy_tree(library, str(library).lstrip("/"), without=_NOT_USED)
@@ -82,6 +85,16 @@ def add_system(root: ImageRoot) -> str:
     for folder in _FOLDERS:
         root.add_folder(folder)
     return str(interpreter)
+
+
+def _sync_programs() -> list[Path]:
+    found = {
+        name: path
+        for name in _SYNC_PROGRAMS
+        if (path := shutil.which(name, path=f"{_SYSTEM_PATH}:/usr/local/bin"))
+    }
+    folder = run_blocking([found["git"], "--exec-path"]).output.strip() if "git" in found else ""
+    return [*map(Path, found.values()), *(Path(folder, name) for name in _GIT_HELPERS if folder)]
 
 
 def _is_unused(path: Path) -> bool:

@@ -86,7 +86,7 @@ class Site:
             return found == dict.fromkeys(found, "Synced") | states
 
         try:
-            block_until(read, timeout=scaled(60))
+            block_until(read, seconds=scaled(60))
         finally:
             print(self.sync("ls"))
 

@@ -30,7 +30,7 @@ def test_a_good_commit_a_broken_one_and_its_revert(site):
     assert "shop" not in site.names("namespaces")
     site.add()
     site.await_states()
-    assert {path: it["commit"] for path, it in site.folders().items()} == dict.fromkeys(
+    assert {path: it["commit"][:10] for path, it in site.folders().items()} == dict.fromkeys(
         ("shop", "apps/wiki", "plain"), first
     )
 
@@ -39,7 +39,7 @@ def test_a_good_commit_a_broken_one_and_its_revert(site):
     )
     site.await_states(**{"shop": "Failed", "apps/wiki": "Unhealthy"})
     assert "shop/compose.yaml:" in site.folders()["shop"]["message"]
-    assert site.folders()["plain"]["commit"] == site.folders()["shop"]["deployedCommit"] == first
+    assert site.folders()["plain"]["commit"][:10] == site.folders()["shop"]["deployedCommit"][:10] == first
     assert f"ommit {broken} is not deployed from shop" in site.run("why")
     assert f"from commit {broken} of sync {site.name}" in site.run("why stack/wiki")
     assert f"sync/{site.name}@{broken}" in site.run("history -n wiki deploy/web")
@@ -93,11 +93,12 @@ def test_a_change_by_hand_is_shown_and_stays_until_a_commit_changes_the_folder(s
         }
     )
     site.add()
+    revision = site.get("configmap notes")["metadata"]["resourceVersion"]
     site.push({"notes/a.yaml": config_map("notes", a="2")})
     site.run("rollout restart -n hand deploy/web")
     site.await_states()
     site.run("scale -n hand deploy/web --replicas 0")
-    site.run("undo configmap/notes")
+    site.run(f"undo configmap/notes --to-revision {revision}")
     site.push({"README.md": "other"})
     site.await_states(hand="Changed", notes="Changed")
     assert site.folders()["hand"]["message"] == "deployment/web was changed by admin/admin"
@@ -122,7 +123,7 @@ def test_polls_follow_retry_and_write_nothing_without_news(site):
     site.await_states(d="Failed")
     log, before = site.server.folder / "sshd.log", site.get(f"sync {site.name}")
     logins = log.read_text().count("Accepted")
-    block_until(lambda: log.read_text().count("Accepted") >= logins + 2, timeout=scaled(60))
+    block_until(lambda: log.read_text().count("Accepted") >= logins + 2, seconds=scaled(60))
     assert site.get(f"sync {site.name}") == before
     site.commit({"d": None})
     site.await_states()
@@ -261,7 +262,7 @@ def test_a_writable_mount_is_overwritten_only_if_the_options_say_so(site):
     assert "list it under `overwrite`" in site.sync("now")
     assert site.inside("conf", "cat /mnt/a") == "1"
     site.push({".h9s.yaml": "folders: {conf: {overwrite: etc}}"})
-    block_until(lambda: site.inside("conf", "cat /mnt/a /mnt/own") == "2data\n", timeout=scaled(60))
+    block_until(lambda: site.inside("conf", "cat /mnt/a /mnt/own") == "2data\n", seconds=scaled(60))
 
 
 def test_what_is_no_stack_of_its_own_is_not_deployed(site):

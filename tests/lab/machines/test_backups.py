@@ -14,6 +14,7 @@ from contextlib import contextmanager, suppress
 
 import pytest
 
+from cluster.git_server import GitServer
 from cluster.images.published import own_name
 from cluster.images.self_hosted import POSTGRES
 from cluster.lab.machines import MachineError, pipe_through, run_here
@@ -90,6 +91,7 @@ spec:
           containers: [{name: a, image: busybox}]
           volumes: [{name: photos, hostPath: {path: /srv/photos}}]
 """
+SYNCED = "{apiVersion: v1, kind: ConfigMap, metadata: {name: synced}, data: {time: %s}}"
 BACKUP = "{apiVersion: h9s.io/v1, kind: ClusterBackup, metadata: {name: %s}, spec: {targetName: away, %s}}"
 WEBHOOK = """
 import http.server, sys
@@ -123,6 +125,7 @@ class Site:
         self.sftp = f"sftp:root@{self.address}:{folder}/sftp"
         self.s3_key = secrets.token_hex(20)
         self.argument_lists = set()
+        self.git = GitServer(folder / "git", self.address, 2222)
 
     def start_targets(self):
         folder, neighbour = self.folder, self.lab.neighbour
@@ -141,11 +144,12 @@ class Site:
         run_here([*openssl, "-keyout", f"{folder}/s3.key", "-out", f"{folder}/s3.crt"])
         for command in (
             [system_program("sshd"), "-De", "-f", folder / "sshd_config"],
+            self.git.command,
             [*rclone, f"--addr={self.address}:9000", f"--auth-key=h9s,{self.s3_key}"],
         ):
             environment = {"AWS_EC2_METADATA_DISABLED": "true"}
             neighbour.start_process(list(map(str, command)), log=folder / "log", environment=environment)
-        block_until(lambda: neighbour.run(["ss", "-ltn"]).count(self.address) == 2)
+        block_until(lambda: neighbour.run(["ss", "-ltn"]).count(self.address) == 3)
 
     def sit_at(self, host):
         """Bring what is kept outside the cluster."""
@@ -287,6 +291,13 @@ def back_up_under_load(site):
     assert (
         "warning" not in site.show(f"{add} nas {site.sftp} --ssh-key id --known-hosts known; rm id").lower()
     )
+    site.git.commit({"a.yaml": SYNCED % "before"})
+    for name in ("deploy-key", "known-hosts"):
+        site.run(f"cat >{name}", text=(site.git.folder / name).read_text())
+    site.show(
+        f"howbectl sync add home {site.git.url} --key-file deploy-key --known-hosts known-hosts"
+        " --create-service-account -y"
+    )
     # Retention counts only scheduled ones.
     site.run("howbectl create -f -", text=BACKUP % ("nightly", "scheduled: true"))
     assert site.await_backup("nightly")["phase"] == "Complete"
@@ -315,9 +326,12 @@ def rebuild(site, old_name):
     assert "the password is wrong" in site.show(f"echo guess >/tmp/wrong; ! {restore} /tmp/wrong")
     assert lab.new_files(site.server) == before
 
+    site.git.commit({"a.yaml": SYNCED % "after"})
     begin = time.monotonic()
     said = site.show(f"{restore} pw")
     block_until(lambda: "WaitingForRestore" in site.run("howbectl describe cronjob thumbnails"))
+    assert "paused until the restored cluster has its volumes" in site.run("howbectl sync ls 2>&1")
+    assert site.get("configmap synced")["data"] == {"time": "before"}
     site.join(said, "server", {NEW[1]: f"--node-name {old_name}", NEW[2]: ""})
     assert "`howbectl backup restore monday --lost`" in said
     site.show("howbectl backup restore monday --lost")
@@ -329,6 +343,7 @@ def rebuild(site, old_name):
     assert "h9s.io/restore" not in site.get("cronjob thumbnails")["metadata"].get("annotations", {})
     site.run("howbectl rollout status daemonset/meters")
     assert lab.address(OLD[0]) not in site.run("howbectl cluster status")
+    block_until(lambda: site.get("configmap synced")["data"] == {"time": "after"})
     block_until(lambda: site.run("howbectl logs -l app=meters").count("found started") == len(NEW))
 
 

@@ -36,7 +36,7 @@ await useStyles(new URL("../styles/overview.css", import.meta.url));
 /** With nodes and workloads, the kinds that `howbectl why` looks at. */
 const OTHERS = [
   ...["CronJob", "Job", "Pod", "Service", "Ingress", "Secret", "PersistentVolumeClaim", "HorizontalPodAutoscaler"],
-  ...["PodDisruptionBudget", "ResourceQuota", "BackupTarget"],
+  ...["PodDisruptionBudget", "ResourceQuota", "BackupTarget", "Sync"],
 ];
 const LEVELS = ["ok", "busy", "warning", "error", "idle"];
 const CLUSTER_STATUS = { group: "h9s.io", plural: "clusterstatus", namespaced: false };
