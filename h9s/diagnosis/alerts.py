@@ -20,10 +20,10 @@ from h9s.diagnosis.maintenance import of_maintenance
 from h9s.diagnosis.network import of_secret
 from h9s.diagnosis.nodes import FAULTS, of_node
 from h9s.diagnosis.pods import of_pod, stale_ready_count, trouble_of
-from h9s.diagnosis.rules import diagnose
+from h9s.diagnosis.rules import state_of
 from h9s.diagnosis.snapshot import Snapshot, UnreadError
 from h9s.diagnosis.storage import of_claim
-from h9s.diagnosis.syncs import with_origin
+from h9s.diagnosis.syncs import origin_of
 from h9s.diagnosis.verdict import State, Verdict, condition, is_deleted, look_closer, warning
 from h9s.diagnosis.workloads import Replicated, counts_of, of_job, pods_of, telling_jobs
 
@@ -33,7 +33,9 @@ def problem_of(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
 
     Raises only UnreadError."""
     try:
-        return (found := _judge(obj, snapshot)) and with_origin(found, obj)
+        found, origin = _judge(obj, snapshot), origin_of(obj)
+        # In front, since a message cuts a long cause short.
+        return found._replace(cause=f"deployed {origin}: {found.cause}") if found and origin else found
     except UnreadError:
         raise
     except Exception as error:  # noqa: BLE001 - one odd object must not end the messages about all others
@@ -64,7 +66,7 @@ def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
         # The workloads behind an Ingress have messages of their own.
         case Ingress() if (found := ingress_problem(obj, snapshot)) and found.is_unwell:
             return found
-        case DaemonSet() if (verdict := diagnose(obj, snapshot)).state is State.NO_NODES:
+        case DaemonSet() if (verdict := state_of(obj, snapshot)).state is State.NO_NODES:
             return verdict
         case Job():
             return _of_job(obj, snapshot)
@@ -89,7 +91,7 @@ def _of_replicas(workload: Replicated, snapshot: Snapshot) -> Verdict | None:
     active = [pod for pod in own if pods.is_active(pod) and pod.spec.node_name not in lost]
     if ready >= wanted - len(lost) and all(of_pod(pod, snapshot).level == "ok" for pod in active):
         return None
-    verdict = (trouble_of(active, snapshot) if lost else None) or diagnose(workload, snapshot)
+    verdict = (trouble_of(active, snapshot) if lost else None) or state_of(workload, snapshot)
     # The cause of a workload that starts begins with the same numbers.
     cause = verdict.cause if verdict.detail is None else verdict.detail
     summary = f"{ready} of {wanted - len(lost)} pods are ready{cause and '; '}{cause}"

@@ -54,6 +54,11 @@ _SURVEYED = (
 
 def diagnose(obj: ApiObject, snapshot: Snapshot) -> Verdict:
     """The verdict on an object of any kind. An unwell one has a next step. Raises only UnreadError."""
+    return with_origin(state_of(obj, snapshot), obj)
+
+
+def state_of(obj: ApiObject, snapshot: Snapshot) -> Verdict:
+    """As `diagnose`, without the commit that the object comes from."""
     try:
         return _diagnose(obj, snapshot)
     except UnreadError:
@@ -66,7 +71,7 @@ def _diagnose(obj: ApiObject, snapshot: Snapshot) -> Verdict:
     if isinstance(obj, Pod):
         return with_full_claims(of_pod(obj, snapshot), [obj], snapshot)
     key = obj.metadata.uid if isinstance(obj, CustomObject) else identity_of(obj)
-    return snapshot.remembered(key, lambda: with_origin(_judge(obj, snapshot), obj))
+    return snapshot.remembered(key, lambda: _judge(obj, snapshot))
 
 
 def listed_objects(namespace: str, snapshot: Snapshot, kinds: Sequence[str]) -> list[ApiObject]:

@@ -86,9 +86,9 @@ def origin_of(obj: ApiObject) -> str:
 
 
 def with_origin(verdict: Verdict, obj: ApiObject) -> Verdict:
-    """Name the commit in the cause, which is all that lists and notifications show, or else as evidence."""
+    """Name the commit in the cause, which is all that lists show, or else as evidence."""
     if not (origin := origin_of(obj)):
         return verdict
     if not verdict.cause:
         return verdict._replace(evidence=(*verdict.evidence, f"it was deployed {origin}"))
-    return verdict._replace(cause=verdict.cause.removesuffix(remark := f" (deployed {origin})") + remark)
+    return verdict._replace(cause=f"{verdict.cause} (deployed {origin})")

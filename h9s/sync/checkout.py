@@ -7,8 +7,8 @@ inside a Secret. So no other object and no message can have such a value.
 from __future__ import annotations
 
 import os
+import random
 import re
-import secrets
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -23,7 +23,9 @@ _LFS_POINTER = b"version https://git-lfs.github.com/spec/"
 class Checkout:
     """`entries`: what git has written to `root`."""
 
-    def __init__(self, root: Path, entries: Mapping[str, Entry], age_key: str) -> None:
+    def __init__(self, root: Path, entries: Mapping[str, Entry], age_key: str, rng: random.Random) -> None:
+        #: No file can have a placeholder, since it cannot know this.
+        self.prefix = f"sops{rng.randbytes(8).hex()}x"
         self.root, self._entries, self._age_key = root, entries, age_key
         self._decrypted: dict[bytes, bytes] = {}
         #: What has no content here, and the folders around it, each with the reason.
@@ -97,7 +99,7 @@ class FolderSource(files.Source):
         self.checkout, self.owner = checkout, owner
         #: Relative to the repository. Also what was looked for in vain.
         self.inputs: set[str] = set()
-        self._prefix = f"sops{secrets.token_hex(8)}x"
+        self._prefix = checkout.prefix
         self._placeholder = re.compile(rf"{self._prefix}(\d+)x".encode(), re.IGNORECASE)
         #: For each placeholder: what messages call it, and its value.
         self._hidden: list[tuple[str, bytes]] = []

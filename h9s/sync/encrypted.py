@@ -18,7 +18,9 @@ from h9s.sync import sops
 from h9s.sync.checkout import FolderSource
 
 ADVICE = "only Secrets get encrypted values: if it is no secret, move it to a file that is not encrypted"
-_CHECK = "H9S_HEALTHCHECK"
+#: Names the variables of a container that hold parts of its commands.
+_VARIABLE = "_ENCRYPTED_{}"
+_CHECK = _VARIABLE.format("HEALTHCHECK")
 
 
 def move_to_secrets(project: Project, source: FolderSource) -> None:
@@ -32,7 +34,7 @@ def move_to_secrets(project: Project, source: FolderSource) -> None:
                 if source.hidden_in(word):
                     # Traefik's options are read from its command, so their names stay there.
                     option = "".join(re.findall(r"^--[\w.-]+=", word))
-                    moved[variable := f"H9S_{key.upper()}_{index}"] = word.removeprefix(option)
+                    moved[variable := _VARIABLE.format(f"{key.upper()}_{index}")] = word.removeprefix(option)
                     service[key][index] = Reference(f"{option}$({variable})")
         form, *words = service.get("healthcheck", {}).get("test") or [""]
         if form in ("CMD", "CMD-SHELL") and any(map(source.hidden_in, words)):

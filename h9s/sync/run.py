@@ -20,6 +20,7 @@ from h9s.api.syncs import identity
 from h9s.cli.resources.synced import entry_of
 from h9s.cli.session import Session
 from h9s.client.client import Client
+from h9s.clock import system_random
 from h9s.config import ClientConfig
 from h9s.diagnosis.verdict import listed
 from h9s.errors import H9sError, RefusedError
@@ -48,7 +49,7 @@ def run(
     sync, *others = (Sync.FromString(bytes.fromhex(each)) for each in order["syncs"])
     ca, certificate, key = (each.encode() for each in order["credential"])
     config = ClientConfig(tuple(order["servers"]), ca, certificate, key, id_token=lambda: order["token"])
-    checkout = Checkout(repository.root, repository.check_out(), keys.get(syncs.AGE_KEY, ""))
+    checkout = Checkout(repository.root, repository.check_out(), keys.get(syncs.AGE_KEY, ""), system_random())
     # Messages name files relative to the current folder.
     os.chdir(checkout.root)
     status, spec = sync.status, sync.spec
