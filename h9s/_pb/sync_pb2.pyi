@@ -245,6 +245,7 @@ class SyncFolder(_message.Message):
     INPUTS_FIELD_NUMBER: _builtins.int
     PARTS_FIELD_NUMBER: _builtins.int
     FINGERPRINT_FIELD_NUMBER: _builtins.int
+    PART_OF_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """Relative to `spec.path`."""
     state: _builtins.str
@@ -259,6 +260,8 @@ class SyncFolder(_message.Message):
     """The commit that was deployed last."""
     fingerprint: _builtins.str
     """A hash of its files, its inputs and its options."""
+    part_of: _builtins.str
+    """The folder whose stack includes or mounts it, or once did."""
     @_builtins.property
     def stack(self) -> Global___SyncObject:
         """The stack that was deployed or taken over. Not set for manifests."""
@@ -306,10 +309,11 @@ class SyncFolder(_message.Message):
         inputs: _abc.Iterable[_builtins.str] | None = ...,
         parts: _abc.Iterable[_builtins.str] | None = ...,
         fingerprint: _builtins.str = ...,
+        part_of: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "commit", b"commit", "deployed_commit", b"deployed_commit", "fingerprint", b"fingerprint", "inputs", b"inputs", "message", b"message", "objects", b"objects", "orphan_services", b"orphan_services", "orphans", b"orphans", "parts", b"parts", "path", b"path", "stack", b"stack", "state", b"state", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "commit", b"commit", "deployed_commit", b"deployed_commit", "fingerprint", b"fingerprint", "inputs", b"inputs", "message", b"message", "objects", b"objects", "orphan_services", b"orphan_services", "orphans", b"orphans", "part_of", b"part_of", "parts", b"parts", "path", b"path", "stack", b"stack", "state", b"state", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -32,6 +32,7 @@ from h9s._pb.network_pb2 import Allocation
 from h9s._pb.networking_pb2 import NetworkPolicy
 from h9s._pb.services_pb2 import Endpoints, Service
 from h9s._pb.snapshots_pb2 import BackedUpClaim, ClaimRestore
+from h9s._pb.sync_pb2 import Sync
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api import backups, host_folders, snapshots, storage
 from h9s.api.backups import GATE
@@ -46,6 +47,7 @@ from h9s.backups.trial import download, download_anywhere
 from h9s.client import operations
 from h9s.client.client import Client
 from h9s.client.images import name_images
+from h9s.client.served_objects import list_if_known
 from h9s.client.updates import read_merge_write
 from h9s.concurrency.bounded import gather_bounded
 from h9s.concurrency.time_limit import time_limit
@@ -337,8 +339,15 @@ class Restoration:
                         await self._release_workload(each, plan, unfilled)
                     except (AdmissionError, RefusedError) as error:
                         problems.append(f"{object_name(each)} keeps its annotation {GATE}: {error.message}")
+        if not (plan.missing or unfilled):
+            await read_merge_write(self._client, partial(list_if_known, self._client, Sync), self._resume)
         if problems:
             raise RefusedError("; ".join(records.at_most(problems, 5)))
+
+    async def _resume(self, syncs: Sequence[Sync]) -> None:
+        for sync in (each for each in syncs if each.spec.awaits_volumes):
+            sync.spec.awaits_volumes = False
+            await self._client.update(sync)
 
     async def _release_workload(
         self, workload: CronJob | DaemonSet, plan: Plan, unfilled: Sequence[BackupPart]

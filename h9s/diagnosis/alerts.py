@@ -35,7 +35,7 @@ def problem_of(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
     try:
         found, origin = _judge(obj, snapshot), origin_of(obj)
         # In front, since a message cuts a long cause short.
-        return found._replace(cause=f"deployed {origin}: {found.cause}") if found and origin else found
+        return found._replace(cause=f"last synced {origin}: {found.cause}") if found and origin else found
     except UnreadError:
         raise
     except Exception as error:  # noqa: BLE001 - one odd object must not end the messages about all others

@@ -16,10 +16,7 @@ def problems_of(sync: Sync) -> dict[str, Verdict]:
     if sync.spec.paused or sync.spec.plan_only:
         return found
     if sync.spec.awaits_volumes:
-        step = (
-            f"wait for `howbectl get backuprestores`; `howbectl sync resume {name}` goes on without the"
-            " missing volumes"
-        )
+        step = f"wait for the restore; `howbectl sync resume {name}` goes on without the missing volumes"
         return {
             "restore": Verdict(
                 "warning", "Paused", "it is paused until the restored cluster has its volumes back", step
@@ -90,5 +87,5 @@ def with_origin(verdict: Verdict, obj: ApiObject) -> Verdict:
     if not (origin := origin_of(obj)):
         return verdict
     if not verdict.cause:
-        return verdict._replace(evidence=(*verdict.evidence, f"it was deployed {origin}"))
-    return verdict._replace(cause=f"{verdict.cause} (deployed {origin})")
+        return verdict._replace(evidence=(*verdict.evidence, f"it was last synced {origin}"))
+    return verdict._replace(cause=f"{verdict.cause} (last synced {origin})")

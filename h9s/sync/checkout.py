@@ -78,12 +78,12 @@ class Checkout:
             raise InvalidError(problem)
 
     def version(self, name: str) -> str:
-        """Return git's id of what this path leads to, or "" if there is nothing."""
+        """Return git's mode and id of what this path leads to, or "" if there is nothing."""
         try:
             entry = self._entries.get(self.resolve(self.root / name))
         except InvalidError:
             return "outside"
-        return entry.object_id if entry else ""
+        return entry.mode + entry.object_id if entry else ""
 
     def decrypt(self, path: str | Path, stored: bytes) -> bytes:
         """Return the plain content of an encrypted file. Raises InvalidError."""
@@ -135,6 +135,11 @@ class FolderSource(files.Source):
                     f"{self.checkout.name(path)}: {name} is encrypted, but the file lacks sops' metadata"
                 )
             return value
+        if name in ("COMPOSE_FILE", "COMPOSE_PROFILES", "COMPOSE_PROJECT_NAME"):
+            raise InvalidError(
+                f"{self.checkout.name(path)}: {name} decides which objects there are, so it must not be"
+                " encrypted"
+            )
         return self.hide(f"${{{name}}}", self.reveal(value.encode()))
 
     def reveal(self, content: bytes) -> bytes:

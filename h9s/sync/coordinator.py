@@ -7,12 +7,11 @@ import copy
 from functools import partial
 from pathlib import Path
 
-from h9s._pb.cluster_backups_pb2 import BackupRestore
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.sync_pb2 import Sync
-from h9s.api import backups, syncs
+from h9s.api import syncs
 from h9s.client import operations
 from h9s.client.client import Client
 from h9s.client.election import LeaderElection, LeaseTimings
@@ -25,7 +24,6 @@ from h9s.concurrency.named_tasks import Tasks
 #: The interval is a multiple of the scheduler's, so that their renewals share a write.
 _TIMINGS = LeaseTimings(duration=16.0, renew_deadline=13.0, renew_interval=4.0, longest_duration=40.0)
 _TERM = "syncs-term"
-_RESTORE_SECONDS = 2.0
 
 
 class Coordinator:
@@ -62,18 +60,15 @@ class Coordinator:
         follower = Follower(
             self._client, self._recorder, self._server, self._apiserver_config, await self._begin_term()
         )
+        followed: dict[str, Sync] = {}
         async with Tasks(self._has_work) as tasks:
             while True:
                 self._has_work.clear()
-                await tasks.keep(
-                    {
-                        _task_name(each): partial(
-                            self._await_volumes if each.spec.awaits_volumes else follower.follow, each
-                        )
-                        for each in self._syncs.items()
-                        if each.spec.awaits_volumes or not each.spec.paused
-                    }
-                )
+                running = {followed[name].metadata.uid: followed[name] for name in tasks.running()}
+                active = (each for each in self._syncs.items() if not syncs.is_paused(each))
+                chosen = (_to_follow(each, running.get(each.metadata.uid, each)) for each in active)
+                followed = {_task_name(each): each for each in chosen}
+                await tasks.keep({name: partial(follower.follow, each) for name, each in followed.items()})
                 await self._has_work.wait()
 
     async def _begin_term(self) -> Lease:
@@ -82,18 +77,6 @@ class Coordinator:
         if earlier := (await self._client.look_up(Lease, _TERM, syncs.NAMESPACE))[0]:
             await self._client.commit([operations.delete(earlier)])
         return await self._client.create(Lease(metadata=ObjectMeta(name=_TERM, namespace=syncs.NAMESPACE)))
-
-    async def _await_volumes(self, sync: Sync) -> None:
-        await asyncio.sleep(_RESTORE_SECONDS)
-        whole = [
-            it
-            for it in (await self._client.list(BackupRestore)).items
-            if it.spec.confirmed and not it.spec.namespace
-        ]
-        if any(each.status.phase == backups.SUCCEEDED for each in whole):
-            resumed = copy.deepcopy(sync)
-            resumed.spec.awaits_volumes = False
-            await self._client.update(resumed)
 
     async def _report_programs(self, sync: Sync) -> None:
         """Every server says what it lacks, so that this is not first noticed after a failover."""
@@ -116,6 +99,13 @@ class Coordinator:
             await asyncio.sleep(sync.spec.interval_seconds)
 
 
+def _to_follow(current: Sync, running: Sync) -> Sync:
+    """`sync now` cuts off a fetch or a retry, but waits for the deploy of a commit."""
+    before = copy.deepcopy(running.spec)
+    before.request.CopyFrom(current.spec.request)
+    deploys = not current.status.error and any(each.state == syncs.PENDING for each in current.status.folders)
+    return running if deploys and before == current.spec else current
+
+
 def _task_name(sync: Sync) -> str:
-    """Any change of the spec ends the work on the old one."""
     return f"sync {sync.metadata.name} ({sync.metadata.uid}, generation {sync.metadata.generation})"

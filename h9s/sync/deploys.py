@@ -12,6 +12,7 @@ from h9s import compose
 from h9s._pb.core_pb2 import PodSpec
 from h9s._pb.docker_view_pb2 import StackOptions
 from h9s._pb.sync_pb2 import SyncObject
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import syncs
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.ownership import ApplyOptions
@@ -100,13 +101,15 @@ class StackFolder:
         """A stack that was deployed with -n must not get a second copy with empty volumes. Those in `known`
         are other folders'."""
         with suppress(ForbiddenError):
-            found = await list_labelled(client, WORKLOAD_KINDS, "", f"{STACK_LABEL}={self.stack.name}")
+            found = await list_labelled(
+                client, (*WORKLOAD_KINDS, PersistentVolumeClaim), "", f"{STACK_LABEL}={self.stack.name}"
+            )
             places = {it.metadata.namespace for it in found} - {
                 it.namespace for it in known if it.name == self.stack.name
             }
             if places and self.stack.namespace not in places and not self._folder.options.namespace:
                 raise RefusedError(
-                    f"the stack {self.stack.name} runs in namespace {min(places)}: give the folder's"
+                    f"the stack {self.stack.name} is in namespace {min(places)}: give the folder's"
                     f" `namespace` in {syncs.OPTIONS_FILE}"
                 )
 

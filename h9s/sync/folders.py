@@ -56,12 +56,6 @@ class Folder:
         facts = [chosen, self.problem, [(name, checkout.version(name)) for name in names]]
         return hashlib.sha256(ascii(facts).encode()).hexdigest()[:16]
 
-    def mentions(self, checkout: Checkout, word: str) -> bool:
-        """Whether its path, name or files have this word. That is all one can know of a folder that cannot be
-        parsed."""
-        texts = (self.path, self.options.name, *(rough_text(checkout, each) for each in self.files))
-        return any(re.search(rf"(?<![\w-]){re.escape(word)}(?![\w-])", text) for text in texts)
-
 
 def rough_text(checkout: Checkout, file: Path) -> str:
     """Return the first MiB of a file, good enough to search for ASCII; "" for a link that leads outside or

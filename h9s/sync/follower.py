@@ -11,6 +11,7 @@ from typing import Any
 from h9s import pki
 from h9s._pb.config_pb2 import Secret, ServiceAccount
 from h9s._pb.coordination_pb2 import Lease
+from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.sync_pb2 import Sync, SyncStatus
 from h9s.api import syncs
 from h9s.apiserver.auth.server_certificate import Pki
@@ -29,6 +30,8 @@ from h9s.sync.process import RUN_SECONDS, missing_programs, run_child
 #: Folders that have failed are tried again at these polls after a commit, and then at each multiple of the
 #: last.
 _RETRIES = (1, 2, 3, 5, 10)
+#: Orphans may have been deleted by hand, or may have become free to prune.
+_ORPHAN_POLLS = 60
 #: Each deploy has a process of about 100 MiB.
 _DEPLOYS_AT_ONCE = 4
 
@@ -48,9 +51,12 @@ class Follower:
         known, polls, generation = "", 0, sync.metadata.generation
         while (sync := await self._client.get(Sync, sync.metadata.name)).metadata.generation == generation:
             is_open = sync.status.error or any(
-                it.state in (syncs.FAILED, syncs.PENDING) or it.orphans for it in sync.status.folders
+                it.state in (syncs.FAILED, syncs.PENDING) for it in sync.status.folders
             )
             retries = is_open and (polls in _RETRIES or polls % _RETRIES[-1] == 0)
+            retries = retries or (
+                polls % _ORPHAN_POLLS == 0 and any(it.orphans for it in sync.status.folders)
+            )
             fetched, is_reached = await self._poll(sync, "" if retries else known)
             polls = 1 if fetched not in ("", known) else polls + 1
             # Only a whole run clears the error of a server that was away.
@@ -72,6 +78,11 @@ class Follower:
             await turn.enter_async_context(self._turns)
             return await self._order(sync, commit)
 
+        if (await self._client.look_up(Lease, self._term.metadata.name, syncs.NAMESPACE))[0] is None:
+            # A person has deleted it. A successor would have put its own in its place.
+            self._term = await self._client.create(
+                Lease(metadata=ObjectMeta(name=self._term.metadata.name, namespace=syncs.NAMESPACE))
+            )
         secret, _ = await self._client.look_up(Secret, syncs.own_name(sync), syncs.account_of(sync)[0])
         keys = {key: value.decode(errors="replace") for key, value in (secret or Secret()).data.items()}
         job = {
@@ -123,7 +134,9 @@ class Follower:
             current.status.CopyFrom(reported)
             current.status.MergeFrom(SyncStatus(server=self._server, missing_programs=missing))
 
-        await change_status(self._client, sync, edit, guards=[operations.unchanged(self._term)])
+        await change_status(
+            self._client, sync, edit, guards=[operations.check(self._term, uid=self._term.metadata.uid)]
+        )
 
     async def _conclude(self, sync: Sync, error: str) -> None:
         servers = {self._server, *(each.id for each in (await self._client.cluster_status()).replicas)}
@@ -139,7 +152,9 @@ class Follower:
                 del status.missing_programs[removed]
 
         after = (
-            await change_status(self._client, sync, edit, guards=[operations.unchanged(self._term)])
+            await change_status(
+                self._client, sync, edit, guards=[operations.check(self._term, uid=self._term.metadata.uid)]
+            )
         ).status
         before = {(each.path, each.state, each.commit) for each in sync.status.folders}
         if error and after.error != sync.status.error:

@@ -61,6 +61,7 @@ class Entry(NamedTuple):
     kind: str
     object_id: str
     size: int
+    mode: str = ""
 
 
 class Repository:
@@ -120,8 +121,10 @@ class Repository:
             raise RefusedError(_TOO_MANY)
         entries = {".": Entry("tree", self._git("rev-parse", f"{self.commit}^{{tree}}").strip(), 0)}
         for line in lines:
-            _, kind, object_id, size = line.partition("\t")[0].split()
-            entries[line.partition("\t")[2]] = Entry(kind, object_id, int(size) if size.isdecimal() else 0)
+            mode, kind, object_id, size = line.partition("\t")[0].split()
+            entries[line.partition("\t")[2]] = Entry(
+                kind, object_id, int(size) if size.isdecimal() else 0, mode
+            )
         if sum(each.size for each in entries.values()) > MAX_BYTES:
             raise RefusedError(_TOO_LARGE)
         if any(path.count("/") > MAX_DEPTH for path in entries):

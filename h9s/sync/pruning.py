@@ -21,7 +21,9 @@ _WITH_DATA = ("Namespace", "PersistentVolumeClaim", "PersistentVolume", "CustomR
 _KEEPS_DATA = "a sync deletes nothing that may hold data"
 
 
-async def prune(client: Client, entry: SyncObject, wanted: Container[object], obstacle: str) -> str:
+async def prune(
+    client: Client, entry: SyncObject, wanted: Container[object], obstacle: str, sync: str
+) -> str:
     """Return why something of it stays; "" if it is gone, or is somebody else's now. With an `obstacle`,
     nothing is deleted.
 
@@ -41,6 +43,13 @@ async def prune(client: Client, entry: SyncObject, wanted: Container[object], ob
         if len(claims) < len(members):
             if obstacle:
                 return obstacle
+            if not any(
+                it.metadata.annotations.get(syncs.ORIGIN, "").startswith(f"{sync}@") for it in members
+            ):
+                return (
+                    "somebody else has deployed or deleted its services since, so only `howbectl stack rm"
+                    f" {stack.arguments}` removes it"
+                )
             await remove_stack(client, stack, volumes=False, custom_kinds=(), is_pruning=True)
         return (
             f"only its volumes are left, which `howbectl stack rm --volumes {stack.arguments}` deletes"

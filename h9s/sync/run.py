@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import copy
 import os
-import re
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -17,6 +16,7 @@ from h9s._pb.sync_pb2 import Sync, SyncFolder, SyncRequest, SyncStatus
 from h9s.api import syncs
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.syncs import identity
+from h9s.cli.errors import print_warning
 from h9s.cli.resources.synced import entry_of
 from h9s.cli.session import Session
 from h9s.client.client import Client
@@ -24,9 +24,10 @@ from h9s.clock import system_random
 from h9s.config import ClientConfig
 from h9s.diagnosis.verdict import listed
 from h9s.errors import H9sError, RefusedError
+from h9s.stacks.members import Stack
 from h9s.sync.checkout import Checkout
 from h9s.sync.deploys import StackFolder
-from h9s.sync.folders import Folder, Search, rough_text
+from h9s.sync.folders import Folder, Search
 from h9s.sync.git import Repository
 from h9s.sync.pruning import prune
 from h9s.sync.work import Work, keep_orphans, owned, release, stops_pods
@@ -128,11 +129,14 @@ class Run:
         due = self._choose(search.folders)
         self._report()
         # A folder may need what another one creates or gives up, so there are rounds while any gets on.
-        while self._session("").run(partial(self._round, due)) and not self._spec.plan_only:
-            if not (due := [each for each in due if each.entry.state == syncs.FAILED]):
-                break
-            for work in due:
-                self._read(work)
+        with asyncio.Runner() as runner:
+            while self._session("").run(partial(self._round, due), runner) and not self._spec.plan_only:
+                if not (
+                    due := [each for each in due if each.entry.state == syncs.FAILED and not each.is_slow]
+                ):
+                    break
+                for work in due:
+                    self._read(work)
         if not any(
             it.orphans or it.orphan_services or (it.state in (syncs.FAILED, syncs.SKIPPED) and it.objects)
             for it in self._entries.values()
@@ -168,7 +172,14 @@ class Run:
         inputs = {name for it in self._entries.values() for name in it.inputs}.union(
             *(it.inputs for it in self._works)
         )
-        for work, why in [(each, each.folder.skipped or self._whole_of(each)) for each in self._works]:
+        unread = [
+            it
+            for it in self._works
+            if it.entry.state == syncs.FAILED and not it.content and "include" in it.words
+        ]
+        for work, why in [
+            (each, each.folder.skipped or self._whole_of(each, unread)) for each in self._works
+        ]:
             if why:
                 work.end(syncs.SKIPPED, why)
                 self._works.remove(work)
@@ -184,7 +195,7 @@ class Run:
             return (
                 work.folder.path not in news,
                 work.folder.is_stack,
-                not self._is_proxy(work),
+                not work.is_proxy,
                 not options.docker_socket,
                 not options.share_networks,
             )
@@ -206,42 +217,37 @@ class Run:
     def _read(self, work: Work) -> None:
         work.read(syncs.origin(self._sync, self._status.commit), self._session(work.folder.options.namespace))
 
-    def _whole_of(self, work: Work) -> str:
-        """Return why a folder is only a part of another stack. One that was deployed by itself stays so."""
-        if work.entry.objects:
+    def _whole_of(self, work: Work, unread: Sequence[Work]) -> str:
+        """Return why a folder is only a part of another stack. `unread`: stacks that may include it."""
+        folder, entry = work.folder, work.entry
+        if entry.objects or folder.options.name or folder.path in self._request.redeploy:
             return ""
-        folder = work.folder
         names = set(map(self._checkout.name, (*folder.files, folder.directory, *folder.directory.parents)))
         for other in self._entries.values():
-            if other is not work.entry and not names.isdisjoint(other.parts):
+            if other is not entry and not names.isdisjoint(other.parts):
+                entry.part_of = other.path
                 return f"the stack in {other.path} includes or mounts it"
-        for broken in (
-            it.folder
-            for it in self._works
-            if it.folder.is_stack and not (it.content or it.folder.skipped or it is work)
-        ):
-            paths = (os.path.relpath(it, broken.directory) for it in folder.files if "compose" in it.name)
-            if broken.mentions(self._checkout, "include") and any(
-                broken.mentions(self._checkout, it) for it in paths
-            ):
-                return f"the stack in {broken.path} seems to include it"
+        if entry.part_of:
+            # People turn an application off by removing its `include`.
+            return (
+                f"it was a part of the stack in {entry.part_of}: a `name` in {syncs.OPTIONS_FILE} deploys it"
+                " by itself"
+            )
+        files = [each for each in folder.files if "compose" in each.name]
+        for broken in (each for each in unread if each is not work and folder.directory.name in each.words):
+            if any(os.path.relpath(each, broken.folder.directory) in broken.text for each in files):
+                return f"the stack in {broken.folder.path} seems to include it"
         return ""
-
-    def _is_proxy(self, work: Work) -> bool:
-        if not (work.folder.options.docker_socket or "").startswith("cluster") and not work.folder.problem:
-            return False
-        if isinstance(work.content, StackFolder):
-            return work.content.has_proxy
-        texts = (rough_text(self._checkout, each) for each in work.folder.files)
-        return any(re.search(r"image:.{0,200}\btraefik(?![\w/-])", text) for text in texts)
 
     async def _round(self, due: Sequence[Work], client: Client) -> bool:
         """Return whether anything was deployed or pruned."""
         async with asyncio.TaskGroup() as group:
             for work in (each for each in due if each.content is not None):
-                await asyncio.wait(
-                    [group.create_task(self._attempt(work, client))], timeout=_PATIENCE_SECONDS
-                )
+                deploy = group.create_task(self._attempt(work, client))
+                await asyncio.wait([deploy], timeout=_PATIENCE_SECONDS)
+                work.is_slow = not deploy.done()
+            if any(each.is_slow for each in due):
+                self._report()
         return await self._prune(client) or any(each.entry.state != syncs.FAILED for each in due)
 
     async def _attempt(self, work: Work, client: Client) -> None:
@@ -257,13 +263,10 @@ class Run:
         assert content is not None
         self._require_free(work)
         is_first = not entry.deployed_commit
+        if isinstance(content, StackFolder):
+            await self._check_copies(content, entry, client)
         if is_first and isinstance(content, StackFolder):
-            await content.require_no_twin(
-                client, [it.stack for it in (*self._entries.values(), *self._foreign.values())]
-            )
-            proxies = (
-                it for it in self._works if it is not work and not it.entry.objects and self._is_proxy(it)
-            )
+            proxies = (it for it in self._works if it is not work and not it.entry.objects and it.is_proxy)
             if (
                 content.has_routes
                 and not (content.has_proxy or work.folder.options.routing)
@@ -295,6 +298,26 @@ class Run:
         entry.commit = entry.deployed_commit = self._status.commit
         work.end(syncs.SYNCED)
 
+    async def _check_copies(self, content: StackFolder, entry: SyncFolder, client: Client) -> None:
+        others = [
+            it
+            for it in (*self._entries.values(), *self._foreign.values())
+            if it is not entry and it.stack.name
+        ]
+        if entry.stack != content.wanted[0]:
+            await content.require_no_twin(client, [it.stack for it in others])
+            if old := entry.stack.name and Stack(entry.stack.name, entry.stack.namespace).arguments:
+                print_warning(
+                    "this is a new stack, with new volumes. If it needs the ports of the old one, run"
+                    f" `howbectl stack rm {old}`"
+                )
+        included = {os.path.dirname(each) for each in content.project.included} - {content.project.directory}
+        for other in others if included else ():
+            if os.path.normpath(self._checkout.root / self._spec.path / other.path) in included:
+                print_warning(
+                    f"it includes a file of {other.path}, which also runs as the stack {other.stack.name}"
+                )
+
     def _require_free(self, work: Work) -> None:
         """What a folder has stays its own. Of two that want something new, the first gets it."""
         assert work.content is not None
@@ -306,9 +329,10 @@ class Run:
                 f"a sync deploys at most {MAX_OBJECTS:,} objects: divide the folders among syncs with --path"
             )
         claims = {path: owned(it) for path, it in (others | self._foreign).items()}
+        position = self._works.index(work)
         for index, other in enumerate(self._works):
             if other.content is not None and other is not work:
-                is_earlier, has = index < self._works.index(work), {*map(identity, owned(other.entry))}
+                is_earlier, has = index < position, {*map(identity, owned(other.entry))}
                 claims[other.folder.path] = [
                     it for it in other.content.wanted if is_earlier or identity(it) in has
                 ]
@@ -346,7 +370,10 @@ class Run:
         everything = (*self._entries.values(), *self._foreign.values())
         wanted = {identity(each) for it in everything for each in (it.stack, *it.objects)}
         awaited = {
-            identity(each): it.folder.path for it in self._works if it.content for each in it.content.wanted
+            (each.kind, each.name): it.folder.path
+            for it in self._works
+            if it.content and it.entry.state == syncs.FAILED
+            for each in it.content.wanted
         }
         unread = [it for it in self._works if it.content is None and not it.entry.HasField("stack")]
         general = (
@@ -360,12 +387,16 @@ class Run:
         for entry in list(self._entries.values()):
             reasons, kept = defaultdict(list), []
             for orphan in (each for each in entry.orphans if identity(each) not in wanted):
-                heir = awaited.get(identity(orphan)) or next(
-                    (it.folder.path for it in unread if it.folder.mentions(self._checkout, orphan.name)), ""
+                heir = awaited.get((orphan.kind, orphan.name)) or next(
+                    (it.folder.path for it in unread if it.folder.problem or orphan.name in it.words), ""
                 )
                 try:
                     why = await prune(
-                        client, orphan, wanted, general or (heir and f"it may have moved to {heir}")
+                        client,
+                        orphan,
+                        wanted,
+                        general or (heir and f"it may have moved to {heir}"),
+                        self._sync.metadata.name,
                     )
                 except H9sError as error:
                     why = error.message

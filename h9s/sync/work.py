@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 import traceback
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import cached_property
 from pathlib import Path
 
 from h9s._pb.sync_pb2 import SyncFolder, SyncObject
@@ -22,7 +24,7 @@ from h9s.presentation.field_changes import field_changes
 from h9s.stacks.plan import verb_of
 from h9s.sync.checkout import Checkout, FolderSource
 from h9s.sync.deploys import ManifestFolder, StackFolder
-from h9s.sync.folders import Folder
+from h9s.sync.folders import Folder, rough_text
 
 
 class Work:
@@ -34,6 +36,8 @@ class Work:
         self._source = FolderSource(checkout, (user, group))
         #: The files that it has read so far.
         self.inputs = self._source.inputs
+        #: Whether its deploy has waited for something.
+        self.is_slow = False
         self._warnings: list[str] = []
         #: None if the folder cannot be read.
         self.content: StackFolder | ManifestFolder | None = None
@@ -50,6 +54,26 @@ class Work:
             else:
                 self.content = ManifestFolder(self.folder, self._source, origin, session)
                 del self.entry.parts[:]
+
+    @cached_property
+    def text(self) -> str:
+        """Its path, name and files. That is all one can know of a folder that cannot be read."""
+        texts = (rough_text(self._source.checkout, each) for each in self.folder.files)
+        return "\n".join((self.folder.path, self.folder.options.name, *texts))
+
+    @cached_property
+    def words(self) -> set[str]:
+        """All in `text` that could be the name of a stack or an object."""
+        return {*re.findall(r"[\w.-]+", self.text), *re.findall(r"[\w.:-]+", self.text)}
+
+    @cached_property
+    def is_proxy(self) -> bool:
+        """Whether it has a Traefik that is meant to run on the cluster's view."""
+        if not ((self.folder.options.docker_socket or "").startswith("cluster") or self.folder.problem):
+            return False
+        if isinstance(self.content, StackFolder):
+            return self.content.has_proxy
+        return bool(re.search(r"image:.{0,200}\btraefik(?![\w/-])", self.text))
 
     @contextmanager
     def attempt(self) -> Iterator[None]:

@@ -45,6 +45,7 @@ workload's templates |
 moment |
 | stack | the objects that one Compose project becomes |
 | state snapshot | a file with all objects of a cluster. Unlike a *backup*, it has no volumes |
+| sync | a Git repository that the cluster follows. A *run* deploys the folders that one commit has changed |
 | target | a place outside the cluster that keeps backups. A backup's volumes and image archives are its \
 *parts* |
 | timeout | how long something is waited for |

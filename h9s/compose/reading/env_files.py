@@ -61,17 +61,19 @@ def read_env_file(
         name = (statement["name"] or "").strip("'")
         if name and statement["gap"] is not None:
             remarks: list[str] = []
+            # After a stray quote, a part of a decrypted value can look like a name.
+            named = f"{place}: {name}" if content == stored else place
             try:
                 value = _value(statement, visible, remarks)
             except InvalidError as error:
                 # The message quotes a part of the value.
                 cause = error.message if content == stored else "a variable in it is wrong; '...' keeps a $"
-                raise InvalidError(f"{place}: {name}: {cause}") from None
+                raise InvalidError(f"{named}: {cause}") from None
             found[name] = origin.variable(path, name, value)
             if "\ufffd" in value:
                 remarks.append("it has characters that are not UTF-8, and these are lost")
             for remark in dict.fromkeys(remarks):
-                warn(f"{place}: {name}: {remark}")
+                warn(f"{named}: {remark}")
             if (size := size + len(value)) > files.MAX_BYTES:
                 raise InvalidError(f"{place}: the values are larger than 1 MiB")
         elif name in known:

@@ -73,7 +73,7 @@ def test_stacks_that_run_are_taken_over_without_a_restart(site, monkeypatch):
     said = site.add(code=1)
     assert "same: it runs already, and nothing changes" in said
     assert "ahead: a deploy would restart web" in said
-    assert "runs in namespace elsewhere" in said
+    assert "is in namespace elsewhere" in said
     site.push({"local/README": "", ".h9s.yaml": "folders: {apart: {namespace: elsewhere}}"})
     site.await_states(ahead="Differs", local="Differs")
     assert [site.names(f"pods -n {name}") for name in names] == pods
@@ -177,6 +177,9 @@ def test_pruning_is_optional_and_takes_no_claim_or_namespace(site):
     assert "gone" not in site.names("configmaps")
     assert {"db", "bare", "kept"} <= {*site.names("namespaces")}
     assert [site.names(f"pvc -n {it}") for it in ("db", "two", "default")] == [["data"], ["data"], ["kept"]]
+    site.run("stack deploy -d -c - db", stdin=WITH_VOLUME)
+    site.sync("now")
+    assert site.names("deployments -n db") == ["web"]
 
 
 def test_what_moves_or_is_ignored_is_not_pruned(site):
@@ -296,5 +299,48 @@ def test_what_is_no_stack_of_its_own_is_not_deployed(site):
     site.push(
         {"p/whole/compose.yaml": "include: [part/compose.yaml]", "p/x": None, "p/built": None, "p/typo": None}
     )
+    site.push({"p/whole/compose.yaml": stack()})
     site.await_states(**dict.fromkeys(("whole/part", "chart", "swarm"), "Skipped"))
     assert {"whole", "named", "part", "unnamed", "beside"} & {*site.names("namespaces")} == {"whole", "named"}
+
+
+def test_a_stack_keeps_running_while_its_options_are_lost_or_wrong(site):
+    site.commit({"placed/compose.yaml": stack(), ".h9s.yaml": "folders: {placed: {namespace: place}}"})
+    site.add("--prune")
+    uid = site.get("-n place deploy/web")["metadata"]["uid"]
+    site.push({".h9s.yaml": None}, code=1)
+    site.push({"placed": None, "apps/placed/compose.yaml": stack()}, code=1)
+    site.push(
+        {"apps": None, "new/compose.yaml": stack(), ".h9s.yaml": "folders: {new: {nam: placed}}"}, code=1
+    )
+    site.push({".h9s.yaml": "folders: {new: {name: placed, namespace: place}}"})
+    site.await_states()
+    assert [it["metadata"]["uid"] for it in site.get("deployments -A -l h9s.io/stack=placed")["items"]] == [
+        uid
+    ]
+
+
+def test_a_new_mode_is_deployed_also_after_the_leases_were_deleted(site):
+    site.commit({"mode/compose.yaml": stack(volumes=["./run:/mnt/run:ro", "/mnt"]), "mode/run": "echo ran"})
+    site.add()
+    site.run("delete lease -n h9s-system syncs-term")
+    (site.server.tree / "mode/run").chmod(0o755)
+    site.push({})
+    assert site.inside("mode", "/mnt/run") == "ran\n"
+
+
+def test_a_folder_that_waits_holds_up_no_other_and_is_not_cut_off_by_sync_now(site):
+    site.commit({"quick/compose.yaml": stack()})
+    site.add()
+    waiting = stack(volumes=["./data:/mnt"], deploy={"placement": {"constraints": ["node.labels.disk==big"]}})
+    commit = site.commit({"late/compose.yaml": waiting, "late/data/a": "1", "quick/README": ""})
+    site.sync("now", "-d")
+    site.await_states(late="Pending")
+    assert site.folders()["quick"]["commit"].startswith(commit)
+    (transfer,) = site.names("pods -n late")
+    site.sync("now", "-d")
+    site.run("label node n1 disk=big")
+    site.sync("now")
+    assert site.inside("late", "cat /mnt/a") == "1"
+    about = {each["involvedObject"]["name"] for each in site.get("events -n late")["items"]}
+    assert [name for name in about if name.startswith("transfer-")] == [transfer]

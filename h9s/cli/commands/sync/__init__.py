@@ -240,7 +240,7 @@ def _resume(session: Session, name: str, timeout: float) -> None:
 
 @sync_command.command("set")
 @click.argument("name")
-@click.option("--url", help="The repository's new address.")
+@click.option("--url", help="The repository's new address. Another host needs its token or host key anew.")
 @_settings
 @pass_session
 def _set(session: Session, /, name: str, timeout: float, **options: Any) -> None:
@@ -295,7 +295,11 @@ async def _change(name: str, edit: Callable[[Sync], None], keys: Mapping[str, by
         if keys or sync.spec.url != current.spec.url:
             stored, _ = await client.look_up(Secret, syncs.own_name(sync), syncs.account_of(sync)[0])
             secret = stored or access.secret_of(sync, {})
-            data = access.complete_keys(sync.spec.url, keys, dict(secret.data))
+            kept = dict(secret.data)
+            if syncs.remote_of(sync.spec.url).host != syncs.remote_of(current.spec.url).host:
+                # A token is not sent to another host unasked.
+                kept = {key: value for key, value in kept.items() if key in (syncs.SSH_KEY, syncs.AGE_KEY)}
+            data = access.complete_keys(sync.spec.url, keys, kept)
             secret.data.clear()
             secret.data.update(data)
             writes.append(write_operation(secret, exists=stored is not None))
