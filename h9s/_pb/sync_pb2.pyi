@@ -181,6 +181,8 @@ class SyncStatus(_message.Message):
     FOLDERS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     MISSING_PROGRAMS_FIELD_NUMBER: _builtins.int
+    PRUNED_FIELD_NUMBER: _builtins.int
+    TRIED_KEY_FIELD_NUMBER: _builtins.int
     observed_generation: _builtins.int
     """The generation of the spec for which a run has ended."""
     answered_request: _builtins.int
@@ -195,15 +197,21 @@ class SyncStatus(_message.Message):
     """Why the repository as a whole cannot be followed."""
     pruning_stopped: _builtins.str
     """Why nothing is pruned until somebody confirms it."""
+    tried_key: _builtins.str
+    """A hash of the last age key that could decrypt the files of all deployed folders."""
     @_builtins.property
     def folders(self) -> _containers.RepeatedCompositeFieldContainer[Global___SyncFolder]: ...
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """About the file of options."""
+        """About the file of options, and the age key."""
 
     @_builtins.property
     def missing_programs(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """By server: the programs that this sync needs and that it lacks."""
+
+    @_builtins.property
+    def pruned(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What was pruned since this commit was read."""
 
     def __init__(
         self,
@@ -218,10 +226,12 @@ class SyncStatus(_message.Message):
         folders: _abc.Iterable[Global___SyncFolder] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         missing_programs: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        pruned: _abc.Iterable[_builtins.str] | None = ...,
+        tried_key: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answered_request", b"answered_request", "commit", b"commit", "error", b"error", "folders", b"folders", "missing_programs", b"missing_programs", "observed_generation", b"observed_generation", "pruning_stopped", b"pruning_stopped", "server", b"server", "source", b"source", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answered_request", b"answered_request", "commit", b"commit", "error", b"error", "folders", b"folders", "missing_programs", b"missing_programs", "observed_generation", b"observed_generation", "pruned", b"pruned", "pruning_stopped", b"pruning_stopped", "server", b"server", "source", b"source", "tried_key", b"tried_key", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -246,6 +256,7 @@ class SyncFolder(_message.Message):
     PARTS_FIELD_NUMBER: _builtins.int
     FINGERPRINT_FIELD_NUMBER: _builtins.int
     PART_OF_FIELD_NUMBER: _builtins.int
+    UNSET_VARIABLES_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """Relative to `spec.path`."""
     state: _builtins.str
@@ -292,6 +303,10 @@ class SyncFolder(_message.Message):
     def parts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Those of them that it includes or mounts, and that are not deployed by themselves."""
 
+    @_builtins.property
+    def unset_variables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The variables that had no value when it was deployed."""
+
     def __init__(
         self,
         *,
@@ -310,10 +325,11 @@ class SyncFolder(_message.Message):
         parts: _abc.Iterable[_builtins.str] | None = ...,
         fingerprint: _builtins.str = ...,
         part_of: _builtins.str = ...,
+        unset_variables: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "commit", b"commit", "deployed_commit", b"deployed_commit", "fingerprint", b"fingerprint", "inputs", b"inputs", "message", b"message", "objects", b"objects", "orphan_services", b"orphan_services", "orphans", b"orphans", "part_of", b"part_of", "parts", b"parts", "path", b"path", "stack", b"stack", "state", b"state", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "commit", b"commit", "deployed_commit", b"deployed_commit", "fingerprint", b"fingerprint", "inputs", b"inputs", "message", b"message", "objects", b"objects", "orphan_services", b"orphan_services", "orphans", b"orphans", "part_of", b"part_of", "parts", b"parts", "path", b"path", "stack", b"stack", "state", b"state", "unset_variables", b"unset_variables", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

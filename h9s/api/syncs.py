@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
-from h9s._pb.sync_pb2 import Sync, SyncObject
+from h9s._pb.sync_pb2 import Sync, SyncObject, SyncStatus
 from h9s.errors import InvalidError
 
 #: Of the Leases, and of service accounts for the whole cluster.
@@ -91,6 +91,13 @@ def identity(entry: SyncObject) -> tuple[str, str, str, str]:
     return entry.group, entry.kind, entry.namespace, entry.name
 
 
-def title(entry: SyncObject) -> str:
-    """Return `deployment/web`."""
-    return f"{entry.kind.lower()}/{entry.name}"
+def title(entry: SyncObject, *, with_namespace: bool = False) -> str:
+    """Return `deployment/web`, or `deployment/web in shop`."""
+    return f"{entry.kind.lower()}/{entry.name}" + f" in {entry.namespace}" * bool(
+        with_namespace and entry.namespace
+    )
+
+
+def newly_pruned(before: SyncStatus, after: SyncStatus) -> list[str]:
+    """Return what was removed between two statuses."""
+    return [each for each in after.pruned if before.commit != after.commit or each not in before.pruned]

@@ -61,8 +61,8 @@ class Project:
     #: The real paths of the files that it includes, and of other files whose services it extends.
     included: frozenset[str] = frozenset()
     extended: frozenset[str] = frozenset()
-    #: Whether it uses variables that have no value.
-    lacks_variables: bool = False
+    #: The variables that it uses, and that have no value.
+    unset: frozenset[str] = frozenset()
     #: Of large read-only folders, so that each is read once however often the project is converted.
     fingerprints: dict[object, str] = field(default_factory=dict, compare=False)
 

@@ -33,7 +33,7 @@ def problems_of(sync: Sync) -> dict[str, Verdict]:
             "error",
             "Failed",
             cause,
-            f"push a fix or revert the commit; `howbectl sync now {name}` tries again",
+            f"fix that, or revert the commit; `howbectl sync now {name}` tries again",
         )
     if sync.spec.prune and status.pruning_stopped:
         step = (

@@ -26,7 +26,7 @@ class Checkout:
     def __init__(self, root: Path, entries: Mapping[str, Entry], age_key: str, rng: random.Random) -> None:
         #: No file can have a placeholder, since it cannot know this.
         self.prefix = f"sops{rng.randbytes(8).hex()}x"
-        self.root, self._entries, self._age_key = root, entries, age_key
+        self.root, self._entries, self.age_key = root, entries, age_key
         self._decrypted: dict[bytes, bytes] = {}
         #: What has no content here, and the folders around it, each with the reason.
         self._hollow: dict[str, str] = {}
@@ -88,7 +88,7 @@ class Checkout:
     def decrypt(self, path: str | Path, stored: bytes) -> bytes:
         """Return the plain content of an encrypted file. Raises InvalidError."""
         if stored not in self._decrypted:
-            self._decrypted[stored] = sops.decrypt(stored, self.name(path), self._age_key)
+            self._decrypted[stored] = sops.decrypt(stored, self.name(path), self.age_key)
         return self._decrypted[stored]
 
 

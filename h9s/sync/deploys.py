@@ -20,7 +20,7 @@ from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.manifests.text_encoding import decode
 from h9s.api.objects import object_name
 from h9s.api.stacks import STACK_LABEL
-from h9s.cli.errors import print_warning
+from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.resources.apply import apply_manifests
 from h9s.cli.resources.manifests import parse_manifests
 from h9s.cli.resources.synced import digest_of, entry_of
@@ -35,7 +35,7 @@ from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy
 from h9s.diagnosis.rules import WORKLOAD_KINDS as DIAGNOSED_KINDS
 from h9s.errors import ForbiddenError, InvalidError, RefusedError
 from h9s.stacks.installation.search import data_folders
-from h9s.stacks.members import WORKLOAD_KINDS, Stack, list_labelled, plain_name
+from h9s.stacks.members import WORKLOAD_KINDS, Stack, list_labelled, plain_name, service_of
 from h9s.stacks.proxies import read_surroundings
 from h9s.sync import encrypted, sops
 from h9s.sync.checkout import FolderSource
@@ -54,6 +54,7 @@ class Deployed:
 
     objects: Sequence[SyncObject]
     orphan_services: Sequence[str] = ()
+    pruned: Sequence[str] = ()
 
 
 class StackFolder:
@@ -138,7 +139,14 @@ class StackFolder:
             for it in done.steps
             if it.action is not Action.PRUNE
         ]
-        return Deployed([_recorded(each) for each in objects], done.orphans)
+        gone = {service_of(it.message) for it in done.steps if isinstance(it.message, WORKLOAD_KINDS)} - {
+            *map(service_of, objects)
+        }
+        return Deployed(
+            [_recorded(each) for each in objects],
+            done.orphans,
+            [f"service {it} of stack {self.stack.name}" for it in sorted(gone)],
+        )
 
     async def _prepare(self, client: Client, *, prune: bool) -> tuple[StackDeployment, list[compose.Folder]]:
         options, stack = self._folder.options, self.stack
@@ -234,7 +242,11 @@ class ManifestFolder:
         texts = [
             (source.checkout.name(file), text) for file in folder.manifests for text in _texts(file, source)
         ]
-        self._manifests = parse_manifests(texts, session)
+        try:
+            self._manifests = parse_manifests(texts, session)
+        except CommandError as error:
+            # A sync has no such option.
+            raise CommandError(error.message.partition("; --skip-unknown")[0]) from error
         for each in self._manifests:
             if not each.message.metadata.name:
                 raise InvalidError(

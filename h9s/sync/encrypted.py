@@ -31,7 +31,11 @@ def move_to_secrets(project: Project, source: FolderSource) -> None:
         moved = {key: given.pop(key) for key in list(given) if source.hidden_in(given[key] or "")}
         for key in ("entrypoint", "command"):
             for index, word in enumerate(service.get(key) or ()):
-                if source.hidden_in(word):
+                # The runtime's errors quote the name of the program.
+                is_argument = (
+                    index or word.startswith("-") or (key == "command" and service.get("entrypoint"))
+                )
+                if is_argument and source.hidden_in(word):
                     # Traefik's options are read from its command, so their names stay there.
                     option = "".join(re.findall(r"^--[\w.-]+=", word))
                     moved[variable := _VARIABLE.format(f"{key.upper()}_{index}")] = word.removeprefix(option)

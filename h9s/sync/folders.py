@@ -84,6 +84,8 @@ class Search:
         content = within_limit(file.read_bytes(), OPTIONS_FILE) if file.is_file() else b""
         self._patterns = read_patterns(text_encoding.decode(content, OPTIONS_FILE))
         self.warnings: list[str] = []
+        if not self._patterns and self._top != checkout.root and checkout.version(OPTIONS_FILE):
+            self.warnings.append(f"the {OPTIONS_FILE} at the top gives no options: move it to {path}")
         self.folders: list[Folder] = []
         for folder in self._below(self._top):
             self.folders.append(folder)
@@ -108,6 +110,12 @@ class Search:
             return
         for each in entries:
             if re.fullmatch(r"\.?h9s\.ya?ml", each.name) and each != self._top / OPTIONS_FILE:
+                if (
+                    directory == self._top
+                    and not self._patterns
+                    and "folders" in rough_text(self._checkout, each)
+                ):
+                    raise InvalidError(f"{each.name} gives no options: rename it to {OPTIONS_FILE}")
                 self.warnings.append(
                     f"{self._path(each)} gives no options: only {OPTIONS_FILE} at the top of the sync's path"
                     " does"
@@ -120,7 +128,8 @@ class Search:
                 why = "a sync looks into no link, submodule or folder with an unprintable name"
                 yield Folder(self._path(each).encode(errors="replace").decode(), each, skipped=why)
             else:
-                yield from self._below(each)
+                # The wrong option may be a mistyped `ignore`.
+                yield from (replace(it, problem=it.problem or folder.problem) for it in self._below(each))
 
     def _classified(self, folder: Folder) -> Iterator[Folder]:
         manifests, unnamed, is_stack = [], [], bool(folder.options.compose_file)

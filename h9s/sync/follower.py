@@ -163,6 +163,8 @@ class Follower:
         commit = f"commit {syncs.short(after.commit)}"
         if done := [each.path for each in news if each.state == syncs.SYNCED]:
             self._recorder.record(sync, "Normal", "Synced", f"{commit} is deployed: {listed(done, 10)}")
+        if pruned := syncs.newly_pruned(sync.status, after):
+            self._recorder.record(sync, "Normal", "Pruned", f"{commit} has removed {listed(pruned, 10)}")
         if failed := [each.path for each in news if each.state == syncs.FAILED]:
             self._recorder.record(
                 sync, "Warning", "SyncFailed", f"{commit} is not deployed: {listed(failed, 10)}"

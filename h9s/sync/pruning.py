@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Callable, Container
 
 from h9s._pb.apps_pb2 import StatefulSet
 from h9s._pb.sync_pb2 import SyncObject
@@ -22,12 +22,17 @@ _KEEPS_DATA = "a sync deletes nothing that may hold data"
 
 
 async def prune(
-    client: Client, entry: SyncObject, wanted: Container[object], obstacle: str, sync: str
+    client: Client,
+    entry: SyncObject,
+    wanted: Container[object],
+    obstacle: str,
+    sync: str,
+    note: Callable[[str], None],
 ) -> str:
     """Return why something of it stays; "" if it is gone, or is somebody else's now. With an `obstacle`,
     nothing is deleted.
 
-    `wanted`: the identities of all that the syncs deploy. Raises H9sError.
+    `wanted`: the identities of all that the syncs deploy. `note` gets what is deleted. Raises H9sError.
     """
     if syncs.is_stack(entry):
         stack = Stack(entry.name, entry.namespace)
@@ -51,6 +56,7 @@ async def prune(
                     f" {stack.arguments}` removes it"
                 )
             await remove_stack(client, stack, volumes=False, custom_kinds=(), is_pruning=True)
+            note(syncs.title(entry, with_namespace=True))
         return (
             f"only its volumes are left, which `howbectl stack rm --volumes {stack.arguments}` deletes"
             * bool(claims)
@@ -64,6 +70,7 @@ async def prune(
         return _KEEPS_DATA
     if not obstacle:
         await client.commit([operations.delete(obj, propagation_policy="Background")])
+        note(syncs.title(entry, with_namespace=True))
     return obstacle
 
 

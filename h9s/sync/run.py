@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import copy
+import hashlib
 import os
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
@@ -23,8 +24,9 @@ from h9s.client.client import Client
 from h9s.clock import system_random
 from h9s.config import ClientConfig
 from h9s.diagnosis.verdict import listed
-from h9s.errors import H9sError, RefusedError
+from h9s.errors import H9sError, InvalidError, RefusedError
 from h9s.stacks.members import Stack
+from h9s.sync import sops
 from h9s.sync.checkout import Checkout
 from h9s.sync.deploys import StackFolder
 from h9s.sync.folders import Folder, Search
@@ -57,6 +59,8 @@ def run(
     source = " ".join((spec.url, spec.branch, spec.path)).strip()
     if spec.prune and status.commit and not status.pruning_stopped:
         status.pruning_stopped = _doubt(repository, status, source)
+    if status.commit != repository.commit:
+        del status.pruned[:]
     status.commit, status.source = repository.commit, source
 
     def session(namespace: str) -> Session:
@@ -104,6 +108,7 @@ class Run:
         self._foreign = {
             f"{each.path} of sync {it.metadata.name}": each for it in others for each in it.status.folders
         }
+        self._has_pruned = False
         self._works: list[Work] = []
         self._reported_at = 0.0
 
@@ -142,7 +147,28 @@ class Run:
             for it in self._entries.values()
         ):
             status.pruning_stopped = ""
+        self._try_key()
         self._report()
+
+    def _try_key(self) -> None:
+        """A wrong age key must not stay unnoticed until a commit changes an encrypted folder."""
+        checkout = self._checkout
+        if (digest := hashlib.sha256(checkout.age_key.encode()).hexdigest()[:16]) == self._status.tried_key:
+            return
+        try:
+            for name in sorted(
+                {name for it in self._entries.values() if it.state == syncs.SYNCED for name in it.inputs}
+            ):
+                file = checkout.root / checkout.resolve(checkout.root / name)
+                if file.is_file() and sops.is_encrypted(stored := file.read_bytes()):
+                    checkout.decrypt(file, stored)
+            self._status.tried_key = digest
+        except InvalidError as error:
+            self._status.warnings.append(f"the next deploy of its folder will fail: {error.message}")
+
+    def _note_pruned(self, what: str) -> None:
+        self._has_pruned = True
+        self._status.pruned[:] = [*self._status.pruned[-199:], what]
 
     @property
     def _prunes(self) -> bool:
@@ -248,7 +274,9 @@ class Run:
                 work.is_slow = not deploy.done()
             if any(each.is_slow for each in due):
                 self._report()
-        return await self._prune(client) or any(each.entry.state != syncs.FAILED for each in due)
+        self._has_pruned = False
+        await self._prune(client)
+        return self._has_pruned or any(each.entry.state != syncs.FAILED for each in due)
 
     async def _attempt(self, work: Work, client: Client) -> None:
         self._reported_at = self._reported_at or client.clock.monotonic()
@@ -265,6 +293,12 @@ class Run:
         is_first = not entry.deployed_commit
         if isinstance(content, StackFolder):
             await self._check_copies(content, entry, client)
+            # They may have been in a .env that has left the repository, or was never in it.
+            if (lost := sorted(content.project.unset - {*entry.unset_variables})) and entry.objects:
+                raise RefusedError(
+                    f"the running stack would get no value for {listed(lost)}: commit that, or write"
+                    f" ${{{lost[0]}:-}} if it may be empty"
+                )
         if is_first and isinstance(content, StackFolder):
             proxies = (it for it in self._works if it is not work and not it.entry.objects and it.is_proxy)
             if (
@@ -294,6 +328,9 @@ class Run:
                 return
         done = await content.deploy(client, prune=self._prunes)
         work.own(done.objects)
+        entry.unset_variables[:] = sorted(content.project.unset) if isinstance(content, StackFolder) else ()
+        for what in done.pruned:
+            self._note_pruned(what)
         entry.orphan_services[:] = done.orphan_services
         entry.commit = entry.deployed_commit = self._status.commit
         work.end(syncs.SYNCED)
@@ -313,7 +350,7 @@ class Run:
                 )
         included = {os.path.dirname(each) for each in content.project.included} - {content.project.directory}
         for other in others if included else ():
-            if os.path.normpath(self._checkout.root / self._spec.path / other.path) in included:
+            if str(self._checkout.root / self._spec.path / other.path) in included:
                 print_warning(
                     f"it includes a file of {other.path}, which also runs as the stack {other.stack.name}"
                 )
@@ -346,7 +383,7 @@ class Run:
 
     def _held(self, work: Work, steps: Sequence[Step]) -> str:
         """Return why something that runs already is taken over without a deploy."""
-        content, path = work.content, work.folder.path
+        path = work.folder.path
         # A deploy that was cut off before it was recorded, or one from a folder that has been moved since.
         own = {
             syncs.origin(self._sync, it)
@@ -355,18 +392,16 @@ class Run:
         }
         stopped = [it.before.metadata for it in steps if it.before is not None and stops_pods(it)]
         names = [each.name for each in stopped if each.annotations.get(syncs.ORIGIN) not in own]
-        # The values that it runs with are probably in a .env that is not in Git.
-        lacks = isinstance(content, StackFolder) and content.project.lacks_variables
-        if not names or path in self._request.redeploy or (owned(work.entry) and not lacks):
+        if not names or path in self._request.redeploy or owned(work.entry):
             return ""
-        until = "gives its variables their values" if lacks else "changes the folder"
         command = f"howbectl sync now {self._sync.metadata.name} --redeploy {path}"
         return (
-            f"a deploy would restart {listed(names)}, so it runs as it is until a commit {until}, or"
+            f"a deploy would restart {listed(names)}, so it runs as it is until a commit changes the folder,"
+            " or"
             f" `{command}`"
         )
 
-    async def _prune(self, client: Client) -> bool:
+    async def _prune(self, client: Client) -> None:
         everything = (*self._entries.values(), *self._foreign.values())
         wanted = {identity(each) for it in everything for each in (it.stack, *it.objects)}
         awaited = {
@@ -383,7 +418,6 @@ class Run:
             if not self._prunes
             else "this is a plan" * self._spec.plan_only
         )
-        has_changed = False
         for entry in list(self._entries.values()):
             reasons, kept = defaultdict(list), []
             for orphan in (each for each in entry.orphans if identity(each) not in wanted):
@@ -397,24 +431,22 @@ class Run:
                         wanted,
                         general or (heir and f"it may have moved to {heir}"),
                         self._sync.metadata.name,
+                        self._note_pruned,
                     )
                 except H9sError as error:
                     why = error.message
                 if why:
-                    reasons[why].append(syncs.title(orphan))
+                    reasons[why].append(syncs.title(orphan, with_namespace=True))
                     kept.append(identity(orphan))
             if entry.orphan_services:
                 reasons[general].extend(f"service {it}" for it in entry.orphan_services)
-            before = copy.deepcopy(entry)
             keep_orphans(entry, kept)
             if entry.state in (syncs.SYNCED, syncs.ORPHANED):
                 entry.message = "; ".join(
                     f"the repository no longer has {listed(it)}; {why}" for why, it in reasons.items()
                 )[:1000]
-            has_changed |= entry != before
             if entry.state == syncs.ORPHANED and not kept:
                 del self._entries[entry.path]
-        return has_changed
 
     def _report(self) -> None:
         del self._status.folders[:]

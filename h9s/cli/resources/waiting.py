@@ -2,14 +2,24 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
-from h9s.cli.errors import CommandError
+from h9s._pb.coordination_pb2 import Lease
+from h9s.api.syncs import NAMESPACE
+from h9s.cli.errors import CommandError, print_warning
 from h9s.concurrency.time_limit import time_limit
 
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
 T = TypeVar("T")
+
+#: A coordinator renews its Lease more often.
+_SILENCE_SECONDS = 15.0
+_ELECTION_SECONDS = 5.0
 
 
 @asynccontextmanager
@@ -29,3 +39,12 @@ async def first(states: AsyncGenerator[T, None], is_wanted: Callable[[T], object
             if is_wanted(state):
                 return state
     raise AssertionError("a watch ended")
+
+
+async def warn_of_silence(client: Client, lease: str) -> None:
+    """Warn if nobody renews the Lease `backups` or `syncs`. A user who may not read Leases goes without this
+    hint."""
+    before, _ = await client.look_up(Lease, lease, NAMESPACE)
+    await asyncio.sleep(_SILENCE_SECONDS if before and before.spec.holder_identity else _ELECTION_SECONDS)
+    if (await client.look_up(Lease, lease, NAMESPACE))[0] == before:
+        print_warning(f"no server coordinates {lease} now. Run `h9s status` on a server to see why")

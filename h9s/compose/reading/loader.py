@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -113,8 +113,7 @@ def _project(
         for profile in sorted(active - known - {"", "*"})
     )
     inactive = {key: services.pop(key) for key in list(services) if not loader.is_active(services[key])}
-    unset = loader.unset_variables(inactive)
-    warnings[:0] = [*loader.strays, *unset]
+    warnings[:0] = [*loader.strays, *loader.unset_variables(inactive)]
     if not services:
         hint = f" without --profile: there are {', '.join(sorted(known))}" if inactive else ""
         raise loader.places.error((), f"there is no service{hint}")
@@ -137,7 +136,7 @@ def _project(
         [*dict.fromkeys(warnings)],
         frozenset(loader.included),
         frozenset(loader.extended.difference(map(os.path.realpath, files))),
-        bool(unset),
+        frozenset(name for name, _, _ in loader.unset(inactive)),
     )
 
 
@@ -190,14 +189,19 @@ class _Loader:
         wanted = service.get("profiles")
         return not wanted or "*" in self.profiles or not self.profiles.isdisjoint(wanted)
 
-    def unset_variables(self, inactive: Mapping[str, Model]) -> list[str]:
-        """One line about all variables without a value, except those that only `inactive` services use."""
-        first, users = "", dict[str, dict[str, None]]()
+    def unset(self, inactive: Mapping[str, Model]) -> Iterator[tuple[str, KeyPath, Places]]:
+        """Each use of a variable without a value, except in `inactive` services."""
         for document, part in self._used:
             for name, path in document.unset:
                 if path[: len(part)] == part and not (path[0] == "services" and {*path[1:2]} & {*inactive}):
-                    first = first or document.places.describe(path, "")
-                    users.setdefault(name, {})[".".join(map(str, path[:2])).removeprefix("services.")] = None
+                    yield name, path, document.places
+
+    def unset_variables(self, inactive: Mapping[str, Model]) -> list[str]:
+        """One line about all of those."""
+        first, users = "", dict[str, dict[str, None]]()
+        for name, path, places in self.unset(inactive):
+            first = first or places.describe(path, "")
+            users.setdefault(name, {})[".".join(map(str, path[:2])).removeprefix("services.")] = None
         named = ", ".join(f"{name} ({', '.join(each)})" for name, each in users.items())
         return [f"{first}: variables that are not set are empty: {named}"] if users else []
 

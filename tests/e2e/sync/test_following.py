@@ -74,8 +74,9 @@ def test_stacks_that_run_are_taken_over_without_a_restart(site, monkeypatch):
     assert "same: it runs already, and nothing changes" in said
     assert "ahead: a deploy would restart web" in said
     assert "is in namespace elsewhere" in said
-    site.push({"local/README": "", ".h9s.yaml": "folders: {apart: {namespace: elsewhere}}"})
-    site.await_states(ahead="Differs", local="Differs")
+    site.push({"local/README": "", ".h9s.yaml": "folders: {apart: {namespace: elsewhere}}"}, code=1)
+    assert "no value for LOCAL" in site.folders()["local"]["message"]
+    site.await_states(ahead="Differs", local="Failed")
     assert [site.names(f"pods -n {name}") for name in names] == pods
 
     site.commit({"local/.env": "LOCAL=2"})
@@ -130,7 +131,7 @@ def test_polls_follow_retry_and_write_nothing_without_news(site):
     site.sync("pause")
     site.commit({"e/e.yaml": config_map("e")})
     assert "is paused" in site.sync("now", code=1)
-    assert "e: Synced" in site.sync("resume")
+    assert "e: deployed" in site.sync("resume")
 
 
 def test_stacks_wait_for_their_proxy(site):
@@ -171,7 +172,10 @@ def test_pruning_is_optional_and_takes_no_claim_or_namespace(site):
     site.await_states(db="Orphaned", bare="Orphaned", m="Orphaned")
     assert "service db; pruning is off" in site.folders()["two"]["message"]
     assert len(site.names("deployments -A -l 'h9s.io/stack in (db,bare,two)'")) == 4
-    site.sync("set", "--prune")
+    said = site.sync("set", "--prune")
+    for what in ("stack/db in db", "service db of stack two", "configmap/gone in default"):
+        assert f"{what} was pruned" in said
+    block_until(lambda: "stack/db in db" in site.run(f"describe sync {site.name}").partition("Events")[2])
     site.await_states(db="Orphaned", m="Orphaned")
     assert len(site.names("deployments -A -l 'h9s.io/stack in (db,bare,two)'")) == 1
     assert "gone" not in site.names("configmaps")
@@ -279,7 +283,7 @@ def test_what_is_no_stack_of_its_own_is_not_deployed(site):
             "p/swarm/unnamed.yml": "services: {web: {image: busybox}}",
             "p/x/named/compose.yaml": stack(),
             "p/built/compose.yaml": "services: {web: {build: .}}",
-            "p/typo/compose.yaml": stack(),
+            "p/typo/below/compose.yaml": stack(),
             "p/renovate.json": '{"extends": []}',
             "p/.h9s.yaml": "folders:\r\n  swarm/named.yml:\r\n  typo: {profiles: a}\r\n  none: {}\r\n".encode(
                 "utf-16"
@@ -301,14 +305,19 @@ def test_what_is_no_stack_of_its_own_is_not_deployed(site):
     )
     site.push({"p/whole/compose.yaml": stack()})
     site.await_states(**dict.fromkeys(("whole/part", "chart", "swarm"), "Skipped"))
-    assert {"whole", "named", "part", "unnamed", "beside"} & {*site.names("namespaces")} == {"whole", "named"}
+    assert {"whole", "named", "part", "unnamed", "beside", "below"} & {*site.names("namespaces")} == {
+        "whole",
+        "named",
+    }
 
 
 def test_a_stack_keeps_running_while_its_options_are_lost_or_wrong(site):
     site.commit({"placed/compose.yaml": stack(), ".h9s.yaml": "folders: {placed: {namespace: place}}"})
     site.add("--prune")
     uid = site.get("-n place deploy/web")["metadata"]["uid"]
-    site.push({".h9s.yaml": None}, code=1)
+    site.push({".h9s.yaml": None, ".h9s.yml": "folders: {}"}, code=1)
+    assert "rename it to .h9s.yaml" in site.sync("ls")
+    site.push({".h9s.yml": None}, code=1)
     site.push({"placed": None, "apps/placed/compose.yaml": stack()}, code=1)
     site.push(
         {"apps": None, "new/compose.yaml": stack(), ".h9s.yaml": "folders: {new: {nam: placed}}"}, code=1

@@ -131,7 +131,7 @@ def test_https(site, https_url, tmp_path):
     adding = f"{https_url}/stacks --create-service-account -y --token-file {tmp_path}/token"
     assert "is not trusted" in error_of(site.sync("add", adding, code=1))
     assert "refuses access" in error_of(site.sync("add", f"{adding} --ca-file {tmp_path}/ca", code=1))
-    assert "a: Synced" in site.sync("add", f"{adding} --ca-file {tmp_path}/ca --username ann")
+    assert "a: deployed" in site.sync("add", f"{adding} --ca-file {tmp_path}/ca --username ann")
     assert "redirects" in error_of(site.sync("set", f"--url {https_url}/moved", code=1))
     assert "no user or password" in site.sync(
         "set", f"--url {https_url.replace('//', f'//ann:{HIDDEN}@')}/stacks", code=2

@@ -137,6 +137,7 @@ def test_any_other_use_of_a_decrypted_value_is_refused_without_it(site):
     variables = encrypt(f"A={HIDDEN}\n")
     cases = {
         "image": stack(image="$A"),
+        "program": stack(command="$A x"),
         "label": stack(labels=["$A=1"]),
         "port": stack(ports=["$A:80"]),
         "asked": stack(user="${NONE:?$A}"),
@@ -206,6 +207,23 @@ def test_sops_gets_only_the_syncs_key_and_calls_no_service(site, tmp_path):
         assert_failures(site, dict.fromkeys(("vault", "m"), "not encrypted for the sync's age key"))
         assert not select.select([vault], [], [], 0)[0]
     site.sync("set", f"--age-key-file {other.path}")
+    assert "will fail: cannot decrypt" in site.sync("set", f"--age-key-file {site.key.path}")
+
+
+def test_readable_variables_can_be_edited_as_the_manual_says(site):
+    variables = site.key.encrypt(
+        f"TAG=1\nKEY={HIDDEN}\n", "dotenv", "--mac-only-encrypted", "--encrypted-regex=KEY"
+    )
+    site.commit(
+        {
+            "tag/compose.yaml": stack(labels=["tag=$TAG"]),
+            "tag/.env": variables.replace("TAG=1", "TAG=2").replace("\n", "\r\n"),
+        }
+    )
+    site.add()
+    assert site.get("-n tag deploy/web")["spec"]["template"]["metadata"]["labels"]["tag"] == "2"
+    site.push({"tag/.env": None}, code=1)
+    assert_failures(site, {"tag": "no value for TAG"})
 
 
 def test_a_sync_has_the_rights_of_an_account_that_its_editor_may_use(site):

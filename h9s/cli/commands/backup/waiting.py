@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
-from h9s._pb.coordination_pb2 import Lease
 from h9s.api import backups
 from h9s.api.kinds import is_unknown_kind
 from h9s.api.objects import object_name
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import CommandError
 from h9s.cli.printers.tables import printable
 from h9s.cli.resources.read import watch_object
+from h9s.cli.resources.waiting import warn_of_silence
 from h9s.cli.session import Session
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.errors import InvalidError, NotFoundError
@@ -26,10 +26,6 @@ if TYPE_CHECKING:
 
 R = TypeVar("R", BackupTarget, ClusterBackup, BackupRestore)
 T = TypeVar("T")
-
-#: The coordinator renews its Lease more often.
-_SILENCE_SECONDS = 15.0
-_ELECTION_SECONDS = 5.0
 
 
 def run(
@@ -48,7 +44,7 @@ def run(
 
 async def until(client: Client, obj: R, is_over: Callable[[R], object]) -> R:
     """The object when that holds. The work goes on if this is interrupted. Raises NotFoundError."""
-    hint, shown = asyncio.create_task(_warn_of_silence(client)), ""
+    hint, shown = asyncio.create_task(warn_of_silence(client, backups.LEASE)), ""
     try:
         async with aclosing(watch_object(client, type(obj), obj.metadata.name, "")) as states:
             async for current in states:
@@ -62,11 +58,3 @@ async def until(client: Client, obj: R, is_over: Callable[[R], object]) -> R:
     finally:
         await cancel_and_wait(hint)
     raise NotFoundError(f"{object_name(obj)} was deleted meanwhile")
-
-
-async def _warn_of_silence(client: Client) -> None:
-    """A user who may not read Leases goes without this hint."""
-    before, _ = await client.look_up(Lease, backups.LEASE, backups.NAMESPACE)
-    await asyncio.sleep(_SILENCE_SECONDS if before and before.spec.holder_identity else _ELECTION_SECONDS)
-    if (await client.look_up(Lease, backups.LEASE, backups.NAMESPACE))[0] == before:
-        print_warning("no server coordinates backups now. Run `h9s status` on a server to see why")

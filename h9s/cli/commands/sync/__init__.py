@@ -23,10 +23,11 @@ from h9s.cli.options import DURATION, group, output_option, pass_session, timeou
 from h9s.cli.printers.objects import print_document
 from h9s.cli.printers.tables import printable
 from h9s.cli.resources.read import watch_object
-from h9s.cli.resources.waiting import first, waiting_for
+from h9s.cli.resources.waiting import first, waiting_for, warn_of_silence
 from h9s.cli.session import Session
 from h9s.client import operations
 from h9s.client.updates import read_merge_write, write_operation
+from h9s.concurrency.tasks import cancel_and_wait
 from h9s.diagnosis.verdict import listed
 from h9s.errors import UsageError
 from h9s.programs.command_line import combined
@@ -85,7 +86,7 @@ def sync_command() -> None:
     help="Create an account with all rights: in the namespace of -n, or else in the whole cluster.",
 )
 @_settings
-@click.option("--plan", is_flag=True, help="Only show the plan.")
+@click.option("--plan", is_flag=True, help="Only show the plan. The exit code is 1 if a folder fails.")
 @click.option("-y", "--yes", is_flag=True, help="Do not ask after the plan.")
 @pass_session
 def _add(
@@ -144,7 +145,7 @@ def _add(
             views.print_folders(status.folders)
             for warning in views.general_warnings(Sync(metadata=sync.metadata, status=status)):
                 print_warning(warning)
-            if any(each.state == syncs.FAILED for each in status.folders):
+            if fails := any(each.state == syncs.FAILED for each in status.folders):
                 click.echo(
                     "A folder that needs another one can fail in the plan, and succeed after that one is"
                     " deployed."
@@ -156,6 +157,8 @@ def _add(
         click.echo(f"\nsync {name} added" if agrees else "The sync was not added.")
         if agrees:
             session.run(partial(_run_after, name, _activate, timeout, with_warnings=False), runner)
+        elif plan and fails:
+            click.get_current_context().exit(1)
 
 
 @sync_command.command("ls")
@@ -331,7 +334,7 @@ async def _run_after(
     failed = [each.path for each in status.folders if each.state == syncs.FAILED]
     news = []
     for each in status.folders:
-        old = known.pop(each.path, None)
+        old = known.get(each.path)
         is_old = old is not None and (each == old or old.state == each.state == syncs.SKIPPED)
         if not is_old or each.path in (*failed, *before.spec.request.redeploy):
             each.warnings[:] = [
@@ -339,8 +342,8 @@ async def _run_after(
             ]
             news.append(each)
     views.print_folders(news)
-    for path in known:
-        click.echo(printable(f"{path}: it has left the repository"))
+    for what in syncs.newly_pruned(before.status, status):
+        click.echo(printable(f"{what} was pruned"))
     for warning in views.general_warnings(after):
         print_warning(warning)
     if failed:
@@ -352,11 +355,15 @@ async def _run_after(
 
 async def _await_run(sync: Sync, timeout: float, client: Client) -> Sync:
     name, generation = sync.metadata.name, sync.metadata.generation
-    async with waiting_for(lambda: f"a server to run sync {name}", timeout):
-        found = await first(
-            watch_object(client, Sync, name, ""),
-            lambda it: it is None or it.spec.paused or it.status.observed_generation >= generation,
-        )
+    hint = asyncio.create_task(warn_of_silence(client, syncs.LEASE))
+    try:
+        async with waiting_for(lambda: f"howbe-backups on a server to run sync {name}", timeout):
+            found = await first(
+                watch_object(client, Sync, name, ""),
+                lambda it: it is None or it.spec.paused or it.status.observed_generation >= generation,
+            )
+    finally:
+        await cancel_and_wait(hint)
     if found is None or found.spec.paused:
         raise CommandError(f"sync {name} was {'paused' if found else 'removed'} meanwhile")
     return found

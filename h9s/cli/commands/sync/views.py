@@ -84,7 +84,7 @@ def _folder(folder: SyncFolder, edits: Sequence[str], troubles: Sequence[Verdict
     if state == syncs.SYNCED and (edits or trouble):
         state = "Changed" if edits or not trouble else "Unhealthy" if trouble.is_unwell else "Starting"
     stays = f"commit {syncs.short(folder.deployed_commit)} stays deployed" * (
-        state == syncs.FAILED and bool(folder.deployed_commit)
+        state in (syncs.FAILED, syncs.SKIPPED) and bool(folder.deployed_commit)
     )
     parts = (folder.message, stays, listed(edits, _NAMED_CHANGES), trouble and trouble.cause)
     return {
@@ -156,7 +156,9 @@ def print_folders(folders: Iterable[SyncFolder]) -> None:
                 else "it runs already, and nothing changes"
             )
         else:
-            outcome = ": ".join(filter(None, (folder.state, folder.message)))
+            outcome = ": ".join(
+                filter(None, ("deployed" if folder.state == syncs.SYNCED else folder.state, folder.message))
+            )
         lines = (
             *f"{folder.path}: {outcome}".splitlines(),
             *folder.changes,
