@@ -26,4 +26,6 @@ class AgeKey:
             f"--input-type={kind}",
             f"--output-type={kind}",
         ]
-        return subprocess.check_output([*command, *options, "/dev/stdin"], input=text, text=True, env={})
+        return subprocess.check_output(
+            [*command, *options, "/dev/stdin"], input=text.encode(), env={}
+        ).decode()

@@ -123,7 +123,8 @@ class FolderSource(files.Source):
         if not sops.is_encrypted(stored):
             return stored
         plain, encrypted = (
-            set(re.findall(rb"(?m)^(?:export +)?([\w.-]+) *=(?%sENC\[)" % it, stored)) for it in (b"!", b"=")
+            set(re.findall(rb"(?m)^(?:\xef\xbb\xbf)?(?:export +)?([\w.-]+) *=(?%sENC\[)" % it, stored))
+            for it in (b"!", b"=")
         )
         self._readable[str(path)] = plain - encrypted
         return self.hide(f"the file {self.checkout.name(path)}", self.checkout.decrypt(path, stored)).encode()

@@ -11,6 +11,7 @@ import os
 import re
 import shutil
 import tempfile
+from contextlib import suppress
 from typing import Any
 
 import yaml
@@ -45,8 +46,15 @@ def decrypt(content: bytes, name: str, age_key: str) -> bytes:
             raise InvalidError("the sync has no key for it: give one with --age-key-file")
         if (program := shutil.which("sops")) is None:
             raise InvalidError("the server that syncs needs sops, in a folder such as /usr/local/bin")
-        kind, text = _only_with_age(text_encoding.decode(content, name).replace("\r\n", "\n"), name)
-        return _run(program, kind, text, age_key)
+        saved, cleaned = (
+            content.decode(errors="replace"),
+            text_encoding.decode(content, name).replace("\r\n", "\n"),
+        )
+        # A byte-order mark and line ends count for the checksum if the file had them when it was encrypted.
+        if saved != cleaned and "\nsops_mac=" in saved:
+            with suppress(InvalidError):
+                return _run(program, *_only_with_age(saved, name), age_key)
+        return _run(program, *_only_with_age(cleaned, name), age_key)
     except InvalidError as error:
         raise InvalidError(f"cannot decrypt {name}: {error.message}") from None
 

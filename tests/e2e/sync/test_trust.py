@@ -222,6 +222,10 @@ def test_readable_variables_can_be_edited_as_the_manual_says(site):
     )
     site.add()
     assert site.get("-n tag deploy/web")["spec"]["template"]["metadata"]["labels"]["tag"] == "2"
+    site.push(
+        {"tag/.env": site.key.encrypt(f"\ufeffTAG=3\r\nKEY={HIDDEN}\r\n", "dotenv", "--encrypted-regex=KEY")}
+    )
+    assert site.get("-n tag deploy/web")["spec"]["template"]["metadata"]["labels"]["tag"] == "3"
     site.push({"tag/.env": None}, code=1)
     assert_failures(site, {"tag": "no value for TAG"})
 

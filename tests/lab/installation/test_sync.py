@@ -54,7 +54,7 @@ def server(site, tmp_path):
         }
     )
     site.lab.neighbour.run(["mkdir", "-p", "/run/sshd"])
-    site.lab.neighbour.start_process(server.command, log=tmp_path / "sshd.log")
+    site.lab.neighbour.start_process(server.command, log=tmp_path / "sshd.log", environment={})
     site.copy(tmp_path, "deploy-key", "known-hosts", "age-key", to="/root/stacks", on=site.machines[0])
     return server
 
