@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container
+from collections import defaultdict
+from collections.abc import Container
 
 from h9s._pb.apps_pb2 import StatefulSet
 from h9s._pb.sync_pb2 import SyncObject
@@ -10,29 +11,66 @@ from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import syncs
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.managed_fields.ownership import DEFAULT_MANAGER, was_applied
+from h9s.api.syncs import identity
 from h9s.cli.resources.synced import entry_of, read_entries
 from h9s.cli.stacks.removal import remove_stack
 from h9s.client import operations
 from h9s.client.client import Client
+from h9s.diagnosis.verdict import listed
 from h9s.errors import H9sError
 from h9s.stacks.members import Stack, read_members
+from h9s.sync.ledger import Ledger
+from h9s.sync.work import keep_orphans
 
 _WITH_DATA = ("Namespace", "PersistentVolumeClaim", "PersistentVolume", "CustomResourceDefinition", "Node")
 _KEEPS_DATA = "a sync deletes nothing that may hold data"
 
 
-async def prune(
-    client: Client,
-    entry: SyncObject,
-    wanted: Container[object],
-    obstacle: str,
-    sync: str,
-    note: Callable[[str], None],
+async def prune(ledger: Ledger, client: Client) -> None:
+    """Remove the orphans of all folders as far as that is allowed, and say why the others stay."""
+    everything = (*ledger.entries.values(), *ledger.foreign.values())
+    wanted = {identity(each) for it in everything for each in (it.stack, *it.objects)}
+    awaited = {
+        (each.kind, each.name): it.folder.path
+        for it in ledger.works
+        if it.content and it.entry.state == syncs.FAILED
+        for each in it.content.wanted
+    }
+    unread = [it for it in ledger.works if it.content is None and not it.entry.HasField("stack")]
+    is_on = ledger.spec.prune and not ledger.spec.plan_only
+    general = "pruning has stopped" * (not ledger.prunes) if is_on else "pruning is off"
+    for entry in list(ledger.entries.values()):
+        reasons, kept = defaultdict(list), []
+        for orphan in (each for each in entry.orphans if identity(each) not in wanted):
+            heir = awaited.get((orphan.kind, orphan.name)) or next(
+                (it.folder.path for it in unread if it.folder.problem or orphan.name in it.words), ""
+            )
+            try:
+                obstacle = general or (heir and f"it may have moved to {heir}")
+                why = await _remove(ledger, client, orphan, wanted, obstacle)
+            except H9sError as error:
+                why = error.message
+            if why:
+                reasons[why].append(syncs.title(orphan, with_namespace=True))
+                kept.append(identity(orphan))
+        if entry.orphan_services:
+            reasons[general].extend(f"service {it}" for it in entry.orphan_services)
+        keep_orphans(entry, kept)
+        if entry.state in (syncs.SYNCED, syncs.ORPHANED):
+            entry.message = "; ".join(
+                f"the repository no longer has {listed(it)}; {why}" for why, it in reasons.items()
+            )[:1000]
+        if entry.state == syncs.ORPHANED and not kept:
+            del ledger.entries[entry.path]
+
+
+async def _remove(
+    ledger: Ledger, client: Client, entry: SyncObject, wanted: Container[object], obstacle: str
 ) -> str:
     """Return why something of it stays; "" if it is gone, or is somebody else's now. With an `obstacle`,
     nothing is deleted.
 
-    `wanted`: the identities of all that the syncs deploy. `note` gets what is deleted. Raises H9sError.
+    `wanted`: the identities of all that the syncs deploy. Raises H9sError.
     """
     if syncs.is_stack(entry):
         stack = Stack(entry.name, entry.namespace)
@@ -49,14 +87,15 @@ async def prune(
             if obstacle:
                 return obstacle
             if not any(
-                it.metadata.annotations.get(syncs.ORIGIN, "").startswith(f"{sync}@") for it in members
+                it.metadata.annotations.get(syncs.ORIGIN, "").startswith(f"{ledger.sync.metadata.name}@")
+                for it in members
             ):
                 return (
                     "somebody else has deployed or deleted its services since, so only `howbectl stack rm"
                     f" {stack.arguments}` removes it"
                 )
             await remove_stack(client, stack, volumes=False, custom_kinds=(), is_pruning=True)
-            note(syncs.title(entry, with_namespace=True))
+            ledger.note_pruned(syncs.title(entry, with_namespace=True))
         return (
             f"only its volumes are left, which `howbectl stack rm --volumes {stack.arguments}` deletes"
             * bool(claims)
@@ -70,7 +109,7 @@ async def prune(
         return _KEEPS_DATA
     if not obstacle:
         await client.commit([operations.delete(obj, propagation_policy="Background")])
-        note(syncs.title(entry, with_namespace=True))
+        ledger.note_pruned(syncs.title(entry, with_namespace=True))
     return obstacle
 
 

@@ -129,7 +129,7 @@ def test_decrypted_values_reach_the_containers_through_secrets(site):
     assert site.get("-n safe deploy/web")["spec"]["template"] == template
     site.push({"safe/.env": encrypt(f"{variables}2\n")})
     assert site.inside("safe", "printenv WORD") == f"{HIDDEN}2\n"
-    assert "secret/whole" in site.run("diff --from 1h -A", code=None)
+    assert "secret/whole" in site.run("diff --from 1h", code=None)
 
 
 def test_any_other_use_of_a_decrypted_value_is_refused_without_it(site):
