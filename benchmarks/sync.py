@@ -72,7 +72,11 @@ async def run_sync(folder: Path, settings: SyncSettings) -> list[Result]:
                 f"sync add all {server.url} {server.key_options} --create-service-account --prune --yes"
                 " --interval 1h"
             )
-            await howbectl("wait deployments --all -A --for=condition=Available --timeout=10m")
+            for number in stacks:
+                await first(
+                    watch_object(client, Deployment, "web", f"s{number}"),
+                    lambda it: it and it.status.ready_replicas,
+                )
             delays = []
             for version in range(1, settings.rounds + 1):
                 name = f"s{version * 37 % len(stacks)}"
