@@ -1,4 +1,4 @@
-"""The process of one poll. It is started by its path, and gives up root before it loads any of h9s.
+"""The process of one poll. It is started by its path, and gives up root before it does anything else.
 
 It exchanges lines of JSON with its parent, which answers each, and it ends when the parent closes its input.
 """
@@ -30,8 +30,11 @@ def main() -> None:
     """Poll the repository, and deploy its commit unless that is the known one."""
     job = json.loads(sys.stdin.readline())
     _give_up_rights(job["group"], job["modules"])
-    from h9s.errors import H9sError
-    from h9s.sync import git
+    try:
+        from h9s.errors import H9sError
+        from h9s.sync import git
+    except (ImportError, PermissionError):
+        sys.exit("the user nobody cannot read h9s on the server: run `chmod -R o+rX` on its installation")
 
     resource.setrlimit(resource.RLIMIT_FSIZE, (git.MAX_BYTES, git.MAX_BYTES))
     answers: queue.SimpleQueue[Any] = queue.SimpleQueue()
@@ -69,7 +72,10 @@ def _give_up_rights(group: int, modules: list[str]) -> None:
             raise OSError(ctypes.get_errno(), "cannot forbid new privileges")
         if os.geteuid() == 0:
             # h9s may be installed below a folder that only root can enter, as pipx does it.
-            sys.path[:] = (f"/proc/self/fd/{os.open(each, os.O_PATH)}" for each in sys.path)
+            import h9s
+
+            for paths in (sys.path, h9s.__path__):
+                paths[:] = (f"/proc/self/fd/{os.open(each, os.O_PATH)}" for each in paths)
     if os.geteuid() == 0:
         os.setgroups([])
         os.setgid(group)

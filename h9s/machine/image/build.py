@@ -30,6 +30,7 @@ _INTERPRETER = "/usr/local/bin/python3"
 #: What workers need for the network of pods, and Python's image lacks.
 _INSTALL = (
     "apt-get update && apt-get install --yes --no-install-recommends iptables libnftables1"
+    " git openssh-client"
     " && rm -rf /var/lib/apt/lists/*"
 )
 _SETTINGS = (

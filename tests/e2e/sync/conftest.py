@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+import h9s
 from cluster.git_server import serving_on_loopback
 from cluster.slowness import scaled
 from h9s.cli.root import howbectl
@@ -107,6 +108,11 @@ def syncing_cluster(tmp_path_factory):
         try:
             with pytest.MonkeyPatch.context() as patch:
                 patch.setenv("PATH", folder, prepend=":")
+                # As in root's home, the user nobody cannot enter the folder that h9s is in.
+                (private := programs / "private").mkdir(0o700)
+                shutil.copytree(Path(h9s.__file__).parent, private / "h9s")
+                patch.setenv("PYTHONPATH", str(private))
+                patch.chdir(private)
                 patch.setenv("OF_THE_SERVER", HIDDEN)
                 cluster = start(state_dir, runtime="process").cluster
             yield cluster, programs
