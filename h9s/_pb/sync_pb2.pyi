@@ -123,11 +123,11 @@ class SyncRequest(_message.Message):
 
     NUMBER_FIELD_NUMBER: _builtins.int
     REDEPLOY_FIELD_NUMBER: _builtins.int
-    CONFIRM_PRUNE_FIELD_NUMBER: _builtins.int
+    CONFIRMED_COMMIT_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """The request is carried out once for each new number."""
-    confirm_prune: _builtins.bool
-    """Prune although `status.pruningStopped` is set."""
+    confirmed_commit: _builtins.str
+    """If this is `status.commit`, pruning goes on although `status.pruningStopped` is set."""
     @_builtins.property
     def redeploy(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Folders to deploy although no commit has changed them."""
@@ -137,11 +137,11 @@ class SyncRequest(_message.Message):
         *,
         number: _builtins.int = ...,
         redeploy: _abc.Iterable[_builtins.str] | None = ...,
-        confirm_prune: _builtins.bool = ...,
+        confirmed_commit: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["confirm_prune", b"confirm_prune", "number", b"number", "redeploy", b"redeploy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["confirmed_commit", b"confirmed_commit", "number", b"number", "redeploy", b"redeploy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -257,6 +257,7 @@ class SyncFolder(_message.Message):
     FINGERPRINT_FIELD_NUMBER: _builtins.int
     PART_OF_FIELD_NUMBER: _builtins.int
     UNSET_VARIABLES_FIELD_NUMBER: _builtins.int
+    AWAITS_REQUEST_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """Relative to `spec.path`."""
     state: _builtins.str
@@ -273,6 +274,8 @@ class SyncFolder(_message.Message):
     """A hash of its files, its inputs and its options."""
     part_of: _builtins.str
     """The folder whose stack includes or mounts it, or once did."""
+    awaits_request: _builtins.bool
+    """It has failed in a step that stops its services, so only a request or a commit tries it again."""
     @_builtins.property
     def stack(self) -> Global___SyncObject:
         """The stack that was deployed or taken over. Not set for manifests."""
@@ -326,10 +329,11 @@ class SyncFolder(_message.Message):
         fingerprint: _builtins.str = ...,
         part_of: _builtins.str = ...,
         unset_variables: _abc.Iterable[_builtins.str] | None = ...,
+        awaits_request: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "commit", b"commit", "deployed_commit", b"deployed_commit", "fingerprint", b"fingerprint", "inputs", b"inputs", "message", b"message", "objects", b"objects", "orphan_services", b"orphan_services", "orphans", b"orphans", "part_of", b"part_of", "parts", b"parts", "path", b"path", "stack", b"stack", "state", b"state", "unset_variables", b"unset_variables", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_request", b"awaits_request", "changes", b"changes", "commit", b"commit", "deployed_commit", b"deployed_commit", "fingerprint", b"fingerprint", "inputs", b"inputs", "message", b"message", "objects", b"objects", "orphan_services", b"orphan_services", "orphans", b"orphans", "part_of", b"part_of", "parts", b"parts", "path", b"path", "stack", b"stack", "state", b"state", "unset_variables", b"unset_variables", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
-from h9s._pb.sync_pb2 import Sync, SyncObject, SyncStatus
+from h9s._pb.sync_pb2 import Sync, SyncFolder, SyncObject, SyncRequest, SyncStatus
 from h9s.errors import InvalidError
 
 #: Of the Leases, and of service accounts for the whole cluster.
@@ -16,6 +16,8 @@ LABEL = "h9s.io/sync"
 #: On the workloads that a sync has deployed: the result of `origin`.
 ORIGIN = "h9s.io/synced-from"
 OPTIONS_FILE = ".h9s.yaml"
+#: Each value that sops has encrypted begins with it.
+SOPS_MARK = "ENC[AES256_GCM,"
 
 #: The states of a folder.
 PENDING, SYNCED, FAILED, SKIPPED = "Pending", "Synced", "Failed", "Skipped"
@@ -66,6 +68,16 @@ def is_paused(sync: Sync) -> bool:
     return sync.spec.paused or sync.spec.awaits_volumes
 
 
+def open_request(sync: Sync) -> SyncRequest:
+    """Return the request that is not answered yet, or an empty one. An undo can bring an old one back."""
+    return sync.spec.request if sync.spec.request.number > sync.status.answered_request else SyncRequest()
+
+
+def is_retried(folder: SyncFolder) -> bool:
+    """Whether it has failed, and is tried again without a request."""
+    return folder.state == FAILED and not folder.awaits_request
+
+
 def short(commit: str) -> str:
     """Return a commit's id as messages show it."""
     return commit[:10]
@@ -92,10 +104,9 @@ def identity(entry: SyncObject) -> tuple[str, str, str, str]:
 
 
 def title(entry: SyncObject, *, with_namespace: bool = False) -> str:
-    """Return `deployment/web`, or `deployment/web in shop`."""
-    return f"{entry.kind.lower()}/{entry.name}" + f" in {entry.namespace}" * bool(
-        with_namespace and entry.namespace
-    )
+    """Return `deployment/web`, or `deployment/web in namespace shop`."""
+    place = f" in namespace {entry.namespace}" if with_namespace and entry.namespace else ""
+    return f"{entry.kind.lower()}/{entry.name}{place}"
 
 
 def newly_pruned(before: SyncStatus, after: SyncStatus) -> list[str]:

@@ -53,7 +53,9 @@ def main(
             recorder = EventRecorder(client, COMPONENT, host=identity)
             group.create_task(recorder.run(), name="events")
             group.create_task(CertificateRenewal(Path(client_config), client).run(), name="certificate")
-            syncs = SyncCoordinator(client, recorder, server=identity, apiserver_config=apiserver_config)
+            of_syncs = EventRecorder(client, "syncs", host=identity)
+            group.create_task(of_syncs.run(), name="events of syncs")
+            syncs = SyncCoordinator(client, of_syncs, server=identity, apiserver_config=apiserver_config)
             group.create_task(syncs.run(), name="syncs")
             await Coordinator(client, recorder, server=identity, apiserver_config=apiserver_config).run()
 

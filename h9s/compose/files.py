@@ -52,6 +52,10 @@ class Source:
         """Return what a variable of a file means. For an encrypted one, that is a placeholder."""
         return value
 
+    def is_placeholder(self, _text: str) -> bool:
+        """Whether the whole text stands for an encrypted file or variable."""
+        return False
+
     def reveal(self, content: bytes) -> bytes:
         """Replace the placeholders. The result may only go into a Secret."""
         return content

@@ -12,19 +12,21 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
+from h9s.api.syncs import SOPS_MARK
 from h9s.compose import files
 from h9s.errors import InvalidError
 from h9s.sync import sops
 from h9s.sync.git import Entry
 
 _LFS_POINTER = b"version https://git-lfs.github.com/spec/"
+_ASSIGNMENT = re.compile(rb"(?m)^(?:\xef\xbb\xbf)?(?:export +)?([\w.-]+) *=(ENC\[)?")
 
 
 class Checkout:
     """`entries`: what git has written to `root`."""
 
     def __init__(self, root: Path, entries: Mapping[str, Entry], age_key: str, rng: random.Random) -> None:
-        #: No file can have a placeholder, since it cannot know this.
+        #: It is random, so that no file of the repository can contain a placeholder.
         self.prefix = f"sops{rng.randbytes(8).hex()}x"
         self.root, self._entries, self.age_key = root, entries, age_key
         self._decrypted: dict[bytes, bytes] = {}
@@ -103,8 +105,8 @@ class FolderSource(files.Source):
         self._placeholder = re.compile(rf"{self._prefix}(\d+)x".encode(), re.IGNORECASE)
         #: For each placeholder: what messages call it, and its value.
         self._hidden: list[tuple[str, bytes]] = []
-        #: By encrypted file: the variables that sops has left readable.
-        self._readable: dict[str, set[bytes]] = {}
+        #: By encrypted file: the variables that it names openly, each with whether its value is readable too.
+        self._named: dict[str, dict[bytes, bool]] = {}
 
     def admit(self, path: str | Path) -> None:
         # The home folder of a sync does not exist, so `~/data` becomes an empty volume.
@@ -122,26 +124,31 @@ class FolderSource(files.Source):
     def content(self, path: str | Path, stored: bytes) -> bytes:
         if not sops.is_encrypted(stored):
             return stored
-        plain, encrypted = (
-            set(re.findall(rb"(?m)^(?:\xef\xbb\xbf)?(?:export +)?([\w.-]+) *=(?%sENC\[)" % it, stored))
-            for it in (b"!", b"=")
-        )
-        self._readable[str(path)] = plain - encrypted
+        named = self._named[str(path)] = {}
+        for name, mark in _ASSIGNMENT.findall(stored):
+            named[name] = named.get(name, True) and not mark
         return self.hide(f"the file {self.checkout.name(path)}", self.checkout.decrypt(path, stored)).encode()
 
     def variable(self, path: str | Path, name: str, value: str) -> str:
-        if str(path) not in self._readable or name.encode() in self._readable[str(path)] or not value:
-            if sops.MARK in value:
+        file, named = self.checkout.name(path), self._named.get(str(path))
+        if named is None or named.get(name.encode()) or not value:
+            if SOPS_MARK in value:
+                raise InvalidError(f"{file}: {name} is encrypted, but the file lacks sops' metadata")
+            if named and "\n" in value:
+                # The lines that it has swallowed may have decrypted values.
                 raise InvalidError(
-                    f"{self.checkout.name(path)}: {name} is encrypted, but the file lacks sops' metadata"
+                    f"{file}: {name} has several lines: close its quote, or move it to a file that is not"
+                    " encrypted"
                 )
             return value
         if name in ("COMPOSE_FILE", "COMPOSE_PROFILES", "COMPOSE_PROJECT_NAME"):
-            raise InvalidError(
-                f"{self.checkout.name(path)}: {name} decides which objects there are, so it must not be"
-                " encrypted"
-            )
-        return self.hide(f"${{{name}}}", self.reveal(value.encode()))
+            raise InvalidError(f"{file}: {name} decides which objects there are, so it must not be encrypted")
+        # A name that only the decrypted file has can be a line of a key.
+        shown = f"${{{name}}}" if name.encode() in named else f"a variable of {file}"
+        return self.hide(shown, self.reveal(value.encode()))
+
+    def is_placeholder(self, text: str) -> bool:
+        return bool(self._placeholder.fullmatch(text.strip().encode(errors="replace")))
 
     def reveal(self, content: bytes) -> bytes:
         if sum(len(self._hidden[int(it)][1]) for it in self._placeholder.findall(content)) > files.MAX_BYTES:

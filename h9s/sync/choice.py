@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from pathlib import Path
 
 from h9s._pb.sync_pb2 import SyncFolder
@@ -16,9 +16,11 @@ from h9s.sync.work import Work, release
 _TEXT_CHARACTERS = 200_000
 
 
-def choose(ledger: Ledger, folders: Sequence[Folder], read: Callable[[Work], None]) -> list[Work]:
+def choose(
+    ledger: Ledger, folders: Sequence[Folder], to_prune: Container[str], read: Callable[[Work], None]
+) -> list[Work]:
     """Read the folders that are due, add them to the ledger, and return them in the order of their
-    deploys."""
+    deploys. Those in `to_prune` are due without a change."""
     _release_missing(ledger, folders)
     news = set()
     for folder in folders:
@@ -26,11 +28,12 @@ def choose(ledger: Ledger, folders: Sequence[Folder], read: Callable[[Work], Non
         if entry.state == syncs.ORPHANED:
             # Somebody may have deployed it by hand while it was away.
             entry.deployed_commit = ""
-        if _has_news(ledger, folder, entry):
+        if folder.path in to_prune or _has_news(ledger, folder, entry):
             entry.state, entry.message, entry.commit = syncs.PENDING, "", ledger.status.commit
             news.add(folder.path)
-        elif entry.state != syncs.FAILED:
+        elif not (syncs.is_retried(entry) or (entry.state == syncs.FAILED and ledger.request.number)):
             continue
+        entry.awaits_request = False
         ledger.works.append(work := Work(folder, entry, ledger.checkout, _TEXT_CHARACTERS // len(folders)))
         if not folder.skipped:
             read(work)
@@ -54,7 +57,6 @@ def _has_news(ledger: Ledger, folder: Folder, entry: SyncFolder) -> bool:
     return (
         folder.path in ledger.request.redeploy
         or entry.state not in (syncs.SYNCED, syncs.DIFFERS, syncs.FAILED)
-        or (ledger.prunes and bool(entry.orphan_services) and entry.state == syncs.SYNCED)
         or entry.fingerprint != folder.fingerprint(ledger.checkout, entry.inputs)
     )
 

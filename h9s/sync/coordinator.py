@@ -8,11 +8,8 @@ from functools import partial
 from pathlib import Path
 
 from h9s._pb.config_pb2 import Secret
-from h9s._pb.coordination_pb2 import Lease
-from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.sync_pb2 import Sync
 from h9s.api import syncs
-from h9s.client import operations
 from h9s.client.client import Client
 from h9s.client.election import LeaderElection, LeaseTimings
 from h9s.client.events import EventRecorder
@@ -23,7 +20,6 @@ from h9s.concurrency.named_tasks import Tasks
 
 #: The interval is a multiple of the scheduler's, so that their renewals share a write.
 _TIMINGS = LeaseTimings(duration=16.0, renew_deadline=13.0, renew_interval=4.0, longest_duration=40.0)
-_TERM = "syncs-term"
 
 
 class Coordinator:
@@ -57,9 +53,8 @@ class Coordinator:
         await load_modules("h9s.sync.follower")
         from h9s.sync.follower import Follower
 
-        follower = Follower(
-            self._client, self._recorder, self._server, self._apiserver_config, await self._begin_term()
-        )
+        follower = Follower(self._client, self._recorder, self._server, self._apiserver_config)
+        await follower.hold_term()
         followed: dict[str, Sync] = {}
         async with Tasks(self._has_work) as tasks:
             while True:
@@ -70,13 +65,6 @@ class Coordinator:
                 followed = {_task_name(each): each for each in chosen}
                 await tasks.keep({name: partial(follower.follow, each) for name, each in followed.items()})
                 await self._has_work.wait()
-
-    async def _begin_term(self) -> Lease:
-        """Tokens end with this object. So a server that was frozen cannot deploy an old commit over a newer
-        one."""
-        if earlier := (await self._client.look_up(Lease, _TERM, syncs.NAMESPACE))[0]:
-            await self._client.commit([operations.delete(earlier)])
-        return await self._client.create(Lease(metadata=ObjectMeta(name=_TERM, namespace=syncs.NAMESPACE)))
 
     async def _report_programs(self, sync: Sync) -> None:
         """Every server says what it lacks, so that this is not first noticed after a failover."""

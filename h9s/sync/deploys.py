@@ -4,22 +4,18 @@ from __future__ import annotations
 
 import stat
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from h9s import compose
-from h9s._pb.core_pb2 import PodSpec
 from h9s._pb.docker_view_pb2 import StackOptions
 from h9s._pb.sync_pb2 import SyncObject
-from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import syncs
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.ownership import ApplyOptions
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.manifests.text_encoding import decode
 from h9s.api.objects import object_name
-from h9s.api.stacks import STACK_LABEL
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.resources.apply import apply_manifests
 from h9s.cli.resources.manifests import parse_manifests
@@ -33,9 +29,9 @@ from h9s.compose import files
 from h9s.compose.conversion.traefik.labels import is_enabled, labels_of
 from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy
 from h9s.diagnosis.rules import WORKLOAD_KINDS as DIAGNOSED_KINDS
-from h9s.errors import ForbiddenError, InvalidError, RefusedError
+from h9s.errors import H9sError, InvalidError
 from h9s.stacks.installation.search import data_folders
-from h9s.stacks.members import WORKLOAD_KINDS, Stack, list_labelled, plain_name, service_of
+from h9s.stacks.members import WORKLOAD_KINDS, Stack, plain_name, service_of
 from h9s.stacks.proxies import read_surroundings
 from h9s.sync import encrypted, sops
 from h9s.sync.checkout import FolderSource
@@ -55,6 +51,8 @@ class Deployed:
     objects: Sequence[SyncObject]
     orphan_services: Sequence[str] = ()
     pruned: Sequence[str] = ()
+    #: The mounts whose files still have to be written to their volumes.
+    to_overwrite: Sequence[compose.Folder] = ()
 
 
 class StackFolder:
@@ -98,22 +96,6 @@ class StackFolder:
         #: For a plan: another folder brings a Traefik that may not run yet.
         self.expects_proxy = False
 
-    async def require_no_twin(self, client: Client, known: Sequence[SyncObject]) -> None:
-        """A stack that was deployed with -n must not get a second copy with empty volumes. Those in `known`
-        are other folders'."""
-        with suppress(ForbiddenError):
-            found = await list_labelled(
-                client, (*WORKLOAD_KINDS, PersistentVolumeClaim), "", f"{STACK_LABEL}={self.stack.name}"
-            )
-            places = {it.metadata.namespace for it in found} - {
-                it.namespace for it in known if it.name == self.stack.name
-            }
-            if places and self.stack.namespace not in places and not self._folder.options.namespace:
-                raise RefusedError(
-                    f"the stack {self.stack.name} is in namespace {min(places)}: give the folder's"
-                    f" `namespace` in {syncs.OPTIONS_FILE}"
-                )
-
     async def preview(self, client: Client, *, prune: bool) -> list[Step]:
         """Return what `deploy` would do."""
         deployment, overwritten = await self._prepare(client, prune=prune)
@@ -127,10 +109,6 @@ class StackFolder:
         """Write the stack, and do not wait for its services."""
         deployment, overwritten = await self._prepare(client, prune=prune)
         done = await deployment.run()
-        for each in overwritten:
-            await Transfer(client, self.stack.namespace, each.claim, _TRANSFER_SECONDS, True, PodSpec()).push(
-                each.path
-            )
         for note in done.ties.notes:
             print_warning(note)
         stored = {object_name(each): each for each in done.stored}
@@ -146,7 +124,20 @@ class StackFolder:
             [_recorded(each) for each in objects],
             done.orphans,
             [f"service {it} of stack {self.stack.name}" for it in sorted(gone)],
+            overwritten,
         )
+
+    async def overwrite(self, client: Client, mounts: Sequence[compose.Folder]) -> None:
+        """Write their files to their volumes. That stops the services that use these."""
+        for each in mounts:
+            transfer = Transfer(client, self.stack.namespace, each.claim, _TRANSFER_SECONDS, quiet=True)
+            try:
+                await transfer.push(each.path)
+            except H9sError as error:
+                raise CommandError(
+                    f"the stack is updated, but {each.path} has not reached its volume: {error.message}. Each"
+                    " attempt stops its services, so only `howbectl sync now` or a commit tries again"
+                ) from error
 
     async def _prepare(self, client: Client, *, prune: bool) -> tuple[StackDeployment, list[compose.Folder]]:
         options, stack = self._folder.options, self.stack
@@ -192,7 +183,7 @@ class StackFolder:
                 if it.path not in chosen
             ),
             *(
-                f"overwrite: no volume stands for {it}"
+                f"overwrite: {it} is not a writable mount of this stack"
                 for it in sorted(chosen - {each.path for each in conversion.folders})
             ),
             *self._unused_files(),
@@ -209,8 +200,8 @@ class StackFolder:
                 raise InvalidError(f"{object_name(each)} would show {what}, and {encrypted.ADVICE}")
             if bytes(checkout.root.parents[1]) in content:
                 raise InvalidError(
-                    f"{object_name(each)} needs the path of the checkout, which exists on no node: write an"
-                    " absolute path"
+                    f"{object_name(each)} would get a path of the checkout, which exists on no node: replace"
+                    " $PWD or the relative path with an absolute one"
                 )
         for folder in conversion.folders:
             for _, path, status in files.walk(folder.path, folder.holes):
@@ -227,7 +218,7 @@ class StackFolder:
                 continue
             if file in self._folder.manifests:
                 yield f"{file} is not applied: manifests need a folder without a Compose file"
-            elif sops.MARK in rough_text(checkout, file):
+            elif syncs.SOPS_MARK in rough_text(checkout, file):
                 yield (
                     f"nothing reads {file}: for ${{VARIABLES}}, list it under `env-file` in"
                     f" {syncs.OPTIONS_FILE}"
@@ -285,7 +276,7 @@ def _texts(file: Path, source: FolderSource) -> list[str]:
                 text, source.checkout.decrypt(file, stored).decode(errors="replace"), name
             )
         )
-    if sops.MARK in text:
+    if syncs.SOPS_MARK in text:
         raise InvalidError(f"{name} has encrypted values, but lacks sops' metadata")
     return [text]
 

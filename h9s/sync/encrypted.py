@@ -10,14 +10,17 @@ from collections.abc import Iterator
 from typing import Any
 
 from h9s.api.manifests import yaml_text
+from h9s.api.syncs import SOPS_MARK
 from h9s.compose import Project
 from h9s.compose.conversion.context import PASSWORD_LABELS
 from h9s.compose.project import KeyPath, Model, Reference, refuse
 from h9s.errors import InvalidError
-from h9s.sync import sops
 from h9s.sync.checkout import FolderSource
 
-ADVICE = "only Secrets get encrypted values: if it is no secret, move it to a file that is not encrypted"
+ADVICE = (
+    "only Secrets get encrypted values: if it is no secret, leave it readable with sops' --encrypted-regex,"
+    " or move it to a file that is not encrypted"
+)
 #: Names the variables of a container that hold parts of its commands.
 _VARIABLE = "_ENCRYPTED_{}"
 _CHECK = _VARIABLE.format("HEALTHCHECK")
@@ -106,7 +109,7 @@ def checked_manifests(stored: str, plain: str, name: str) -> Iterator[str]:
         ):
             _check_secret(document, name)
         elif (
-            re.search(r"type:(?!comment)\w+\]", (text := str({**before, "sops": None}))) and sops.MARK in text
+            re.search(r"type:(?!comment)\w+\]", (text := str({**before, "sops": None}))) and SOPS_MARK in text
         ):
             raise InvalidError(
                 f"{name}: only Secrets may be encrypted: move the other objects to a file that is not"

@@ -85,7 +85,7 @@ class Search:
         self._patterns = read_patterns(text_encoding.decode(content, OPTIONS_FILE))
         self.warnings: list[str] = []
         if not self._patterns and self._top != checkout.root and checkout.version(OPTIONS_FILE):
-            self.warnings.append(f"the {OPTIONS_FILE} at the top gives no options: move it to {path}")
+            self.warnings.append(f"the {OPTIONS_FILE} at the top is ignored: move it to {path}")
         self.folders: list[Folder] = []
         for folder in self._below(self._top):
             self.folders.append(folder)
@@ -115,10 +115,10 @@ class Search:
                     and not self._patterns
                     and "folders" in rough_text(self._checkout, each)
                 ):
-                    raise InvalidError(f"{each.name} gives no options: rename it to {OPTIONS_FILE}")
+                    raise InvalidError(f"{each.name} would be ignored: rename it to {OPTIONS_FILE}")
                 self.warnings.append(
-                    f"{self._path(each)} gives no options: only {OPTIONS_FILE} at the top of the sync's path"
-                    " does"
+                    f"{self._path(each)} is ignored: options belong in {OPTIONS_FILE} at the top of the"
+                    " sync's path"
                 )
         yield from self._classified(folder)
         for each in filter(self._is_folder, entries):

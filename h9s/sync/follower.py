@@ -34,24 +34,41 @@ _RETRIES = (1, 2, 3, 5, 10)
 _ORPHAN_POLLS = 60
 #: Each deploy has a process of about 100 MiB.
 _DEPLOYS_AT_ONCE = 4
+_TERM = "syncs-term"
 
 
 class Follower:
-    """`term`: the object with which the tokens of this server end."""
+    """Works for a server while that holds the Lease of the syncs."""
 
-    def __init__(
-        self, client: Client, recorder: EventRecorder, server: str, apiserver_config: Path, term: Lease
-    ) -> None:
+    def __init__(self, client: Client, recorder: EventRecorder, server: str, apiserver_config: Path) -> None:
         self._client, self._recorder = client, recorder
-        self._server, self._apiserver_config, self._term = server, apiserver_config, term
+        self._server, self._apiserver_config = server, apiserver_config
+        self._term, self._term_lock = Lease(), asyncio.Lock()
         self._turns = asyncio.Semaphore(_DEPLOYS_AT_ONCE)
+        #: By the uid of a sync: its status before the runs that were cut off before they had recorded events.
+        self._announced: dict[str, SyncStatus] = {}
+
+    async def hold_term(self) -> None:
+        """Replace the Lease that the tokens of runs end with, unless this follower has created it. That
+        revokes the tokens of a server that was frozen, so it cannot deploy an old commit. Raises H9sError."""
+        async with self._term_lock:
+            client, (found, _) = self._client, await self._client.look_up(Lease, _TERM, syncs.NAMESPACE)
+            if found is not None and found.metadata.uid == self._term.metadata.uid:
+                return
+            if (await client.get(Lease, syncs.LEASE, syncs.NAMESPACE)).spec.holder_identity != self._server:
+                raise RefusedError("another server has taken over the syncs")
+            if found is not None:
+                await client.commit([operations.delete(found)])
+            self._term = await client.create(
+                Lease(metadata=ObjectMeta(name=_TERM, namespace=syncs.NAMESPACE))
+            )
 
     async def follow(self, sync: Sync) -> None:
         """Poll until cancelled, or until the spec changes. Raises H9sError if the apiservers fail."""
         known, polls, generation = "", 0, sync.metadata.generation
         while (sync := await self._client.get(Sync, sync.metadata.name)).metadata.generation == generation:
             is_open = sync.status.error or any(
-                it.state in (syncs.FAILED, syncs.PENDING) for it in sync.status.folders
+                it.state == syncs.PENDING or syncs.is_retried(it) for it in sync.status.folders
             )
             retries = is_open and (polls in _RETRIES or polls % _RETRIES[-1] == 0)
             retries = retries or (
@@ -59,7 +76,7 @@ class Follower:
             )
             fetched, is_reached = await self._poll(sync, "" if retries else known)
             polls = 1 if fetched not in ("", known) else polls + 1
-            # Only a whole run clears the error of a server that was away.
+            # After a failed poll, the same commit is fetched again: only a whole run clears the error.
             known = (fetched or known) if is_reached else ""
             await asyncio.sleep(sync.spec.interval_seconds)
 
@@ -75,14 +92,11 @@ class Follower:
             if commit or not re.fullmatch(r"[0-9a-f]{40,64}", message["commit"]):
                 raise ProcessError("git has named no commit")
             commit = message["commit"]
+            self._announced.setdefault(sync.metadata.uid, sync.status)
             await turn.enter_async_context(self._turns)
             return await self._order(sync, commit)
 
-        if (await self._client.look_up(Lease, self._term.metadata.name, syncs.NAMESPACE))[0] is None:
-            # A person has deleted it. A successor would have put its own in its place.
-            self._term = await self._client.create(
-                Lease(metadata=ObjectMeta(name=self._term.metadata.name, namespace=syncs.NAMESPACE))
-            )
+        await self.hold_term()
         secret, _ = await self._client.look_up(Secret, syncs.own_name(sync), syncs.account_of(sync)[0])
         keys = {key: value.decode(errors="replace") for key, value in (secret or Secret()).data.items()}
         job = {
@@ -144,10 +158,8 @@ class Follower:
         def edit(current: Sync) -> None:
             status = current.status
             status.error, status.server = error[:2000].encode(errors="replace").decode(), self._server
-            status.observed_generation, status.answered_request = (
-                sync.metadata.generation,
-                sync.spec.request.number,
-            )
+            status.observed_generation = sync.metadata.generation
+            status.answered_request = max(status.answered_request, sync.spec.request.number)
             for removed in status.missing_programs.keys() - servers:
                 del status.missing_programs[removed]
 
@@ -156,14 +168,19 @@ class Follower:
                 self._client, sync, edit, guards=[operations.check(self._term, uid=self._term.metadata.uid)]
             )
         ).status
-        before = {(each.path, each.state, each.commit) for each in sync.status.folders}
-        if error and after.error != sync.status.error:
+        before = self._announced.pop(sync.metadata.uid, sync.status)
+        if not sync.spec.plan_only:
+            self._announce(sync, before, after)
+
+    def _announce(self, sync: Sync, before: SyncStatus, after: SyncStatus) -> None:
+        if after.error not in ("", before.error):
             self._recorder.record(sync, "Warning", "SyncFailed", after.error)
-        news = [each for each in after.folders if (each.path, each.state, each.commit) not in before]
+        known = {(each.path, each.state, each.commit) for each in before.folders}
+        news = [each for each in after.folders if (each.path, each.state, each.commit) not in known]
         commit = f"commit {syncs.short(after.commit)}"
         if done := [each.path for each in news if each.state == syncs.SYNCED]:
             self._recorder.record(sync, "Normal", "Synced", f"{commit} is deployed: {listed(done, 10)}")
-        if pruned := syncs.newly_pruned(sync.status, after):
+        if pruned := syncs.newly_pruned(before, after):
             self._recorder.record(sync, "Normal", "Pruned", f"{commit} has removed {listed(pruned, 10)}")
         if failed := [each.path for each in news if each.state == syncs.FAILED]:
             self._recorder.record(

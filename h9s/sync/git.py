@@ -33,7 +33,8 @@ _SSH_OPTIONS = (
 #: What git and ssh say, and what that means. The first match counts.
 _CAUSES = {
     r"IDENTIFICATION HAS CHANGED": (
-        "the host key of {host} has changed. If that was intended, give the new one with --known-hosts"
+        "the host key of {host} has changed. If that was intended, save the new one with ssh-keyscan, and"
+        " give that file to `howbectl sync set` with --known-hosts"
     ),
     r"Host key verification failed": "the host key of {host} is not known: give it with --known-hosts",
     r"Load key .*: ": (

@@ -5,7 +5,8 @@ from __future__ import annotations
 import copy
 from collections.abc import Sequence
 
-from h9s._pb.sync_pb2 import Sync, SyncRequest, SyncStatus
+from h9s._pb.sync_pb2 import Sync, SyncStatus
+from h9s.api import syncs
 from h9s.sync.checkout import Checkout
 from h9s.sync.work import Work
 
@@ -18,8 +19,7 @@ class Ledger:
     def __init__(self, sync: Sync, others: Sequence[Sync], checkout: Checkout) -> None:
         self.sync, self.checkout = sync, checkout
         self.spec, self.status = sync.spec, copy.deepcopy(sync.status)
-        is_answered = sync.spec.request.number == sync.status.answered_request
-        self.request = SyncRequest() if is_answered else sync.spec.request
+        self.request = syncs.open_request(sync)
         #: The folders by their paths. The run changes them in place.
         self.entries = {each.path: copy.deepcopy(each) for each in sync.status.folders}
         #: The folders of other syncs, by what messages call them.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Container
+from collections.abc import Container, Sequence
 
 from h9s._pb.apps_pb2 import StatefulSet
 from h9s._pb.sync_pb2 import SyncObject
@@ -12,18 +12,31 @@ from h9s.api import syncs
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.managed_fields.ownership import DEFAULT_MANAGER, was_applied
 from h9s.api.syncs import identity
-from h9s.cli.resources.synced import entry_of, read_entries
+from h9s.cli.resources.synced import entry_of, has_changed, read_entries
 from h9s.cli.stacks.removal import remove_stack
 from h9s.client import operations
 from h9s.client.client import Client
 from h9s.diagnosis.verdict import listed
 from h9s.errors import H9sError
-from h9s.stacks.members import Stack, read_members
+from h9s.stacks.members import Stack, Workload, read_members, service_of
 from h9s.sync.ledger import Ledger
 from h9s.sync.work import keep_orphans
 
 _WITH_DATA = ("Namespace", "PersistentVolumeClaim", "PersistentVolume", "CustomResourceDefinition", "Node")
 _KEEPS_DATA = "a sync deletes nothing that may hold data"
+_MOVED = "it may have moved to {}"
+_KEEPS_CHANGE = "the next deploy of the folder prunes that, because one now would revert a change by hand"
+
+
+async def stacks_to_prune(ledger: Ledger, client: Client) -> set[str]:
+    """Return the folders whose deploy would remove services, and would revert no change by hand."""
+    found = set()
+    for entry in ledger.entries.values() if ledger.prunes else ():
+        if entry.orphan_services and entry.state == syncs.SYNCED:
+            pairs = zip(entry.objects, await read_entries(client, entry.objects), strict=True)
+            if not any(isinstance(obj, H9sError) or has_changed(each, obj) for each, obj in pairs):
+                found.add(entry.path)
+    return found
 
 
 async def prune(ledger: Ledger, client: Client) -> None:
@@ -46,7 +59,7 @@ async def prune(ledger: Ledger, client: Client) -> None:
                 (it.folder.path for it in unread if it.folder.problem or orphan.name in it.words), ""
             )
             try:
-                obstacle = general or (heir and f"it may have moved to {heir}")
+                obstacle = general or (heir and _MOVED.format(heir))
                 why = await _remove(ledger, client, orphan, wanted, obstacle)
             except H9sError as error:
                 why = error.message
@@ -54,7 +67,7 @@ async def prune(ledger: Ledger, client: Client) -> None:
                 reasons[why].append(syncs.title(orphan, with_namespace=True))
                 kept.append(identity(orphan))
         if entry.orphan_services:
-            reasons[general].extend(f"service {it}" for it in entry.orphan_services)
+            reasons[general or _KEEPS_CHANGE].extend(f"service {it}" for it in entry.orphan_services)
         keep_orphans(entry, kept)
         if entry.state in (syncs.SYNCED, syncs.ORPHANED):
             entry.message = "; ".join(
@@ -84,7 +97,7 @@ async def _remove(
             return ""
         claims = [each.metadata.name for each in members if isinstance(each, PersistentVolumeClaim)]
         if len(claims) < len(members):
-            if obstacle:
+            if obstacle := obstacle or _heir_of(ledger, stack, members):
                 return obstacle
             if not any(
                 it.metadata.annotations.get(syncs.ORIGIN, "").startswith(f"{ledger.sync.metadata.name}@")
@@ -111,6 +124,16 @@ async def _remove(
         await client.commit([operations.delete(obj, propagation_policy="Background")])
         ledger.note_pruned(syncs.title(entry, with_namespace=True))
     return obstacle
+
+
+def _heir_of(ledger: Ledger, stack: Stack, members: Sequence[ApiObject]) -> str:
+    """Return why the stack waits for a failed folder that may be its own under a new name, or ""."""
+    services = {service_of(each) for each in members if isinstance(each, Workload)}
+    for work in ledger.works:
+        is_unread = work.content is None and not work.entry.HasField("stack")
+        if work.twin == stack or (is_unread and services and services <= work.words):
+            return _MOVED.format(work.folder.path)
+    return ""
 
 
 async def _may_hold_data(client: Client, obj: ApiObject) -> bool:

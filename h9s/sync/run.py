@@ -26,7 +26,7 @@ from h9s.sync.deploys import StackFolder
 from h9s.sync.folders import Folder, Search
 from h9s.sync.git import Repository
 from h9s.sync.ledger import Ledger
-from h9s.sync.pruning import prune
+from h9s.sync.pruning import prune, stacks_to_prune
 from h9s.sync.work import Work
 
 #: Deploys check ports against each other, so the next one starts early only if one waits this long.
@@ -49,6 +49,9 @@ def run(
     os.chdir(checkout.root)
     status, spec = sync.status, sync.spec
     source = " ".join((spec.url, spec.branch, spec.path)).strip()
+    if syncs.open_request(sync).confirmed_commit == status.commit:
+        status.pruning_stopped = ""
+    # A confirmation is about the commit that the user has seen, and not about a later force push.
     if spec.prune and status.commit and not status.pruning_stopped:
         status.pruning_stopped = _doubt(repository, status, source)
     if status.commit != repository.commit:
@@ -66,7 +69,7 @@ def run(
 
 
 def _doubt(repository: Repository, status: SyncStatus, source: str) -> str:
-    """Return why what this commit lacks may not have been removed on purpose."""
+    """Return why pruning has to wait for a confirmation, or ""."""
     if source != status.source:
         return "the sync's URL, branch or path was changed"
     try:
@@ -94,14 +97,13 @@ class Run:
         """Raises H9sError if the commit as a whole cannot be used."""
         ledger, status = self._ledger, self._status
         folders = self._find_folders()
-        if ledger.request.confirm_prune:
-            status.pruning_stopped = ""
-        due = choose(ledger, folders, self._read)
-        self._report()
-        # A folder may need what another one creates or gives up, so there are rounds while any gets on.
         with asyncio.Runner() as runner:
+            to_prune = self._session("").run(partial(stacks_to_prune, ledger), runner)
+            due = choose(ledger, folders, to_prune, self._read)
+            self._report()
+            # A folder may need what another one creates or gives up, so there are rounds while any gets on.
             while self._session("").run(partial(self._round, due), runner) and not self._spec.plan_only:
-                due = [each for each in due if each.entry.state == syncs.FAILED and not each.is_slow]
+                due = [each for each in due if syncs.is_retried(each.entry) and not each.is_slow]
                 if not due:
                     break
                 for work in due:
@@ -157,6 +159,7 @@ class Run:
         if self._spec.plan_only or not entry.deployed_commit:
             steps = await content.preview(client, prune=ledger.prunes)
             why = guards.why_left_running(ledger, work, steps)
+            guards.check_takeover(ledger, work, steps, is_deployed=not (why or self._spec.plan_only))
             if self._spec.plan_only:
                 work.end(syncs.PLANNED, why, steps)
                 return
@@ -171,6 +174,10 @@ class Run:
             ledger.note_pruned(what)
         entry.orphan_services[:] = done.orphan_services
         entry.commit = entry.deployed_commit = self._status.commit
+        if isinstance(content, StackFolder):
+            entry.awaits_request = True
+            await content.overwrite(client, done.to_overwrite)
+            entry.awaits_request = False
         work.end(syncs.SYNCED)
 
     def _try_key(self) -> None:

@@ -17,10 +17,10 @@ from typing import Any
 import yaml
 
 from h9s.api.manifests import text_encoding, yaml_text
+from h9s.api.syncs import SOPS_MARK
 from h9s.errors import InvalidError
 from h9s.programs.runner import run_blocking
 
-MARK = "ENC[AES256_GCM,"
 _MAC = re.compile(rb"""(?:^sops_|^ *|")mac"? *[=:] *["']?ENC\[AES256_GCM,data:[\w+/=]{100,}""", re.MULTILINE)
 _KEPT = re.compile(
     r"age(__list_\d{1,3}__map_(enc|recipient))?|lastmodified|mac|mac_only_encrypted|version"
@@ -35,7 +35,7 @@ _CAUSES = {128: "it is not encrypted for the sync's age key", **dict.fromkeys((2
 def is_encrypted(content: bytes) -> bool:
     """Whether it has sops' checksum, in any of its formats and also in UTF-16."""
     content = content.replace(b"\0", b"")
-    return MARK.encode() in content and bool(_MAC.search(content))
+    return SOPS_MARK.encode() in content and bool(_MAC.search(content))
 
 
 def decrypt(content: bytes, name: str, age_key: str) -> bytes:

@@ -9,11 +9,14 @@ from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
 
+from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.sync_pb2 import SyncFolder, SyncObject
 from h9s.api import syncs
-from h9s.api.kinds import kind_of
+from h9s.api.config_changes import Workload, follows_changes
+from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.objects import object_name
+from h9s.api.pods import references_in
 from h9s.cli.errors import WARNINGS
 from h9s.cli.session import Session
 from h9s.compose.files import SOURCE
@@ -21,6 +24,7 @@ from h9s.diagnosis.rules import WORKLOAD_KINDS
 from h9s.diagnosis.verdict import listed
 from h9s.errors import H9sError, InvalidError
 from h9s.presentation.field_changes import field_changes
+from h9s.stacks.members import Stack
 from h9s.stacks.plan import verb_of
 from h9s.sync.checkout import Checkout, FolderSource
 from h9s.sync.deploys import ManifestFolder, StackFolder
@@ -38,13 +42,15 @@ class Work:
         self.inputs = self._source.inputs
         #: Whether its deploy has waited for something.
         self.is_slow = False
+        #: The running stack that it seems to be under another name. That one is not pruned.
+        self.twin: Stack | None = None
         self._warnings: list[str] = []
         #: None if the folder cannot be read.
         self.content: StackFolder | ManifestFolder | None = None
 
     def read(self, origin: str, session: Session) -> None:
         """Set `content`. This may ask the cluster for custom kinds, so it runs outside of an event loop."""
-        self.content, self._warnings = None, []
+        self.content, self.twin, self._warnings = None, None, []
         with self.attempt():
             if self.folder.problem:
                 raise InvalidError(self.folder.problem)
@@ -141,16 +147,35 @@ def keep_orphans(entry: SyncFolder, identities: Iterable[tuple[str, str, str, st
         entry.orphans.add(group=group, kind=kind, namespace=namespace, name=name)
 
 
-def stops_pods(step: Step) -> bool:
-    """Whether a step of a dry run would replace or end pods that run."""
-    if (
-        step.before is None
-        or kind_of(step.before).built_in_name not in WORKLOAD_KINDS
-        or step.action is Action.UNCHANGED
-    ):
-        return False
-    paths = ("spec.template", "spec.containers", "spec.replicas")
-    return step.action is not Action.UPDATE or any(each.startswith(paths) for each in _changed_paths(step))
+def interrupted(steps: Sequence[Step]) -> Iterator[ApiObject]:
+    """Yield the running workloads whose pods the steps of a dry run would replace or end."""
+    new_data = {
+        (type(it.message), it.message.metadata.namespace, it.message.metadata.name)
+        for it in steps
+        if isinstance(it.message, ConfigMap | Secret) and _changes(it, "data", "binaryData")
+    }
+    for step in steps:
+        if (running := step.before) is None or kind_of(running).built_in_name not in WORKLOAD_KINDS:
+            continue
+        if _changes(step, "spec.template", "spec.containers", "spec.replicas") or (
+            new_data.intersection(_followed(running))
+        ):
+            yield running
+
+
+def _followed(workload: ApiObject) -> Iterator[tuple[type, str, str]]:
+    """Yield the ConfigMaps and Secrets whose changes roll it out."""
+    if isinstance(workload, Workload) and follows_changes(workload):
+        spec = workload.spec.template.spec
+        used = references_in((*spec.init_containers, *spec.containers), spec.volumes)
+        for cls, names in ((ConfigMap, used.config_maps), (Secret, used.secrets)):
+            yield from ((cls, workload.metadata.namespace, name) for name in names)
+
+
+def _changes(step: Step, *paths: str) -> bool:
+    if step.action is not Action.UPDATE:
+        return step.action is not Action.UNCHANGED
+    return any(each.startswith(paths) for each in _changed_paths(step))
 
 
 def _changed_paths(step: Step) -> list[str]:

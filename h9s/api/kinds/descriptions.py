@@ -437,7 +437,6 @@ BUILT_IN = (
           description="An order to reboot machines one at a time, or to cut one off in a drill."),
     _kind(sync_pb2.Sync, "h9s.io/v1", "syncs", namespaced=False, rules="syncs", name_format="label",
           feature_level=_SYNC_LEVEL, is_owner=False,
-          columns={"URL": "spec.url", "Commit": "status.commit", "Error": "status.error"},
           description="A Git repository whose Compose files and manifests the cluster deploys."),
 )
 # fmt: on

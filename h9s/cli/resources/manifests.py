@@ -10,6 +10,7 @@ from typing import Any
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_of
 from h9s.api.manifests.codec import UnknownKind, load, to_dict, with_explicit_zeros
+from h9s.api.syncs import SOPS_MARK
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.resources.files import read_manifest_files, source_name
 from h9s.cli.resources.read import Query
@@ -121,7 +122,15 @@ def _load(
     unknown: list[UnknownKind] = []
     by_name = {(kind.api_version, kind.kind): kind for kind in custom}
     for source, text in files:
-        for message, written, warnings in load(text, source=source, unknown=unknown, custom=custom):
+        try:
+            loaded = load(text, source=source, unknown=unknown, custom=custom)
+        except InvalidError as error:
+            if SOPS_MARK in text and "sops: unknown field" in error.message:
+                raise CommandError(
+                    f"{source} is encrypted with sops: decrypt it first, or deploy it with `howbectl sync`"
+                ) from error
+            raise
+        for message, written, warnings in loaded:
             document = with_explicit_zeros(to_dict(message), written)
             kind = by_name.get((document["apiVersion"], document["kind"]))
             manifests.append(Manifest(message, source, document, warnings, kind))

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 
 from h9s._pb.docker_view_pb2 import DescribedPort
 from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
+from h9s.api.syncs import SOPS_MARK
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.routing import Routing
 from h9s.compose.files import SOURCE
@@ -18,6 +19,10 @@ from h9s.conventions.stack_names import object_name as object_name
 from h9s.syntax import names
 
 PASSWORD_LABELS = re.compile(r"traefik\..*auth.*\.users", re.IGNORECASE)
+_ENCRYPTED = (
+    "it gets text that sops has encrypted, and that only a sync decrypts: deploy it with `howbectl sync`, or"
+    " decrypt the file first"
+)
 _SWARM_KEYS = ("mode", "replicas", "placement", "restart_policy", "update_config")
 
 
@@ -80,6 +85,8 @@ class Stack:
         metadata["labels"] = metadata.get("labels", {}) | self.selector(service)
         manifest = {"apiVersion": api_version, "kind": kind, "metadata": metadata, **body}
         self.manifests[kind, name] = manifest, origin
+        if SOPS_MARK in str(body):
+            origin.lose("", _ENCRYPTED)
 
     def add_files(
         self, kind: str, stem: str, files: Mapping[str, bytes], origin: Keys, metadata: Model | None = None
@@ -89,6 +96,8 @@ class Stack:
         body: Model = {"immutable": True}
         for key, given in files.items():
             content = SOURCE.get().reveal(given) if kind == "Secret" else given
+            if SOPS_MARK.encode() in content:
+                origin.lose("", _ENCRYPTED)
             text = _text(content) if kind == "ConfigMap" else None
             part = "binaryData" if kind == "ConfigMap" and text is None else "data"
             body.setdefault(part, {})[key] = base64.b64encode(content).decode() if text is None else text

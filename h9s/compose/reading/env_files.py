@@ -29,6 +29,7 @@ _ESCAPE = re.compile(r'\\(?:([abfnrtv"\\$])|0([0-3][0-7]{2}))')
 #: Such a value may be the password that a database was set up with.
 _ONCE_MISREAD = re.compile(r"\\(?:'|\\\$|0[0-3][0-7]{2})")
 _ESCAPED = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$"}
+_WRONG_REFERENCE = "a value has an invalid variable reference: put it in single quotes to keep a literal $"
 
 
 def read_env_file(
@@ -67,7 +68,7 @@ def read_env_file(
                 value = _value(statement, visible, remarks)
             except InvalidError as error:
                 # The message quotes a part of the value.
-                cause = error.message if content == stored else "a variable in it is wrong; '...' keeps a $"
+                cause = error.message if content == stored else _WRONG_REFERENCE
                 raise InvalidError(f"{named}: {cause}") from None
             found[name] = origin.variable(path, name, value)
             if "\ufffd" in value:

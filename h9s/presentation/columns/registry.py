@@ -22,6 +22,7 @@ from h9s.presentation.columns import (
     rbac,
     snapshots,
     storage,
+    syncs,
     workloads,
 )
 from h9s.presentation.columns.column import AGE, NAME, NONE, Cell, Column, Program, joined
@@ -41,6 +42,7 @@ _COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     **networking.COLUMNS,
     **extensions.COLUMNS,
     **images.COLUMNS,
+    **syncs.COLUMNS,
 }
 
 

@@ -68,6 +68,16 @@ class Site:
         self.sync("now", code=code)
         return commit
 
+    def run_without_request(self, **spec):
+        """Any change of the spec begins a run, as a poll does."""
+        self.run(f"patch sync {self.name} --type merge -p '{json.dumps({'spec': spec})}'")
+
+        def has_run():
+            sync = self.get(f"sync {self.name}")
+            return sync["status"]["observedGeneration"] == sync["metadata"]["generation"]
+
+        block_until(has_run, seconds=scaled(60))
+
     def get(self, line):
         return json.loads(self.run(f"get {line} -o json"))
 
@@ -132,3 +142,5 @@ def site(syncing_cluster, tmp_path):
         for name in site.names("syncs"):
             site.run(f"sync rm {name}")
         site.run("delete namespaces -l h9s.io/stack --wait=false")
+        # The next test's stacks have the same services, and must not look like these under another name.
+        site.run("delete deployments -A -l h9s.io/stack --wait=false --ignore-not-found")

@@ -85,6 +85,29 @@ def test_stacks_that_run_are_taken_over_without_a_restart(site, monkeypatch):
     assert [site.inside(name, "echo $A") for name in names] == ["\n", "1\n", "2\n"]
 
 
+def test_a_takeover_changes_no_config_map_that_would_restart_pods(site):
+    def manifests(name, follows, value):
+        container = {"name": "a", "image": "busybox", "command": ["sleep", "1000"]}
+        pod = {"containers": [container | {"envFrom": [{"configMapRef": {"name": name}}]}]}
+        deployment = {
+            "apiVersion": "apps/v1",
+            "kind": "Deployment",
+            "metadata": {"name": name, "annotations": {"h9s.io/rollout-on-change": follows}},
+            "spec": {
+                "selector": {"matchLabels": {"app": name}},
+                "template": {"metadata": {"labels": {"app": name}}, "spec": pod},
+            },
+        }
+        return f"{config_map(name, a=value)}---\n{json.dumps(deployment)}"
+
+    for name, follows in (("rolling", "true"), ("steady", "false")):
+        site.run("apply -f -", stdin=manifests(name, follows, "1"))
+        site.commit({f"{name}/a.yaml": manifests(name, follows, "2")})
+    assert "rolling: a deploy would restart rolling" in site.add()
+    assert [site.get(f"configmap {name}")["data"]["a"] for name in ("rolling", "steady")] == ["1", "2"]
+    site.run("delete deployments rolling steady --wait=false")
+
+
 def test_a_change_by_hand_is_shown_and_stays_until_a_commit_changes_the_folder(site):
     site.commit(
         {
@@ -131,6 +154,7 @@ def test_polls_follow_retry_and_write_nothing_without_news(site):
     site.sync("pause")
     site.commit({"e/e.yaml": config_map("e")})
     assert "is paused" in site.sync("now", code=1)
+    assert site.run("get syncs --no-headers").split()[3:7] == ["True", "3", "0", "<none>"]
     assert "e: deployed" in site.sync("resume")
 
 
@@ -173,9 +197,15 @@ def test_pruning_is_optional_and_takes_no_claim_or_namespace(site):
     assert "service db; pruning is off" in site.folders()["two"]["message"]
     assert len(site.names("deployments -A -l 'h9s.io/stack in (db,bare,two)'")) == 4
     said = site.sync("set", "--prune")
-    for what in ("stack/db in db", "service db of stack two", "configmap/gone in default"):
+    for what in (
+        "stack/db in namespace db",
+        "service db of stack two",
+        "configmap/gone in namespace default",
+    ):
         assert f"{what} was pruned" in said
-    block_until(lambda: "stack/db in db" in site.run(f"describe sync {site.name}").partition("Events")[2])
+    block_until(
+        lambda: "stack/db in namespace db" in site.run(f"describe sync {site.name}").partition("Events")[2]
+    )
     site.await_states(db="Orphaned", m="Orphaned")
     assert len(site.names("deployments -A -l 'h9s.io/stack in (db,bare,two)'")) == 1
     assert "gone" not in site.names("configmaps")
@@ -184,6 +214,73 @@ def test_pruning_is_optional_and_takes_no_claim_or_namespace(site):
     site.run("stack deploy -d -c - db", stdin=WITH_VOLUME)
     site.sync("now")
     assert site.names("deployments -n db") == ["web"]
+
+
+def test_pruning_reverts_no_change_by_hand_and_an_old_request_is_not_repeated(site):
+    two = json.loads(stack())
+    two["services"]["old"] = two["services"]["web"]
+    site.commit({"held/compose.yaml": json.dumps(two)})
+    site.add()
+    site.commit({"held/compose.yaml": stack()})
+    site.sync("now", "--redeploy held")
+    request = site.get(f"sync {site.name}")["spec"]["request"]
+    site.run("scale -n held deploy/web --replicas 0")
+    site.sync("set", "--prune")
+    assert "would revert a change by hand" in site.folders()["held"]["message"]
+    site.run_without_request(request=request)
+    assert site.get("-n held deploy/web")["spec"]["replicas"] == 0
+    assert site.names("deployments -n held") == ["old", "web"]
+    site.sync("now", "--redeploy held")
+    assert site.names("deployments -n held") == ["web"]
+
+
+def test_a_renamed_folder_keeps_its_stack_and_data(site):
+    site.commit({"notes/compose.yaml": WITH_VOLUME, "tv/compose.yaml": stack(image="busybox:1")})
+    site.add("--prune")
+    site.inside("notes", "echo kept >/mnt/a")
+    uid = site.get("-n tv deploy/web")["metadata"]["uid"]
+    site.push({"tv": None, "tele/compose.yaml": stack()[:-1]}, code=1)
+    assert "it may have moved to tele" in site.folders()["tv"]["message"]
+    assert site.get("-n tv deploy/web")["metadata"]["uid"] == uid
+
+    site.push({"tele": None, "notes": None, "notebook/compose.yaml": WITH_VOLUME}, code=1)
+    site.await_states(notes="Orphaned", notebook="Failed")
+    assert "give the folder `name: notes`" in site.folders()["notebook"]["message"]
+    site.push({".h9s.yaml": "folders: {notebook: {name: notes}}"})
+    site.await_states()
+    assert site.inside("notes", "cat /mnt/a") == "kept\n"
+
+    site.commit({".h9s.yaml": "folders: {notebook: {name: fresh}}"})
+    assert "new volumes" in site.sync("now")
+    site.commit({".h9s.yaml": "folders: {notebook: {name: notes}}"})
+    assert "new volumes" not in site.sync("now")
+    assert site.inside("notes", "cat /mnt/a") == "kept\n"
+
+    site.push({"notebook": None, ".h9s.yaml": None, "other/a.yaml": config_map("other")})
+    site.await_states(notebook="Orphaned")
+    for name in ("notes", "fresh"):
+        site.run(f"stack rm --volumes {name}")
+    site.await_states()
+
+
+def test_a_takeover_does_not_lose_a_mounted_file_that_git_ignores(site):
+    site.commit({"ro/compose.yaml": stack(volumes=["./conf:/mnt:ro"]), "ro/conf/a": "1"})
+    (site.server.tree / "ro/conf/private.key").write_text("key")
+    site.run(f"stack deploy -c {site.server.tree}/ro/compose.yaml")
+    (site.server.tree / "ro/conf/private.key").unlink()
+    assert "has /mnt/private.key, which the repository lacks" in site.add()
+    site.push({"ro/conf/a": "2"}, code=1)
+    assert site.inside("ro", "cat /mnt/private.key") == "key"
+    site.sync("now", "--redeploy ro")
+    assert site.inside("ro", "ls /mnt") == "a\n"
+
+
+def test_manifests_are_not_pruned_when_a_compose_file_joins_them(site):
+    site.commit({"both/a.yaml": config_map("joined")})
+    site.add("--prune")
+    site.push({"both/compose.yaml": stack()}, code=1)
+    assert "now it has a Compose file too" in site.folders()["both"]["message"]
+    assert "joined" in site.names("configmaps")
 
 
 def test_what_moves_or_is_ignored_is_not_pruned(site):
@@ -251,6 +348,10 @@ def test_an_empty_unreachable_or_rewritten_repository_removes_nothing(site):
     site.push({"README.md": ""})
     assert left() == "abcd"
     assert "the branch was rewritten" in site.run(f"why sync/{site.name}")
+    # The user has not seen this one.
+    site.commit({"README.md": "again"}, "--amend")
+    assert "the branch was rewritten" in site.sync("now", "--confirm-prune")
+    assert left() == "abcd"
     site.sync("now", "--confirm-prune")
     assert left() == "acd"
 
@@ -270,6 +371,22 @@ def test_a_writable_mount_is_overwritten_only_if_the_options_say_so(site):
     assert site.inside("conf", "cat /mnt/a") == "1"
     site.push({".h9s.yaml": "folders: {conf: {overwrite: etc}}"})
     block_until(lambda: site.inside("conf", "cat /mnt/a /mnt/own") == "2data\n", seconds=scaled(60))
+
+    def transfers():
+        about = {each["involvedObject"]["name"] for each in site.get("events -n conf")["items"]}
+        return sum(name.startswith("transfer-") for name in about)
+
+    # A file cannot replace a folder.
+    site.inside("conf", "mkdir -p /mnt/b/inner")
+    commit = site.push({"conf/etc/b": "3"}, code=1)
+    assert "has not reached its volume" in site.folders()["conf"]["message"]
+    assert site.folders()["conf"]["deployedCommit"].startswith(commit)
+    block_until(lambda: transfers() >= 3)
+    site.run_without_request(timeoutSeconds=61)
+    assert transfers() == 3
+    block_until(lambda: site.inside("conf", "rm -r /mnt/b; echo done") == "done\n", seconds=scaled(60))
+    site.sync("now")
+    block_until(lambda: site.inside("conf", "cat /mnt/b") == "3", seconds=scaled(60))
 
 
 def test_what_is_no_stack_of_its_own_is_not_deployed(site):
@@ -329,13 +446,18 @@ def test_a_stack_keeps_running_while_its_options_are_lost_or_wrong(site):
     ]
 
 
-def test_a_new_mode_is_deployed_also_after_the_leases_were_deleted(site):
+def test_a_new_mode_is_deployed_also_after_the_term_was_deleted_or_replaced(site):
     site.commit({"mode/compose.yaml": stack(volumes=["./run:/mnt/run:ro", "/mnt"]), "mode/run": "echo ran"})
     site.add()
     site.run("delete lease -n h9s-system syncs-term")
     (site.server.tree / "mode/run").chmod(0o755)
     site.push({})
     assert site.inside("mode", "/mnt/run") == "ran\n"
+    site.run("delete lease -n h9s-system syncs-term")
+    lease = "{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: syncs-term}}"
+    site.run("create -n h9s-system -f -", stdin=lease)
+    commit = site.push({"mode/README": ""})
+    assert site.folders()["mode"]["deployedCommit"].startswith(commit)
 
 
 def test_a_folder_that_waits_holds_up_no_other_and_is_not_cut_off_by_sync_now(site):
@@ -353,3 +475,4 @@ def test_a_folder_that_waits_holds_up_no_other_and_is_not_cut_off_by_sync_now(si
     assert site.inside("late", "cat /mnt/a") == "1"
     about = {each["involvedObject"]["name"] for each in site.get("events -n late")["items"]}
     assert [name for name in about if name.startswith("transfer-")] == [transfer]
+    block_until(lambda: f"{commit} is deployed: late and quick" in site.run(f"describe sync {site.name}"))

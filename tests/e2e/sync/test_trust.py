@@ -165,6 +165,12 @@ def test_any_other_use_of_a_decrypted_value_is_refused_without_it(site):
             "profile/.env": encrypt("COMPOSE_PROFILES=a\n"),
             "quote/compose.yaml": stack(),
             "quote/.env": encrypt(f'A="a"{HIDDEN}=${{\n'),
+            "unclosed/compose.yaml": stack(environment=["TZ"]),
+            "unclosed/.env": encrypt(f"TZ='UTC\nA={HIDDEN}\nB='\n", "dotenv", "--encrypted-regex=^A$"),
+            "wrapped/compose.yaml": stack(env_file="key.env"),
+            "wrapped/key.env": encrypt(f"KEY=abc\n{HIDDEN}+2/xyz==\n", "binary"),
+            "traefik/compose.yaml": stack(image="traefik", volumes=["./traefik.yml:/traefik.yml:ro"]),
+            "traefik/traefik.yml": encrypt("entryPoints: {web: {http: {middlewares: [a@file]}}}", "yaml"),
             "edited/compose.yaml": stack(),
             "edited/.env": f"B_unencrypted=1\n{variables}",
             "map/a.yaml": encrypt(config_map("map", a=HIDDEN), "yaml", ONLY_DATA),
@@ -174,14 +180,33 @@ def test_any_other_use_of_a_decrypted_value_is_refused_without_it(site):
     site.add(code=1)
     others = {
         "volume": "would go into a volume",
-        "dollar": "keeps a $",
-        "quote": "keeps a $",
+        "dollar": "keep a literal $",
+        "quote": "keep a literal $",
+        "unclosed": "TZ has several lines",
+        "wrapped": "a variable of wrapped/key.env",
+        "traefik": "traefik.yml is encrypted",
         "profile": "must not be encrypted",
         "edited": "changed after sops",
         "map": "only Secrets",
         "base64": "not in base64",
     }
     assert_failures(site, dict.fromkeys(cases, "${A}") | others)
+
+
+def test_a_deploy_by_hand_says_that_it_does_not_decrypt(site):
+    variables, tree = site.key.encrypt("A=1\n"), site.server.tree
+    cases = {
+        "file": stack(env_file=".env"),
+        "variable": stack(command=["echo", "$A"]),
+        "mount": stack(volumes=["./.env:/a:ro"]),
+        "unused": stack(),
+    }
+    for name, text in cases.items():
+        site.commit({f"{name}/compose.yaml": text, f"{name}/.env": variables})
+        said = site.run(f"stack deploy --print -c {tree}/{name}/compose.yaml")
+        assert said.count("only a sync decrypts") == (name != "unused")
+    secret = site.key.encrypt(SECRET % ("a", "stringData: {a: b}"), "yaml", ONLY_DATA)
+    assert "is encrypted with sops" in site.run("apply -f -", code=1, stdin=secret)
 
 
 def test_sops_gets_only_the_syncs_key_and_calls_no_service(site, tmp_path):

@@ -37,6 +37,10 @@ if TYPE_CHECKING:
     from h9s.client.client import Client
 
 _timeout = timeout_option(900.0, "How long to wait for the run; default 15m, 0 means no limit.")
+_OPTION_ERRORS = {
+    "spec.intervalSeconds": "--interval must be between 10s and 24h",
+    "spec.timeoutSeconds": "--git-timeout must be between 1s and 15m",
+}
 _settings = combined(
     click.option("--branch", help="Default: the repository's default branch."),
     click.option("--path", help="Deploy only what is below this folder of the repository."),
@@ -208,7 +212,8 @@ def _now(
 
     def edit(sync: Sync) -> None:
         if syncs.is_paused(sync) or sync.spec.plan_only:
-            raise CommandError(f"sync {name} is paused: `howbectl sync resume {name}` lets it deploy")
+            state = "has only a plan" if sync.spec.plan_only else "is paused"
+            raise CommandError(f"sync {name} {state}: `howbectl sync resume {name}` lets it deploy")
         if confirm_prune and not sync.spec.prune:
             raise CommandError(
                 f"sync {name} does not prune: `howbectl sync set {name} --prune` turns that on"
@@ -218,7 +223,8 @@ def _now(
             if path not in known:
                 raise CommandError(f"sync {name} has no folder {path!r}{suggestion(path, known)}")
             sync.spec.request.redeploy.append(path)
-        sync.spec.request.confirm_prune |= confirm_prune
+        if confirm_prune:
+            sync.spec.request.confirmed_commit = sync.status.commit
 
     session.run(partial(_change, name, edit, {}) if detach else partial(_run_after, name, edit, timeout))
 
@@ -278,7 +284,9 @@ def _configure(sync: Sync, options: Mapping[str, Any]) -> None:
     if problems := validation.validate_create(
         Sync(metadata=ObjectMeta(name=sync.metadata.name), spec=sync.spec)
     ):
-        raise UsageError("; ".join(str(each).partition(".")[2] for each in problems))
+        # The account's name may be made of the sync's.
+        problems = [each for each in problems if each.path == "metadata.name"] or problems
+        raise UsageError("; ".join(_OPTION_ERRORS.get(it.path, str(it).partition(".")[2]) for it in problems))
 
 
 def _activate(sync: Sync) -> None:
@@ -290,7 +298,7 @@ async def _change(name: str, edit: Callable[[Sync], None], keys: Mapping[str, by
 
     async def write(current: Sync) -> Sync:
         sync, number = copy.deepcopy(current), current.spec.request.number
-        if number == sync.status.answered_request:
+        if not syncs.open_request(sync).number:
             sync.spec.ClearField("request")
         sync.spec.request.number = max(number, sync.status.answered_request) + 1
         edit(sync)

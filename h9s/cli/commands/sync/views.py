@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from itertools import filterfalse
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -20,6 +21,7 @@ from h9s.diagnosis.rules import WORKLOAD_KINDS
 from h9s.diagnosis.syncs import of_sync, problems_of
 from h9s.diagnosis.verdict import Verdict, count, listed, worst
 from h9s.errors import CompactedError, ForbiddenError, H9sError, InvalidError
+from h9s.stacks.members import Stack, read_members
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -52,6 +54,8 @@ async def describe(client: Client, sync: Sync) -> dict[str, Any]:
             )
     folders = []
     for folder in sync.status.folders:
+        if folder.state == syncs.ORPHANED and await _are_gone(client, folder.orphans):
+            continue
         edits = [
             await _edit(client, *each, with_author=index < _NAMED_CHANGES)
             for index, each in enumerate(changed.get(folder.path, ()))
@@ -74,6 +78,17 @@ async def describe(client: Client, sync: Sync) -> dict[str, Any]:
         "warnings": [*general_warnings(sync), *hidden],
         "folders": folders,
     }
+
+
+async def _are_gone(client: Client, orphans: Sequence[SyncObject]) -> bool:
+    """The status only learns at a later run that somebody has deleted them."""
+    try:
+        for each in filter(syncs.is_stack, orphans):
+            if await read_members(client, Stack(each.name, each.namespace)):
+                return False
+    except ForbiddenError:
+        return False
+    return all(it is None for it in await read_entries(client, [*filterfalse(syncs.is_stack, orphans)]))
 
 
 def _folder(folder: SyncFolder, edits: Sequence[str], troubles: Sequence[Verdict]) -> dict[str, Any]:
@@ -118,7 +133,12 @@ def general_warnings(sync: Sync) -> list[str]:
     problems = (
         str(it) for topic, it in problems_of(sync).items() if not topic.startswith(("folders/", "repository"))
     )
-    return [*problems, *sync.status.warnings]
+    name = sync.metadata.name
+    unfinished = (
+        f"`howbectl sync add` has not finished, so nothing is deployed: `howbectl sync resume {name}` deploys"
+        f" the plan, and `howbectl sync rm {name}` removes the sync with its keys"
+    )
+    return [*([unfinished] if sync.spec.plan_only else ()), *problems, *sync.status.warnings]
 
 
 def print_sync(described: dict[str, Any], *, with_warnings: bool) -> None:
