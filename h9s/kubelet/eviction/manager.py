@@ -64,13 +64,13 @@ class EvictionManager:
         empty_dirs: EmptyDirs,
         *,
         workers: Mapping[str, PodWorker],
-        reclaim_logs: Callable[[], Awaitable[bool]],
+        reclaim_logs: Callable[[frozenset[str]], Awaitable[bool]],
         reclaim_images: Callable[[int], Awaitable[None]] | None,
         on_change: Callable[[], None],
     ) -> None:
-        """`read` measures the machine, and may block. `reclaim_logs`: deletes the saved logs, and says
-        whether there were any. `reclaim_images`: frees that many bytes. `on_change`: the node's conditions or
-        size have changed."""
+        """`read` measures the machine, and may block. `reclaim_logs`: deletes the saved logs of all but
+        these pods, and says whether there were any. `reclaim_images`: frees that many bytes. `on_change`: the
+        node's conditions or size have changed."""
         self._context = context
         self._read = read
         self._meter = PodMeter(context.runtime, empty_dirs)
@@ -92,6 +92,8 @@ class EvictionManager:
         self._pressure: dict[str, tuple[str, float]] = {}
         #: By condition that holds: how many pods each owner has lost to it. Its next ones wait for the end.
         self._losses = {condition: Counter[str]() for condition in SIGNALS}
+        #: By condition that holds: the UIDs of the pods that were evicted to relieve it.
+        self._victims = {condition: set[str]() for condition in SIGNALS}
         #: By signal that is short: what each pod used at the start.
         self._baselines: dict[Signal, dict[str, int]] = {}
         self._admitted: set[str] = self._file.load() or set()
@@ -161,6 +163,7 @@ class EvictionManager:
         elif known and now - known[1] >= self._policy.transition_seconds:
             del self._pressure[condition]
             self._losses[condition].clear()
+            self._victims[condition].clear()
             logger.info("%s has ended", condition)
             self._context.recorder.record(
                 self._context.node, "Normal", f"NodeHas{good}", f"{condition} has ended"
@@ -240,9 +243,11 @@ class EvictionManager:
         await self._until(condition, has_changed, seconds)
 
     async def _free_saved_logs(self) -> None:
-        """They are the first to go, if they are on the disk that is short."""
+        """They are the first to go, if they are on the disk that is short. The logs of the pods that this
+        shortage has evicted stay, because they may explain it."""
+        victims = frozenset(self._victims[DISK_PRESSURE])
         is_own_disk = any(each not in decisions.ON_IMAGE_DISK for each in self.reading.short(DISK_PRESSURE))
-        if (is_own_disk or self.reading.is_one_disk) and await self._reclaim_logs():
+        if (is_own_disk or self.reading.is_one_disk) and await self._reclaim_logs(victims):
             await self.measure()
 
     async def _evict_one(self, condition: str) -> PodWorker | None:
@@ -273,6 +278,7 @@ class EvictionManager:
             use = decisions.victim(signal, level, uses)
             if use is not None and (worker := self._workers.get(use.pod.metadata.uid)) is not None:
                 message = decisions.eviction_message(signal, level, use)
+                self._victims[condition].add(use.pod.metadata.uid)
                 self._evict(worker, use.pod, Eviction(message, is_disruption=True), condition)
                 return worker
         return None

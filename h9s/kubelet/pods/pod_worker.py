@@ -362,9 +362,14 @@ class PodWorker:
 
     async def _execute(self, pod: core_pb2.Pod | None, action: Action) -> Outcome:
         save_log, known = self._context.save_log, self._context.desired.last_known(self.uid)
-        # Without the pod, nobody could tell whose log it is.
-        if isinstance(action, RemoveContainer) and save_log is not None and known is not None:
+        if isinstance(action, RemoveContainer) and save_log is not None:
             run = next(each for each in self.observed.containers if each.id == action.container_id)
             stop = self._sync_state.stops.get(run.id)
-            await save_log(known, replace(run, was_stopped=stop is not None and not stop.is_crash))
+            if known is None:
+                # Without the pod, nobody could tell who may read the log.
+                logger.warning(
+                    "the log of container %s is not saved: its pod %s is unknown", run.name, self.uid
+                )
+            else:
+                await save_log(known, replace(run, was_stopped=stop is not None and not stop.is_crash))
         return await self._executor.execute(pod, action, self._sync_state)

@@ -12,7 +12,7 @@ import hashlib
 import logging
 import os
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -115,12 +115,17 @@ class SavedLogFolder:
             (self._path / each.name).unlink(missing_ok=True)
         self._total = sum(each.size for each in kept)
 
-    def clear(self) -> int:
-        """Delete all logs, and return how many there were."""
-        names = self._names()
+    def clear(self, spared: Collection[str]) -> int:
+        """Delete all logs except those of the pods with these UIDs, and return how many were deleted."""
+
+        def is_spared(name: str) -> bool:
+            found = self._read(name, with_text=False) if spared else None
+            return found is not None and found[0].log.pod_uid in spared
+
+        names = [name for name in self._names() if not is_spared(name)]
         for name in names:
             (self._path / name).unlink(missing_ok=True)
-        self._total = 0
+        self._total = None
         return len(names)
 
     def _names(self) -> list[str]:

@@ -136,10 +136,11 @@ class LogSaver:
 
         return await self._on_disk(search)
 
-    async def give_way(self) -> bool:
-        """Delete all logs, because the disk runs short. Returns whether there were any."""
+    async def give_way(self, spared: frozenset[str]) -> bool:
+        """Delete all logs except those of the pods with these UIDs, because the disk runs short. Returns
+        whether any was deleted."""
         try:
-            count = await self._on_disk(self._folder.clear)
+            count = await self._on_disk(partial(self._folder.clear, spared))
         except RefusedError as error:
             # The node must still go on to free other space.
             logger.warning("%s", error.message)

@@ -182,6 +182,24 @@ async def test_saved_logs_go_before_any_pod_when_the_disk_runs_short(tmp_path):
         assert node.phase("big") == "Running"
 
 
+@virtual
+async def test_a_shortage_that_lasts_spares_the_logs_of_the_pods_that_it_evicts(tmp_path):
+    async with Machine(tmp_path) as node:
+        await start(node, "web", line(1, "one"))
+        await delete(node)
+        for name in ("big", "bigger"):
+            await node.run(name, disk=8 * GI)
+        node.foreign = 12 * GI
+        await until(lambda: not node.running(), seconds=120)
+        node.foreign = 19 * GI
+        await asyncio.sleep(120)
+        assert {each.pod for each in await find(node)} == {"big", "bigger"}
+        node.foreign = 0
+        await until(lambda: not node.pressure(), seconds=600)
+        node.foreign = 19 * GI
+        await until(lambda: not any((tmp_path / SAVED_LOGS).iterdir()), seconds=60)
+
+
 def stored(workload, number):
     log = SavedLog(id=f"{workload}{number}", pod=f"{workload}-{number}", owners=[f"Deployment/{workload}"])
     return SavedLogHeader(log=log, pod_created=timestamp(CREATED))
