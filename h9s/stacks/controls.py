@@ -56,6 +56,7 @@ class Outcome(NamedTuple):
     service: str
     result: str
     changed: Workload | None = None
+    loses_unnamed_volumes: bool = False
 
 
 async def control_services(
@@ -70,8 +71,6 @@ async def control_services(
     """Change these services in one transaction, or all if none is named. A dry run asks no registry. Raises
     RefusedError, and what the commit raises."""
 
-    present: list[Workload] = []
-
     async def read() -> dict[str, Workload]:
         members = await read_members(client, stack, WORKLOAD_KINDS)
         return {service_of(each): each for each in members if isinstance(each, Workload)}
@@ -79,7 +78,6 @@ async def control_services(
     async def write(workloads: Mapping[str, Workload]) -> list[Outcome]:
         if not workloads:
             raise await no_such_stack(client, stack)
-        present[:] = workloads.values()
         chosen = _chosen(stack, workloads, services, with_dependencies=control is Control.START)
         if control is Control.PULL:
             outcomes = await _pull(client, stack, chosen, dry_run=dry_run)
@@ -90,15 +88,13 @@ async def control_services(
         if writes := [write_operation(it.changed, patch=True) for it in outcomes if it.changed is not None]:
             for each in (await client.commit(writes, dry_run=dry_run)).warnings:
                 warn(f"{each.path}: {each.message}".removeprefix(": "))
-        return outcomes
+        # The dry run of a pull does not know yet which services get new pods.
+        is_open = dry_run and control is Control.PULL
+        return [_with_loss(each, workloads[each.service], is_open=is_open) for each in outcomes]
 
     outcomes = await read_merge_write(client, read, write)
     changed = [each.changed for each in outcomes if each.changed is not None]
-    # The dry run of a pull does not know yet which services get new pods.
-    is_open = dry_run and control is Control.PULL
-    ending = {each.service for each in outcomes if each.changed is not None or is_open}
-    unkept = (it for it in present if not is_stopped(it) and IMAGE_VOLUMES not in it.metadata.annotations)
-    if forgetful := sorted(ending.intersection(map(service_of, unkept))):
+    if forgetful := [each.service for each in outcomes if each.loses_unnamed_volumes]:
         warn(
             f"as in Swarm, unnamed volumes and an image's VOLUME are deleted with the pods of"
             f" {listed(forgetful)}; named volumes are kept"
@@ -170,6 +166,12 @@ async def _pull(client: Client, stack: Stack, chosen: Sequence[Workload], *, dry
     return list(outcomes.values())
 
 
+def _with_loss(outcome: Outcome, before: Workload, *, is_open: bool) -> Outcome:
+    ends_pods = outcome.changed is not None or (is_open and not isinstance(before, Job))
+    is_kept = is_stopped(before) or IMAGE_VOLUMES in before.metadata.annotations
+    return outcome._replace(loses_unnamed_volumes=ends_pods and not is_kept)
+
+
 def _watched_again(outcome: Outcome) -> Outcome:
     """A rollback is reported, and is not repeated, until the service is next changed."""
     changed = outcome.changed
@@ -184,7 +186,7 @@ def _watched_again(outcome: Outcome) -> Outcome:
 def _require_runnable(workloads: Mapping[str, Workload], outcomes: Sequence[Outcome]) -> None:
     """Refuse to ask for new pods that would not start, since the old ones may be stopped first."""
     after = {**workloads, **{each.service: each.changed for each in outcomes if each.changed is not None}}
-    for name, _, changed in outcomes:
+    for name, _, changed, _ in outcomes:
         if changed is None or is_stopped(changed):
             continue
         if isinstance(changed, Deployment) and changed.spec.paused and not is_stopped(workloads[name]):

@@ -162,6 +162,21 @@ def test_a_pod_that_came_after_the_plan_is_not_deleted_unasked(page, api, consol
     assert "deletionTimestamp" not in api.get(late)["metadata"]
 
 
+def test_consent_covers_only_the_pods_that_the_dialog_has_listed(page, api, namespace, scratch_pod):
+    page.goto("#/object/Node/-/n2")
+    dialog = act(page, "Drain")
+    for flag in ("--delete-emptydir-data", "--force"):
+        dialog.get_by_role("checkbox", name=flag).check()
+    dialog.get_by_label("Type n2 to confirm").fill("n2")
+    api.create(scratch_pod | {"metadata": {"name": "late"}}, namespace)
+    submit(dialog).click()
+    expect(dialog).to_contain_text("More pods are affected than before")
+    expect(dialog).to_contain_text(f"{namespace}/late")
+    assert not is_cordoned(api)
+    confirm(dialog)
+    expect(section(page, "Drain of n2")).to_contain_text("n2 is drained")
+
+
 def test_a_drain_stops_when_somebody_uncordons_the_node(page, api, namespace, run_on_n2, console):
     console.allow("status of 400")
     run_on_n2("guarded")

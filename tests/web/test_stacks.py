@@ -66,8 +66,11 @@ def open_dialog(page: Page, name: str):
     return page.get_by_role("dialog")
 
 
-def confirm(page: Page, name: str) -> None:
-    open_dialog(page, name).get_by_role("button", name=name.split(maxsplit=1)[0]).click()
+def confirm(page: Page, name: str, typing: str = "") -> None:
+    dialog = open_dialog(page, name)
+    if typing:
+        dialog.get_by_label("to confirm").fill(typing)
+    dialog.get_by_role("button", name=name.split(maxsplit=1)[0]).click()
     expect(page.get_by_role("dialog")).to_have_count(0)
 
 
@@ -85,6 +88,9 @@ def shop(api, namespace, page) -> dict[str, str]:
 def test_a_stack_is_stopped_and_started_with_its_replicas(api, namespace, page, shop):
     dialog = open_dialog(page, "Stop")
     expect(dialog).to_contain_text(re.compile("setupAlready finished.*webWill be stopped"))
+    expect(dialog).to_contain_text(re.compile("unnamed volumes .* are deleted with the pods of agent.* web"))
+    expect(dialog.get_by_role("button", name="Stop")).to_be_disabled()
+    dialog.get_by_label("Type shop to confirm").fill("shop")
     check_accessibility(page)
     dialog.get_by_role("button", name="Stop").click()
     expect(state(page)).to_have_text("Stopped")
@@ -106,7 +112,7 @@ def test_a_restart_replaces_the_pods_of_a_service_or_of_all(api, namespace, page
 
     confirm(page, "Restart db")
     block_until(lambda: kept() == {"web", "agent", "task"})
-    confirm(page, "Restart")
+    confirm(page, "Restart", typing="shop")
     block_until(lambda: kept() == {"task"})
     expect(state(page)).to_have_text("Up")
 
@@ -125,7 +131,7 @@ def test_the_logs_of_all_services_are_shown_together(page, shop):
 def test_a_pull_marks_a_service_whose_image_may_be_old(api, namespace, page):
     deploy(api, namespace, {"services": {"web": IDLE}})
     page.goto(f"#/stacks/{namespace}/shop")
-    confirm(page, "Pull")
+    confirm(page, "Pull", typing="shop")
     web = api.request("GET", f"/apis/apps/v1/namespaces/{namespace}/deployments/web")
     assert "h9s.io/new-image-at" in web["spec"]["template"]["metadata"]["annotations"]
 
@@ -212,7 +218,7 @@ def test_a_viewer_and_the_past_have_no_buttons(api, namespace, open_page, page):
     deploy(api, namespace, {"services": {"web": IDLE}})
     page.goto(f"#/stacks/{namespace}/shop")
     revision = api.request("GET", "/apis/h9s.io/v1/history/latest")["revision"]
-    confirm(page, "Stop")
+    confirm(page, "Stop", typing="shop")
     expect(state(page)).to_have_text("Stopped")
     page.goto(f"#/stacks/{namespace}/shop?at={revision}")
     expect(state(page)).to_have_text("Up")

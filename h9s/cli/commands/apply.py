@@ -91,10 +91,9 @@ def deploy_compose_files(
     the command has options for manifests."""
     if not is_plain or error.sources != tuple(str(Path(each)) for each in filenames):
         raise error
-    from h9s.cli.commands.stack import stack_command
+    from h9s.cli.commands.stack.deploy import deploy_command
 
-    deploy = stack_command.commands["deploy"]
-    click.get_current_context().invoke(deploy, name=None, files=filenames, detach=True, **options)
+    click.get_current_context().invoke(deploy_command, name=None, files=filenames, detach=True, **options)
 
 
 def read_application(

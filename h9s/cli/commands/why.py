@@ -153,7 +153,7 @@ async def _objects(client: Client, targets: Sequence[Target], query: Query) -> _
 
 async def _stack(client: Client, session: Session, name: str) -> _Found:
     # Not at the top: the other questions are answered sooner without.
-    from h9s.cli.commands.stack import existing_stack
+    from h9s.cli.commands.stack.arguments import existing_stack
     from h9s.diagnosis.stacks import STACK, of_stack
     from h9s.stacks.members import no_such_stack
 

@@ -98,7 +98,12 @@ async def _act(request: ApiRequest, definitions: Definitions) -> web.StreamRespo
                 client, stack, Control(action), services, warnings.append, dry_run=dry_run
             )
             status["services"] = [
-                {"name": it.service, "result": it.result, "changed": it.changed is not None}
+                {
+                    "name": it.service,
+                    "result": it.result,
+                    "changed": it.changed is not None,
+                    "losesUnnamedVolumes": it.loses_unnamed_volumes,
+                }
                 for it in outcomes
             ]
     except H9sError as error:

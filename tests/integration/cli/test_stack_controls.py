@@ -111,3 +111,20 @@ def test_a_refusal_changes_no_service(howbectl: Howbectl, run: Run) -> None:
         result = howbectl(f"stack {line}")
         assert (result.exit_code, message in result.stderr) == (1, True), result.stderr
     assert specs(run, "typo") == before
+
+
+@pytest.mark.parametrize("action", ["stop", "restart", "pull"])
+def test_a_person_is_asked_before_unnamed_volumes_are_deleted(howbectl, run, monkeypatch, action):
+    name = f"ask-{action}"
+    deploy(run, name, SHOP)
+    before = specs(run, name)
+    monkeypatch.setattr("h9s.programs.command_line._is_at_terminal", lambda: True)
+    refused = howbectl(f"stack {action} -d {name} web", stdin="n\n")
+    assert refused.stderr.index("deleted with the pods of web;") < refused.stderr.index("Continue?")
+    assert (refused.exit_code, specs(run, name)) == (1, before)
+    assert howbectl(f"stack {action} -d {name} web", stdin="y\n").stderr.count("unnamed volumes") == 1
+    run(f"stack {action} -d {name} agent --yes")
+    # This service keeps its unnamed volumes, so there is nothing to ask.
+    run(f"stack {action} -d {name} db")
+    changed = {service for service, spec in specs(run, name).items() if spec != before[service]}
+    assert changed == {"web", "agent", "db"}

@@ -228,6 +228,7 @@ StackActionResult:
   name: [string, "The name of the service."]
   result: [string, "What happened to it, in words for people."]
   changed: [bool, "Whether its workload was changed."]
+  losesUnnamedVolumes: [bool, "Whether any unnamed volumes that it has are deleted with its pods."]
 
 Undo:
   metadata: [meta.ObjectMeta, "It needs no name."]

@@ -3,21 +3,14 @@
 import { OWN_API, objectHref } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
 import { button, errorState, loadingState, notice, text } from "../components/basics.js";
+import { nameConfirmation, selectField, textField } from "../components/fields.js";
 import { confirmAction } from "../components/overlays.js";
 import { request } from "../core/api.js";
 import { query } from "../core/async.js";
 import { h } from "../core/dom.js";
 import { bytes, count, dateTime } from "../core/format.js";
 import { navigate } from "../core/router.js";
-import {
-  create,
-  mayCreate,
-  nameConfirmation,
-  selectField,
-  sentence,
-  textField,
-  timeForName,
-} from "../storage/forms.js";
+import { create, mayCreate, sentence, timeForName } from "../storage/forms.js";
 import { storedParts, totalBytes } from "./parts.js";
 import { askRestore, mayRestore } from "./restore.js";
 

@@ -5,12 +5,13 @@ import { may } from "../cluster/permissions.js";
 import { RESOURCES, objectHref } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
 import { button, notice, text } from "../components/basics.js";
+import { nameConfirmation, selectField, textField } from "../components/fields.js";
 import { confirmAction, toast } from "../components/overlays.js";
 import { h, useStyles } from "../core/dom.js";
 import { capitalized, dateTime } from "../core/format.js";
 import { navigate, route } from "../core/router.js";
 import { Target } from "../object/actions/target.js";
-import { create, nameConfirmation, selectField, sentence, textField } from "../storage/forms.js";
+import { create, sentence } from "../storage/forms.js";
 import { isClaim, storedParts } from "./parts.js";
 
 await useStyles(new URL("../styles/backups.css", import.meta.url));

@@ -2,6 +2,7 @@
 
 import { OWN_API } from "../cluster/resources.js";
 import { notice, status, text, withCode } from "../components/basics.js";
+import { nameConfirmation } from "../components/fields.js";
 import { confirmAction } from "../components/overlays.js";
 import { send } from "../core/api.js";
 import { query } from "../core/async.js";
@@ -83,7 +84,8 @@ function consequences({ losses, evicted, notes }, heading) {
  */
 export function confirmWithPlan(options) {
   const { title, label, name, choices, action, isOutage } = options;
-  let [plan, typed] = [null, ""];
+  const confirmation = nameConfirmation(name);
+  let plan = null;
   const risks = () => Object.entries(plan.value?.atRisk ?? {}).filter(([, names]) => names.length);
   const isRefused = () => plan.value?.refusals?.length > 0 && !(choices.ifRequired && plan.value.losses.length);
   const needsName = () => isOutage || choices.deleteEmptyDirData || choices.force;
@@ -91,23 +93,13 @@ export function confirmWithPlan(options) {
   function isReady() {
     if (!plan?.value) return Boolean(plan?.error && options.isPlanOptional);
     const isAccepted = isOutage || choices.ifRequired || risks().every(([option]) => choices[option]);
-    return !isRefused() && isAccepted && (!needsName() || typed.trim() === name);
+    return !isRefused() && isAccepted && (!needsName() || confirmation.matches());
   }
 
   function risk([option, names]) {
     const [consequence, flag] = RISKS[option];
     const consent = !isOutage && checkbox(choices, option, "Allow this (", h("code", null, flag), ")");
     return notice("warning", h("p", null, `${consequence}:`), nameList(names), consent);
-  }
-
-  function nameField() {
-    const oninput = (event) => (typed = event.target.value);
-    return h(
-      "label",
-      { key: "name", class: "field" },
-      h("span", null, "Type ", h("code", null, text(name)), " to confirm"),
-      h("input", { type: "text", autocapitalize: "off", spellcheck: "false", value: typed, oninput }),
-    );
   }
 
   function outcome({ value, error }) {
@@ -117,7 +109,7 @@ export function confirmWithPlan(options) {
     return [
       value.refusals?.map((each) => notice(isRefused() ? "error" : "warning", "Refused: ", withCode(each))),
       value.losses.length > 0 && consequences(value, options.heading),
-      !isRefused() && [risks().map(risk), needsName() && nameField()],
+      !isRefused() && [risks().map(risk), needsName() && confirmation.field()],
     ];
   }
 

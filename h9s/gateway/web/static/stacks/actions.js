@@ -4,6 +4,7 @@ import { may } from "../cluster/permissions.js";
 import { RESOURCES } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
 import { button, facts, iconButton, loadingState, notice, text } from "../components/basics.js";
+import { nameConfirmation } from "../components/fields.js";
 import { confirmAction, toast } from "../components/overlays.js";
 import { query } from "../core/async.js";
 import { h } from "../core/dom.js";
@@ -99,14 +100,16 @@ function warnOfNew({ warnings }, planned) {
 function control(stack, { action, about }, service) {
   const spec = { action, services: service ? [service] : [] };
   const plan = dryRun(stack, spec);
+  const confirmation = nameConfirmation(service ?? stack.metadata.name);
+  const needsName = () => plan.value?.services.some((each) => each.losesUnnamedVolumes);
   const effect = ({ result, changed }) => text(changed ? `Will be ${result}` : capitalized(result));
   // Only the pull itself finds out which images are new.
   const effects = ({ services }) => action !== "Pull" && facts(services.map((each) => [each.name, effect(each)]));
   confirmAction({
     title: service ? `${action} service ${service}?` : `${action} stack ${stack.metadata.name}?`,
     label: action,
-    body: () => [h("p", null, about), preview(plan, effects)],
-    isReady: () => Boolean(plan.value),
+    body: () => [h("p", null, about), preview(plan, effects), needsName() && confirmation.field()],
+    isReady: () => Boolean(plan.value) && (!needsName() || confirmation.matches()),
     async action() {
       const done = await act(stack, spec);
       warnOfNew(done, plan.value);
@@ -134,24 +137,19 @@ function remove(stack) {
   const { name } = stack.metadata;
   const hasServices = stack.status.services.length > 0;
   const plan = dryRun(stack, { action: "Remove" });
-  let [deletes, typed] = [!hasServices, ""];
+  const confirmation = nameConfirmation(name);
+  let deletes = !hasServices;
 
   function volumes({ keptVolumes }) {
     if (!keptVolumes.length) return h("p", null, "It has no volumes.");
     const box = { type: "checkbox", checked: deletes, onchange: (event) => (deletes = event.target.checked) };
-    const input = { type: "text", autocapitalize: "off", spellcheck: "false", value: typed };
     const fate = (each) => (deletes ? fateOf(stack, each) : "Kept for the next deploy.");
     return [
       hasServices && h("label", { class: "row" }, h("input", box), "Also delete its volumes"),
       h("section", { "aria-label": "Volumes" }, facts(keptVolumes.map((each) => [each, fate(each)]))),
       deletes && [
         notice("error", "Deleted data can only be restored from a snapshot or a backup."),
-        h(
-          "label",
-          { class: "field" },
-          h("span", null, "Type ", h("code", null, text(name)), " to confirm"),
-          h("input", { ...input, oninput: (event) => (typed = event.target.value) }),
-        ),
+        confirmation.field(),
       ],
     ];
   }
@@ -162,7 +160,7 @@ function remove(stack) {
     label: hasServices ? "Remove" : "Delete volumes",
     danger: true,
     body: () => [hasServices && h("p", null, about), preview(plan, volumes)],
-    isReady: () => Boolean(plan.value) && (!deletes || typed.trim() === name),
+    isReady: () => Boolean(plan.value) && (!deletes || confirmation.matches()),
     async action() {
       // The gateway refuses if the stack has changed since this dialog was opened.
       const { keptVolumes, checksum } = plan.value;

@@ -4,13 +4,14 @@ import { objectHref } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
 import { condition } from "../cluster/status.js";
 import { notice } from "../components/basics.js";
+import { selectField, textField } from "../components/fields.js";
 import { confirmAction } from "../components/overlays.js";
 import { h } from "../core/dom.js";
 import { bytes, parseQuantity } from "../core/format.js";
 import { navigate } from "../core/router.js";
 import { classOf, sizeOf } from "../lists/wording.js";
 import { isMoving, movesOf } from "./cards.js";
-import { create, mayCreate, selectField, textField, timeForName } from "./forms.js";
+import { create, mayCreate, timeForName } from "./forms.js";
 
 const CLAIM = "PersistentVolumeClaim";
 const REPLICATED_CLASS = "replicated";

@@ -6,12 +6,12 @@ import { controllerOf } from "../../cluster/relations.js";
 import { RESOURCES, apiPath, describeResource } from "../../cluster/resources.js";
 import { cluster, memoized } from "../../cluster/state.js";
 import { age, notice, text } from "../../components/basics.js";
+import { nameConfirmation } from "../../components/fields.js";
 import { confirmAction } from "../../components/overlays.js";
 import { request } from "../../core/api.js";
 import { query } from "../../core/async.js";
 import { h } from "../../core/dom.js";
 import { count, integer } from "../../core/format.js";
-import { nameConfirmation } from "../../storage/forms.js";
 import { consequencesOf, losesData } from "./consequences.js";
 
 const SYSTEM_NAMESPACES = ["default", "h9s-system", "kube-node-lease", "kube-public", "kube-system"];

@@ -1,4 +1,4 @@
-"""`howbectl stack deploy|check|ls|services|ps|stop|start|restart|pull|rm`."""
+"""`howbectl stack deploy|check`: the commands that read Compose files."""
 
 from __future__ import annotations
 
@@ -10,36 +10,20 @@ from typing import TYPE_CHECKING
 
 import click
 
-from h9s._pb.core_pb2 import Pod
-from h9s._pb.services_pb2 import Service
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import host_folders
-from h9s.api.stacks import STACK_LABEL
+from h9s.cli.commands.stack.arguments import named_stack, waiting_options
 from h9s.cli.completion import complete_files
 from h9s.cli.errors import print_warning
-from h9s.cli.options import group, if_revision_option, pass_session, timeout_option
+from h9s.cli.options import command, if_revision_option, pass_session
 from h9s.cli.plans import Question
-from h9s.cli.printers.objects import print_document, print_reports
-from h9s.cli.printers.tables import align, printable
+from h9s.cli.printers.objects import print_reports
+from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
-from h9s.cli.stacks import tables
 from h9s.cli.stacks.waiting import wait_for_services
-from h9s.conventions.stopped_services import is_stopped
-from h9s.diagnosis.reading import Reader
-from h9s.diagnosis.stacks import is_up
-from h9s.diagnosis.verdict import one_line
-from h9s.errors import ForbiddenError, UsageError
-from h9s.programs.command_line import combined
+from h9s.errors import UsageError
 from h9s.stacks.members import (
-    WORKLOAD_KINDS,
-    Stack,
     Workload,
-    list_labelled,
-    no_such_stack,
-    plain_name,
-    read_members,
     service_of,
-    was_deployed,
 )
 
 if TYPE_CHECKING:
@@ -47,49 +31,7 @@ if TYPE_CHECKING:
     from h9s.compose import Conversion, Project
 
 
-_timeout_option = timeout_option(300.0, "How long to wait. The default is 5m, and 0 means no limit.")
-_detach_option = click.option(
-    "-d", "--detach", is_flag=True, help="Return immediately instead of waiting for the pods."
-)
-
-
-_table_options = combined(
-    click.option("-q", "--quiet", is_flag=True, help="Print only the names."),
-    click.option(
-        "-o",
-        "--output",
-        "--format",
-        type=click.Choice(["table", "json", "yaml"]),
-        default="table",
-        help="The output format.",
-    ),
-)
-
-
-@group("stack")
-def stack_command() -> None:
-    """Run Compose files, as `docker stack` does.
-
-    A stack runs in the namespace of its name, unless -n names another.
-    """
-
-
-def _stack(session: Session, name: str) -> Stack:
-    return Stack(name, session.explicit_namespace or plain_name(name))
-
-
-async def existing_stack(session: Session, client: Client, name: str) -> Stack:
-    """Whoever may not look into the namespace of its name has it in their own, where `stack ls` looks."""
-    stack = _stack(session, name)
-    if not session.explicit_namespace:
-        try:
-            await read_members(client, stack, (Service,))
-        except ForbiddenError:
-            return Stack(name, session.namespace)
-    return stack
-
-
-@stack_command.command("deploy")
+@command("deploy")
 @click.argument("name", required=False, metavar="[STACK]")
 @click.option(
     "-c",
@@ -170,11 +112,10 @@ async def existing_stack(session: Session, client: Client, name: str) -> Stack:
     "--plan", is_flag=True, help="Show what would happen, as `howbectl plan` does. Nothing is built."
 )
 @if_revision_option
-@_detach_option
-@_timeout_option
+@waiting_options
 @click.option("-q", "--quiet", is_flag=True, help="Print only warnings and errors.")
 @pass_session
-def _deploy(
+def deploy_command(
     session: Session,
     name: str | None,
     files: tuple[str, ...],
@@ -233,7 +174,7 @@ def _deploy(
         raise UsageError("--print asks no cluster: leave out --plan, --if-revision and --pull")
     question = Question() if plan else question
     project = _read_project(name, files, profiles, env_files)
-    stack = _stack(session, project.name if name is None else name)
+    stack = named_stack(session, project.name if name is None else name)
     builds = compose.builds(project, stack=stack.name) if build else []
     options = StackOptions(
         docker_socket=docker_socket,
@@ -330,7 +271,7 @@ def _print_warnings(conversion: Conversion) -> None:
         print_warning(f"{LOST}: {loss}")
 
 
-@stack_command.command("check")
+@command("check")
 @click.argument("folder", default=".", type=click.Path(exists=True, file_okay=False, path_type=Path))
 @click.option(
     "--profile", "profiles", multiple=True, metavar="NAME", help="Also check this profile's services."
@@ -348,7 +289,7 @@ def _print_warnings(conversion: Conversion) -> None:
     "-o", "--output", type=click.Choice(["text", "json", "yaml"]), default="text", help="The output format."
 )
 @pass_session
-def _check(
+def check_command(
     _session: Session,
     folder: Path,
     profiles: tuple[str, ...],
@@ -393,193 +334,3 @@ def _read_project(
         name=name or "",
         stdin=sys.stdin.buffer.read() if "-" in files else b"",
     )
-
-
-@stack_command.command("ls")
-@_table_options
-@pass_session
-def _list(session: Session, quiet: bool, output: str) -> None:
-    """List the stacks of all namespaces, or of the one that -n names."""
-
-    async def read(client: Client, namespace: str) -> list[list[str]]:
-        found = await list_labelled(client, WORKLOAD_KINDS, namespace, STACK_LABEL)
-        workloads = [each for each in found if isinstance(each, Workload) and was_deployed(each)]
-        return tables.stack_rows(workloads, await Reader(client).ask_each(is_up, workloads), session.now)
-
-    async def work(client: Client) -> list[list[str]]:
-        try:
-            return await read(client, session.explicit_namespace or "")
-        except ForbiddenError:
-            if session.explicit_namespace:
-                raise
-        rows = await read(client, session.namespace)
-        print_warning(f"you may not list all namespaces: these are the stacks in {session.namespace}")
-        return rows
-
-    _print_rows(session.run(work), quiet=quiet, output=output)
-
-
-@stack_command.command("services")
-@click.argument("name", metavar="STACK")
-@_table_options
-@pass_session
-def _services(session: Session, name: str, quiet: bool, output: str) -> None:
-    """List the services of a stack, with their published ports."""
-
-    async def work(client: Client) -> list[list[str]]:
-        stack = await existing_stack(session, client, name)
-        members = await read_members(client, stack, (*WORKLOAD_KINDS, Service))
-        if not members:
-            raise await no_such_stack(client, stack)
-        return await Reader(client).ask(tables.service_rows, members)
-
-    _print_rows(session.run(work), quiet=quiet, output=output)
-
-
-@stack_command.command("ps")
-@click.argument("name", metavar="STACK")
-@_table_options
-@pass_session
-def _ps(session: Session, name: str, quiet: bool, output: str) -> None:
-    """List the pods of a stack, and what keeps them from being ready."""
-
-    async def work(client: Client) -> None:
-        stack = await existing_stack(session, client, name)
-        pods = (await client.list(Pod, stack.namespace, label_selector=stack.selector)).items
-        workloads = await read_members(client, stack, WORKLOAD_KINDS)
-        if not (pods or workloads):
-            raise await no_such_stack(client, stack)
-        verdicts = await Reader(client).diagnose(pods)
-        _print_rows(tables.pod_rows(pods, verdicts, session.now), quiet=quiet, output=output)
-        steps = {
-            service_of(pod): each.next_step
-            for pod, each in zip(pods, verdicts, strict=True)
-            if each.is_unwell
-        }
-        for service, step in () if quiet else steps.items():
-            click.echo(printable(f"Next step for {service}: {one_line(step)}"), err=True)
-        if not quiet and (stopped := sorted(service_of(each) for each in workloads if is_stopped(each))):
-            click.echo(printable(f"These services are stopped: {', '.join(stopped)}."), err=True)
-
-    session.run(work)
-
-
-def _print_rows(table: Sequence[Sequence[str]], *, quiet: bool, output: str) -> None:
-    titles, *rows = table
-    if quiet:
-        click.echo("".join(f"{row[0]}\n" for row in rows), nl=False)
-    elif output == "table":
-        click.echo(align(table), nl=False)
-    else:
-        print_document([dict(zip(map(str.lower, titles), row, strict=True)) for row in rows], output)
-
-
-_control_options = combined(
-    click.argument("name", metavar="STACK"),
-    click.argument("services", nargs=-1, metavar="[SERVICE...]"),
-    _detach_option,
-    _timeout_option,
-    pass_session,
-)
-
-
-@stack_command.command("stop")
-@_control_options
-def _stop(session: Session, name: str, services: tuple[str, ...], detach: bool, timeout: float) -> None:
-    """Stop the services of a stack without removing them.
-
-    Their pods are deleted, along with any files that are not in a volume. Named volumes, published ports and
-    the number of replicas are kept. `howbectl stack start` or the next deploy starts the services again.
-    """
-    _control(session, "Stop", name, services, detach, timeout)
-
-
-@stack_command.command("start")
-@_control_options
-def _start(session: Session, name: str, services: tuple[str, ...], detach: bool, timeout: float) -> None:
-    """Start stopped services, and wait until they are up.
-
-    Each service gets the number of replicas that it had before. Stopped services that it depends on are
-    started too.
-    """
-    _control(session, "Start", name, services, detach, timeout)
-
-
-@stack_command.command("restart")
-@_control_options
-def _restart(session: Session, name: str, services: tuple[str, ...], detach: bool, timeout: float) -> None:
-    """Replace the pods of a stack's services, and wait until they are up.
-
-    The new pods run the same images as the old ones, and replace them as `deploy.update_config` says. Stopped
-    services are started. Jobs do not run again.
-    """
-    _control(session, "Restart", name, services, detach, timeout)
-
-
-@stack_command.command("pull")
-@_control_options
-def _pull(session: Session, name: str, services: tuple[str, ...], detach: bool, timeout: float) -> None:
-    """Pull the images of a stack, and update the services that have a newer one.
-
-    This is like `docker compose pull` followed by `docker compose up`, but needs no Compose file. A stopped
-    service stays stopped, and gets the newest image when it starts. Jobs do not run again. You need the
-    permission to create pods.
-    """
-    _control(session, "Pull", name, services, detach, timeout)
-
-
-def _control(
-    session: Session, action: str, name: str, services: Sequence[str], detach: bool, timeout: float
-) -> None:
-    from h9s.cli.stacks.removal import wait_until_stopped
-    from h9s.stacks.controls import Control, control_services
-
-    async def work(client: Client) -> None:
-        stack, control = await existing_stack(session, client, name), Control(action)
-        outcomes = await control_services(client, stack, control, services, print_warning)
-        for each in outcomes:
-            click.echo(printable(f"{each.service}: {each.result}"))
-        running = [it.service for it in outcomes if it.changed is not None and not is_stopped(it.changed)]
-        if control is Control.STOP and not detach:
-            await wait_until_stopped(client, stack, [each.service for each in outcomes], timeout=timeout)
-        elif running and not detach:
-            await wait_for_services(client, stack, running, timeout=timeout, has_changed=True, quiet=False)
-
-    session.run(work)
-
-
-@stack_command.command("rm")
-@click.argument("names", nargs=-1, required=True, metavar="STACK...")
-@click.option("-v", "--volumes", is_flag=True, help="Also delete the stack's volumes and their data.")
-@_detach_option
-@_timeout_option
-@pass_session
-def _remove(session: Session, names: tuple[str, ...], volumes: bool, detach: bool, timeout: float) -> None:
-    """Remove stacks, and wait until their pods are gone. Volumes are kept unless you add --volumes."""
-    from h9s.cli.stacks.removal import remove_stack, wait_until_removed
-
-    custom_kinds = session.kinds.custom_kinds()
-
-    async def work(client: Client) -> None:
-        stacks = [await existing_stack(session, client, name) for name in dict.fromkeys(names)]
-        for stack in stacks:
-            if not await read_members(client, stack):
-                raise await no_such_stack(client, stack)
-        removals = []
-        for stack in stacks:
-            removal = await remove_stack(client, stack, volumes=volumes, custom_kinds=custom_kinds)
-            removals.append((stack, removal))
-            print_reports([(each, "deleted") for each in removal.deleted])
-            for claim in (each for each in removal.deleted if isinstance(each, PersistentVolumeClaim)):
-                if folder := host_folders.folder_of(claim):
-                    click.echo(printable(f"The folder {folder} stays on its machine."), err=True)
-            if removal.kept_volumes:
-                click.echo(
-                    f"These volumes stay: {', '.join(removal.kept_volumes)}."
-                    f" `howbectl stack rm --volumes {stack.arguments}` deletes them.",
-                    err=True,
-                )
-        for stack, removal in () if detach else removals:
-            await wait_until_removed(client, stack, removal, timeout=timeout)
-
-    session.run(work)

@@ -1,0 +1,150 @@
+"""`howbectl stack`, with its listings `ls`, `services` and `ps`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+import click
+
+from h9s._pb.core_pb2 import Pod
+from h9s._pb.services_pb2 import Service
+from h9s.api.stacks import STACK_LABEL
+from h9s.cli.commands.stack import controls, deploy
+from h9s.cli.commands.stack.arguments import existing_stack
+from h9s.cli.errors import print_warning
+from h9s.cli.options import group, pass_session
+from h9s.cli.printers.objects import print_document
+from h9s.cli.printers.tables import align, printable
+from h9s.cli.session import Session
+from h9s.cli.stacks import tables
+from h9s.conventions.stopped_services import is_stopped
+from h9s.diagnosis.reading import Reader
+from h9s.diagnosis.stacks import is_up
+from h9s.diagnosis.verdict import one_line
+from h9s.errors import ForbiddenError
+from h9s.programs.command_line import combined
+from h9s.stacks.members import (
+    WORKLOAD_KINDS,
+    Workload,
+    list_labelled,
+    no_such_stack,
+    read_members,
+    service_of,
+    was_deployed,
+)
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+
+_table_options = combined(
+    click.option("-q", "--quiet", is_flag=True, help="Print only the names."),
+    click.option(
+        "-o",
+        "--output",
+        "--format",
+        type=click.Choice(["table", "json", "yaml"]),
+        default="table",
+        help="The output format.",
+    ),
+)
+
+
+@group("stack")
+def stack_command() -> None:
+    """Run Compose files, as `docker stack` does.
+
+    A stack runs in the namespace of its name, unless -n names another.
+    """
+
+
+for _command in (
+    deploy.deploy_command,
+    deploy.check_command,
+    controls.stop_command,
+    controls.start_command,
+    controls.restart_command,
+    controls.pull_command,
+    controls.remove_command,
+):
+    stack_command.add_command(_command)
+
+
+@stack_command.command("ls")
+@_table_options
+@pass_session
+def _list(session: Session, quiet: bool, output: str) -> None:
+    """List the stacks of all namespaces, or of the one that -n names."""
+
+    async def read(client: Client, namespace: str) -> list[list[str]]:
+        found = await list_labelled(client, WORKLOAD_KINDS, namespace, STACK_LABEL)
+        workloads = [each for each in found if isinstance(each, Workload) and was_deployed(each)]
+        return tables.stack_rows(workloads, await Reader(client).ask_each(is_up, workloads), session.now)
+
+    async def work(client: Client) -> list[list[str]]:
+        try:
+            return await read(client, session.explicit_namespace or "")
+        except ForbiddenError:
+            if session.explicit_namespace:
+                raise
+        rows = await read(client, session.namespace)
+        print_warning(f"you may not list all namespaces: these are the stacks in {session.namespace}")
+        return rows
+
+    _print_rows(session.run(work), quiet=quiet, output=output)
+
+
+@stack_command.command("services")
+@click.argument("name", metavar="STACK")
+@_table_options
+@pass_session
+def _services(session: Session, name: str, quiet: bool, output: str) -> None:
+    """List the services of a stack, with their published ports."""
+
+    async def work(client: Client) -> list[list[str]]:
+        stack = await existing_stack(session, client, name)
+        members = await read_members(client, stack, (*WORKLOAD_KINDS, Service))
+        if not members:
+            raise await no_such_stack(client, stack)
+        return await Reader(client).ask(tables.service_rows, members)
+
+    _print_rows(session.run(work), quiet=quiet, output=output)
+
+
+@stack_command.command("ps")
+@click.argument("name", metavar="STACK")
+@_table_options
+@pass_session
+def _ps(session: Session, name: str, quiet: bool, output: str) -> None:
+    """List the pods of a stack, and what keeps them from being ready."""
+
+    async def work(client: Client) -> None:
+        stack = await existing_stack(session, client, name)
+        pods = (await client.list(Pod, stack.namespace, label_selector=stack.selector)).items
+        workloads = await read_members(client, stack, WORKLOAD_KINDS)
+        if not (pods or workloads):
+            raise await no_such_stack(client, stack)
+        verdicts = await Reader(client).diagnose(pods)
+        _print_rows(tables.pod_rows(pods, verdicts, session.now), quiet=quiet, output=output)
+        steps = {
+            service_of(pod): each.next_step
+            for pod, each in zip(pods, verdicts, strict=True)
+            if each.is_unwell
+        }
+        for service, step in () if quiet else steps.items():
+            click.echo(printable(f"Next step for {service}: {one_line(step)}"), err=True)
+        if not quiet and (stopped := sorted(service_of(each) for each in workloads if is_stopped(each))):
+            click.echo(printable(f"These services are stopped: {', '.join(stopped)}."), err=True)
+
+    session.run(work)
+
+
+def _print_rows(table: Sequence[Sequence[str]], *, quiet: bool, output: str) -> None:
+    titles, *rows = table
+    if quiet:
+        click.echo("".join(f"{row[0]}\n" for row in rows), nl=False)
+    elif output == "table":
+        click.echo(align(table), nl=False)
+    else:
+        print_document([dict(zip(map(str.lower, titles), row, strict=True)) for row in rows], output)

@@ -1,0 +1,164 @@
+"""`howbectl stack stop|start|restart|pull|rm`: the commands that change a deployed stack."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from functools import cache, partial
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api import host_folders
+from h9s.cli.commands.stack.arguments import existing_stack, waiting_options
+from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.options import command, pass_session
+from h9s.cli.printers.objects import print_reports
+from h9s.cli.printers.tables import printable
+from h9s.cli.session import Session
+from h9s.cli.stacks.waiting import wait_for_services
+from h9s.conventions.stopped_services import is_stopped
+from h9s.programs.command_line import combined, goes_on_despite
+from h9s.stacks.members import (
+    Stack,
+    no_such_stack,
+    read_members,
+)
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+
+_yes_option = click.option(
+    "-y", "--yes", is_flag=True, help="Do not ask for confirmation, even if unnamed volumes would be deleted."
+)
+_control_options = combined(
+    click.argument("name", metavar="STACK"),
+    click.argument("services", nargs=-1, metavar="[SERVICE...]"),
+    waiting_options,
+    pass_session,
+)
+
+
+@command("stop")
+@_yes_option
+@_control_options
+def stop_command(session: Session, /, **options: Any) -> None:
+    """Stop the services of a stack without removing them.
+
+    Their pods are deleted, along with any files that are not in a volume. Named volumes, published ports and
+    the number of replicas are kept. `howbectl stack start` or the next deploy starts the services again.
+    """
+    _control(session, "Stop", **options)
+
+
+@command("start")
+@_control_options
+def start_command(session: Session, /, **options: Any) -> None:
+    """Start stopped services, and wait until they are up.
+
+    Each service gets the number of replicas that it had before. Stopped services that it depends on are
+    started too.
+    """
+    _control(session, "Start", **options)
+
+
+@command("restart")
+@_yes_option
+@_control_options
+def restart_command(session: Session, /, **options: Any) -> None:
+    """Replace the pods of a stack's services, and wait until they are up.
+
+    The new pods run the same images as the old ones, and replace them as `deploy.update_config` says. Stopped
+    services are started. Jobs do not run again.
+    """
+    _control(session, "Restart", **options)
+
+
+@command("pull")
+@_yes_option
+@_control_options
+def pull_command(session: Session, /, **options: Any) -> None:
+    """Pull the images of a stack, and update the services that have a newer one.
+
+    This is like `docker compose pull` followed by `docker compose up`, but needs no Compose file. A stopped
+    service stays stopped, and gets the newest image when it starts. Jobs do not run again. You need the
+    permission to create pods.
+    """
+    _control(session, "Pull", **options)
+
+
+def _control(
+    session: Session,
+    action: str,
+    *,
+    name: str,
+    services: Sequence[str],
+    detach: bool,
+    timeout: float,
+    yes: bool = False,
+) -> None:
+    from h9s.cli.stacks.removal import wait_until_stopped
+    from h9s.stacks.controls import Control, control_services
+
+    control, warn_once = Control(action), cache(print_warning)
+
+    async def preview(client: Client) -> tuple[Stack, bool]:
+        stack = await existing_stack(session, client, name)
+        outcomes = await control_services(client, stack, control, services, warn_once, dry_run=True)
+        return stack, any(each.loses_unnamed_volumes for each in outcomes)
+
+    async def work(stack: Stack, client: Client) -> None:
+        outcomes = await control_services(client, stack, control, services, warn_once)
+        for each in outcomes:
+            click.echo(printable(f"{each.service}: {each.result}"))
+        running = [it.service for it in outcomes if it.changed is not None and not is_stopped(it.changed)]
+        if control is Control.STOP and not detach:
+            await wait_until_stopped(client, stack, [each.service for each in outcomes], timeout=timeout)
+        elif running and not detach:
+            await wait_for_services(client, stack, running, timeout=timeout, has_changed=True, quiet=False)
+
+    with asyncio.Runner() as runner:
+        stack, may_lose_data = session.run(preview, runner)
+        if may_lose_data and not goes_on_despite("Continue?", yes=yes):
+            raise CommandError("nothing was changed")
+        session.run(partial(work, stack), runner)
+
+
+@command("rm")
+@click.argument("names", nargs=-1, required=True, metavar="STACK...")
+@click.option("-v", "--volumes", is_flag=True, help="Also delete the stack's volumes and their data.")
+@waiting_options
+@pass_session
+def remove_command(
+    session: Session, names: tuple[str, ...], volumes: bool, detach: bool, timeout: float
+) -> None:
+    """Remove stacks, and wait until their pods are gone. Volumes are kept unless you add --volumes."""
+    from h9s.cli.stacks.removal import remove_stack, wait_until_removed
+
+    custom_kinds = session.kinds.custom_kinds()
+
+    async def work(client: Client) -> None:
+        stacks = [await existing_stack(session, client, name) for name in dict.fromkeys(names)]
+        for stack in stacks:
+            if not await read_members(client, stack):
+                raise await no_such_stack(client, stack)
+        removals = []
+        for stack in stacks:
+            removal = await remove_stack(client, stack, volumes=volumes, custom_kinds=custom_kinds)
+            removals.append((stack, removal))
+            print_reports([(each, "deleted") for each in removal.deleted])
+            for claim in (each for each in removal.deleted if isinstance(each, PersistentVolumeClaim)):
+                if folder := host_folders.folder_of(claim):
+                    click.echo(printable(f"The folder {folder} stays on its machine."), err=True)
+            if removal.kept_volumes:
+                click.echo(
+                    f"These volumes stay: {', '.join(removal.kept_volumes)}."
+                    f" `howbectl stack rm --volumes {stack.arguments}` deletes them.",
+                    err=True,
+                )
+        for stack, removal in () if detach else removals:
+            await wait_until_removed(client, stack, removal, timeout=timeout)
+
+    session.run(work)
