@@ -17,7 +17,7 @@ from cluster.lab.bare.commits import CommitRecorder
 from cluster.lab.bare.four_machines import join_commands
 from cluster.lab.bare.volume_cluster import CLIENT, volume_cluster, volume_machines
 from cluster.lab.bare.wheels import HOSTS_WHEELS
-from cluster.lab.machines import run_here
+from cluster.lab.machines import pipe_through, run_here
 from h9s import __version__
 from tests.backup_programs import conda_program
 from tests.backup_targets import PASSWORD, quick_target
@@ -231,6 +231,11 @@ def upgrade_under_load(site):
     def await_writes():
         for each in recorders:
             each.await_commits(5, timeout=TIMEOUT)
+
+    # Guests do not see the laboratory's folder of packages, which stands in for an index.
+    packages = pipe_through(["tar", "--create", f"--directory={lab.layout.wheels_dir}", "."])
+    for name in cluster.guests:
+        pipe_through(lab.command(name, ["tar", "--extract", f"--directory={HOSTS_WHEELS}"]), packages)
 
     with ExitStack() as scope:
         for each in recorders:
