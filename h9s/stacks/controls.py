@@ -19,10 +19,9 @@ from h9s.api import conditions
 from h9s.api.config_changes import CONFIG_CHANGE
 from h9s.api.stacks import ON_FAILURE, ROLLBACK, ROLLBACK_LOG, ROLLED_BACK, dependencies, is_proxy
 from h9s.client.updates import read_merge_write, write_operation
-from h9s.conventions.stack_volumes import IMAGE_VOLUMES
 from h9s.conventions.stopped_services import is_stopped, started, stopped
-from h9s.diagnosis.verdict import listed
 from h9s.errors import RefusedError
+from h9s.stacks.data import forgets_unnamed_volumes, unnamed_volumes_warning
 from h9s.stacks.members import (
     WORKLOAD_KINDS,
     Stack,
@@ -84,7 +83,7 @@ async def control_services(
         else:
             outcomes = [_decide(each, control, client.clock.wall()) for each in chosen]
         _require_runnable(workloads, outcomes)
-        outcomes = list(map(_watched_again, outcomes))
+        outcomes = [_watched_again(each, workloads[each.service]) for each in outcomes]
         if writes := [write_operation(it.changed, patch=True) for it in outcomes if it.changed is not None]:
             for each in (await client.commit(writes, dry_run=dry_run)).warnings:
                 warn(f"{each.path}: {each.message}".removeprefix(": "))
@@ -95,10 +94,7 @@ async def control_services(
     outcomes = await read_merge_write(client, read, write)
     changed = [each.changed for each in outcomes if each.changed is not None]
     if forgetful := [each.service for each in outcomes if each.loses_unnamed_volumes]:
-        warn(
-            f"as in Swarm, unnamed volumes and an image's VOLUME are deleted with the pods of"
-            f" {listed(forgetful)}; named volumes are kept"
-        )
+        warn(unnamed_volumes_warning(forgetful))
     if control is Control.STOP and changed:
         if any(is_proxy(each.metadata) for each in changed):
             warn("stacks that rely on this Traefik cannot be reached while it is stopped")
@@ -168,14 +164,16 @@ async def _pull(client: Client, stack: Stack, chosen: Sequence[Workload], *, dry
 
 def _with_loss(outcome: Outcome, before: Workload, *, is_open: bool) -> Outcome:
     ends_pods = outcome.changed is not None or (is_open and not isinstance(before, Job))
-    is_kept = is_stopped(before) or IMAGE_VOLUMES in before.metadata.annotations
-    return outcome._replace(loses_unnamed_volumes=ends_pods and not is_kept)
+    return outcome._replace(loses_unnamed_volumes=ends_pods and forgets_unnamed_volumes(before))
 
 
-def _watched_again(outcome: Outcome) -> Outcome:
-    """A rollback is reported, and is not repeated, until the service is next changed."""
+def _watched_again(outcome: Outcome, before: Workload) -> Outcome:
+    """A rollback is reported, and is not repeated, until the pods' template changes again. Until then, the
+    revision before is the one that has failed."""
     changed = outcome.changed
-    if changed is None or not changed.metadata.annotations.get(ROLLBACK, "").startswith(ROLLED_BACK):
+    if changed is None or changed.spec.template == before.spec.template:
+        return outcome
+    if not changed.metadata.annotations.get(ROLLBACK, "").startswith(ROLLED_BACK):
         return outcome
     changed = copy.deepcopy(changed)
     changed.metadata.annotations[ROLLBACK] = ON_FAILURE

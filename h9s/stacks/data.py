@@ -12,8 +12,10 @@ from h9s.api import pods, smb
 from h9s.api.kinds import ApiObject
 from h9s.conventions import stack_volumes
 from h9s.conventions.stack_volumes import IMAGE_VOLUMES
+from h9s.conventions.stopped_services import is_stopped
+from h9s.diagnosis.verdict import listed
 from h9s.errors import RefusedError
-from h9s.stacks.members import Workload
+from h9s.stacks.members import Workload, service_of
 
 ADVICE = "`howbectl stack deploy --unmount-volumes` continues anyway"
 
@@ -62,6 +64,24 @@ def keepers(objects: Sequence[ApiObject]) -> dict[str, Workload]:
         if isinstance(each, Workload) and IMAGE_VOLUMES in each.metadata.annotations
         for container in (*each.spec.template.spec.init_containers, *each.spec.template.spec.containers)
     }
+
+
+def forgets_unnamed_volumes(workload: Workload) -> bool:
+    """Return whether it may have unnamed volumes that are deleted with its pods."""
+    return not is_stopped(workload) and IMAGE_VOLUMES not in workload.metadata.annotations
+
+
+def forgetful_services(members: Sequence[ApiObject]) -> list[str]:
+    """Return the services that lose any unnamed volumes when these objects are deleted."""
+    workloads = (each for each in members if isinstance(each, Workload))
+    return sorted(service_of(each) for each in workloads if forgets_unnamed_volumes(each))
+
+
+def unnamed_volumes_warning(services: Sequence[str]) -> str:
+    """Return what a user must know before the pods of such services are deleted."""
+    return (
+        f"as in Swarm, unnamed volumes and an image's VOLUME are deleted with the pods of {listed(services)}"
+    )
 
 
 def _mount_paths(workload: Workload, name: str) -> set[str]:

@@ -21,6 +21,7 @@ from h9s.client import operations
 from h9s.concurrency.bounded import gather_bounded
 from h9s.conventions.stack_volumes import is_helper
 from h9s.errors import ForbiddenError, InvalidError, NotFoundError, RefusedError
+from h9s.stacks.data import forgetful_services
 from h9s.stacks.images import remove_unused_images
 from h9s.stacks.members import (
     Stack,
@@ -49,6 +50,8 @@ class Removal:
     kept_volumes: Sequence[str]
     #: Changes when the stack gains, loses or replaces an object.
     checksum: str
+    #: The services whose unnamed volumes are deleted with their pods, even if the claims stay.
+    forgetful: Sequence[str]
 
 
 async def remove_stack(
@@ -100,7 +103,7 @@ async def remove_stack(
         warn(warning)
     if not dry_run:
         await remove_unused_images(client, stack, (), warn)
-    return Removal(doomed, [each.metadata.name for each in kept], checksum)
+    return Removal(doomed, [each.metadata.name for each in kept], checksum, forgetful_services(members))
 
 
 async def _transfer_pods(client: Client, stack: Stack, doomed: Sequence[ApiObject]) -> list[Pod]:

@@ -177,6 +177,22 @@ def test_consent_covers_only_the_pods_that_the_dialog_has_listed(page, api, name
     expect(section(page, "Drain of n2")).to_contain_text("n2 is drained")
 
 
+@pytest.mark.usefixtures("scratch_pod")
+def test_a_drain_that_is_cancelled_during_its_last_check_does_not_start(page, api):
+    page.goto("#/object/Node/-/n2")
+    dialog = act(page, "Drain")
+    for flag in ("--delete-emptydir-data", "--force"):
+        dialog.get_by_role("checkbox", name=flag).check()
+    dialog.get_by_label("Type n2 to confirm").fill("n2")
+    page.route("**/plans/drain*", lambda _: None)
+    with page.expect_request("**/plans/drain*"):
+        submit(dialog).click()
+    with page.expect_event("requestfailed", lambda request: "/plans/drain" in request.url):
+        dialog.get_by_role("button", name="Cancel").click()
+    expect(page.get_by_text("Cancelled. Nothing was started.")).to_be_visible()
+    assert not is_cordoned(api)
+
+
 def test_a_drain_stops_when_somebody_uncordons_the_node(page, api, namespace, run_on_n2, console):
     console.allow("status of 400")
     run_on_n2("guarded")

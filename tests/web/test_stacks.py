@@ -150,7 +150,8 @@ def test_removing_keeps_the_volumes_until_the_name_is_typed(api, namespace, page
     expect(page.get_by_role("table", name="Volumes").get_by_role("row")).to_contain_text(
         ["Name", "data", "files"]
     )
-    confirm(page, "Remove")
+    # Its service acts as in Swarm, so it may have unnamed volumes that do not outlast it.
+    confirm(page, "Remove", typing="shop")
     expect(page.get_by_role("row", name="shop")).to_contain_text("Removed")
     assert names(api, namespace, "deployments") == []
     assert names(api, namespace, "persistentvolumeclaims") == ["data", "files"]

@@ -24,6 +24,7 @@ from h9s.gateway.request import ApiRequest
 from h9s.gateway.responses import respond
 from h9s.gateway.status import not_found, status_of
 from h9s.stacks.controls import Control, control_services
+from h9s.stacks.data import unnamed_volumes_warning
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, stack_of
 from h9s.stacks.removal import remove_stack
 from h9s.stacks.summary import describe
@@ -93,19 +94,18 @@ async def _act(request: ApiRequest, definitions: Definitions) -> web.StreamRespo
                 if_checksum=checksum,
             )
             status |= {"keptVolumes": removal.kept_volumes, "checksum": removal.checksum}
+            if forgetful := removal.forgetful:
+                warnings.append(unnamed_volumes_warning(forgetful))
         else:
             outcomes = await control_services(
                 client, stack, Control(action), services, warnings.append, dry_run=dry_run
             )
             status["services"] = [
-                {
-                    "name": it.service,
-                    "result": it.result,
-                    "changed": it.changed is not None,
-                    "losesUnnamedVolumes": it.loses_unnamed_volumes,
-                }
+                {"name": it.service, "result": it.result, "changed": it.changed is not None}
                 for it in outcomes
             ]
+            forgetful = [it.service for it in outcomes if it.loses_unnamed_volumes]
+        status["losingUnnamedVolumes"] = forgetful
     except H9sError as error:
         # Its message names the object that it is about, which is not the StackAction.
         raise status_of(error) from error

@@ -9,7 +9,7 @@ import pytest
 
 from h9s._pb.core_pb2 import Pod
 from h9s.api import image_pins
-from h9s.api.stacks import NEW_IMAGE
+from h9s.api.stacks import NEW_IMAGE, ON_FAILURE, ROLLBACK, ROLLED_BACK
 from tests.integration.cli.conftest import Howbectl, Run
 from tests.integration.cli.test_stack import deploy
 
@@ -120,7 +120,7 @@ def test_a_person_is_asked_before_unnamed_volumes_are_deleted(howbectl, run, mon
     before = specs(run, name)
     monkeypatch.setattr("h9s.programs.command_line._is_at_terminal", lambda: True)
     refused = howbectl(f"stack {action} -d {name} web", stdin="n\n")
-    assert refused.stderr.index("deleted with the pods of web;") < refused.stderr.index("Continue?")
+    assert refused.stderr.index("deleted with the pods of web") < refused.stderr.index("Continue?")
     assert (refused.exit_code, specs(run, name)) == (1, before)
     assert howbectl(f"stack {action} -d {name} web", stdin="y\n").stderr.count("unnamed volumes") == 1
     run(f"stack {action} -d {name} agent --yes")
@@ -128,3 +128,26 @@ def test_a_person_is_asked_before_unnamed_volumes_are_deleted(howbectl, run, mon
     run(f"stack {action} -d {name} db")
     changed = {service for service, spec in specs(run, name).items() if spec != before[service]}
     assert changed == {"web", "agent", "db"}
+
+
+def test_a_removal_asks_too(howbectl, run, monkeypatch):
+    deploy(run, "ask-rm", SHOP)
+    monkeypatch.setattr("h9s.programs.command_line._is_at_terminal", lambda: True)
+    refused = howbectl("stack rm -d ask-rm", stdin="n\n")
+    assert "unnamed volumes and an image's VOLUME are deleted with the pods of agent" in refused.stderr
+    assert (refused.exit_code, len(specs(run, "ask-rm"))) == (1, 5)
+    run("stack rm -d ask-rm --yes")
+    assert specs(run, "ask-rm") == {}
+
+
+def test_only_a_new_template_can_be_rolled_back_again(run):
+    def rollback():
+        return json.loads(run("get deployment/web -n back -o json"))["metadata"]["annotations"][ROLLBACK]
+
+    deploy(run, "back", SHOP)
+    run(f"annotate deployment/web -n back '{ROLLBACK}={ROLLED_BACK}it crashed'")
+    for action in ("stop", "start"):
+        run(f"stack {action} -d back web")
+        assert rollback() == f"{ROLLED_BACK}it crashed"
+    run("stack restart -d back web")
+    assert rollback() == ON_FAILURE

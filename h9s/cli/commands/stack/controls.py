@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from functools import cache, partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
@@ -29,6 +29,7 @@ from h9s.stacks.members import (
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
+T = TypeVar("T")
 
 _yes_option = click.option(
     "-y", "--yes", is_flag=True, help="Do not ask for confirmation, even if unnamed volumes would be deleted."
@@ -119,31 +120,40 @@ def _control(
         elif running and not detach:
             await wait_for_services(client, stack, running, timeout=timeout, has_changed=True, quiet=False)
 
-    with asyncio.Runner() as runner:
-        stack, may_lose_data = session.run(preview, runner)
-        if may_lose_data and not goes_on_despite("Continue?", yes=yes):
-            raise CommandError("nothing was changed")
-        session.run(partial(work, stack), runner)
+    _run_if_agreed(session, preview, work, yes=yes)
 
 
 @command("rm")
+@_yes_option
 @click.argument("names", nargs=-1, required=True, metavar="STACK...")
 @click.option("-v", "--volumes", is_flag=True, help="Also delete the stack's volumes and their data.")
 @waiting_options
 @pass_session
 def remove_command(
-    session: Session, names: tuple[str, ...], volumes: bool, detach: bool, timeout: float
+    session: Session, names: tuple[str, ...], volumes: bool, yes: bool, detach: bool, timeout: float
 ) -> None:
-    """Remove stacks, and wait until their pods are gone. Volumes are kept unless you add --volumes."""
+    """Remove stacks, and wait until their pods are gone.
+
+    Volumes are kept unless you add --volumes. The exception is a service with several replicas or with
+    Swarm's `deploy` keys, whose unnamed volumes are always deleted with its pods.
+    """
     from h9s.cli.stacks.removal import remove_stack, wait_until_removed
+    from h9s.stacks.data import forgetful_services, unnamed_volumes_warning
 
     custom_kinds = session.kinds.custom_kinds()
 
-    async def work(client: Client) -> None:
+    async def preview(client: Client) -> tuple[list[Stack], bool]:
+        may_lose_data = False
         stacks = [await existing_stack(session, client, name) for name in dict.fromkeys(names)]
         for stack in stacks:
-            if not await read_members(client, stack):
+            if not (members := await read_members(client, stack)):
                 raise await no_such_stack(client, stack)
+            if not volumes and (forgetful := forgetful_services(members)):
+                print_warning(f"stack {stack.name}: {unnamed_volumes_warning(forgetful)}")
+                may_lose_data = True
+        return stacks, may_lose_data
+
+    async def work(stacks: Sequence[Stack], client: Client) -> None:
         removals = []
         for stack in stacks:
             removal = await remove_stack(client, stack, volumes=volumes, custom_kinds=custom_kinds)
@@ -161,4 +171,19 @@ def remove_command(
         for stack, removal in () if detach else removals:
             await wait_until_removed(client, stack, removal, timeout=timeout)
 
-    session.run(work)
+    _run_if_agreed(session, preview, work, yes=yes)
+
+
+def _run_if_agreed(
+    session: Session,
+    preview: Callable[[Client], Coroutine[Any, Any, tuple[T, bool]]],
+    work: Callable[[T, Client], Coroutine[Any, Any, None]],
+    *,
+    yes: bool,
+) -> None:
+    """`preview` returns what to work on, and whether it has warned of a loss of data."""
+    with asyncio.Runner() as runner:
+        subject, may_lose_data = session.run(preview, runner)
+        if may_lose_data and not goes_on_despite("Continue?", yes=yes):
+            raise CommandError("nothing was changed")
+        session.run(partial(work, subject), runner)

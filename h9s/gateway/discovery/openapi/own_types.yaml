@@ -221,6 +221,7 @@ StackActionSpec:
 StackActionStatus:
   services: ["[]StackActionResult", "What happened to each service. Remove reports none."]
   checksum: [string, "For Remove: it changes when the stack gains, loses or replaces an object."]
+  losingUnnamedVolumes: ["[]string", "The services whose unnamed volumes, if they have any, are deleted with their pods."]
   keptVolumes: ["[]string", "For Remove: the volumes that were kept."]
   warnings: ["[]string", "Side effects, such as a sync that will undo the change."]
 
@@ -228,7 +229,6 @@ StackActionResult:
   name: [string, "The name of the service."]
   result: [string, "What happened to it, in words for people."]
   changed: [bool, "Whether its workload was changed."]
-  losesUnnamedVolumes: [bool, "Whether any unnamed volumes that it has are deleted with its pods."]
 
 Undo:
   metadata: [meta.ObjectMeta, "It needs no name."]

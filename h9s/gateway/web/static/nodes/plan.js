@@ -85,7 +85,7 @@ function consequences({ losses, evicted, notes }, heading) {
 export function confirmWithPlan(options) {
   const { title, label, name, choices, action, isOutage } = options;
   const confirmation = nameConfirmation(name);
-  let plan = null;
+  let [plan, closed] = [null, null];
   const risks = () => Object.entries(plan.value?.atRisk ?? {}).filter(([, names]) => names.length);
   const isRefused = () => plan.value?.refusals?.length > 0 && !(choices.ifRequired && plan.value.losses.length);
   const needsName = () => isOutage || choices.deleteEmptyDirData || choices.force;
@@ -121,15 +121,18 @@ export function confirmWithPlan(options) {
   async function act() {
     if (choices.deleteEmptyDirData || choices.force) {
       const seen = risks().flatMap(([, names]) => names);
-      plan.value = await load();
+      plan.value = await load(closed).catch((error) => {
+        throw closed.aborted ? new Error("Cancelled. Nothing was started.") : error;
+      });
       if (risks().some(([, names]) => names.some((each) => !seen.includes(each))))
         throw new Error("More pods are affected than before. Check the list again.");
+      if (!isReady()) throw new Error("The plan or your choices have changed. Check them again.");
     }
     return action();
   }
 
   function Body(_, signal) {
-    plan = query(load, signal);
+    [plan, closed] = [query(load, signal), signal];
     return () => h("div", { class: "stack" }, options.intro(), outcome(plan));
   }
 

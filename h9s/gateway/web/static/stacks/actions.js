@@ -101,7 +101,7 @@ function control(stack, { action, about }, service) {
   const spec = { action, services: service ? [service] : [] };
   const plan = dryRun(stack, spec);
   const confirmation = nameConfirmation(service ?? stack.metadata.name);
-  const needsName = () => plan.value?.services.some((each) => each.losesUnnamedVolumes);
+  const needsName = () => plan.value?.losingUnnamedVolumes.length > 0;
   const effect = ({ result, changed }) => text(changed ? `Will be ${result}` : capitalized(result));
   // Only the pull itself finds out which images are new.
   const effects = ({ services }) => action !== "Pull" && facts(services.map((each) => [each.name, effect(each)]));
@@ -139,18 +139,16 @@ function remove(stack) {
   const plan = dryRun(stack, { action: "Remove" });
   const confirmation = nameConfirmation(name);
   let deletes = !hasServices;
+  const needsName = () => Boolean(plan.value) && (deletes || plan.value.losingUnnamedVolumes.length > 0);
 
   function volumes({ keptVolumes }) {
-    if (!keptVolumes.length) return h("p", null, "It has no volumes.");
+    if (!keptVolumes.length) return h("p", null, "It has no named volumes.");
     const box = { type: "checkbox", checked: deletes, onchange: (event) => (deletes = event.target.checked) };
     const fate = (each) => (deletes ? fateOf(stack, each) : "Kept for the next deploy.");
     return [
       hasServices && h("label", { class: "row" }, h("input", box), "Also delete its volumes"),
       h("section", { "aria-label": "Volumes" }, facts(keptVolumes.map((each) => [each, fate(each)]))),
-      deletes && [
-        notice("error", "Deleted data can only be restored from a snapshot or a backup."),
-        confirmation.field(),
-      ],
+      deletes && notice("error", "Deleted data can only be restored from a snapshot or a backup."),
     ];
   }
 
@@ -159,8 +157,8 @@ function remove(stack) {
     title: hasServices ? `Remove stack ${name}?` : `Delete the volumes of stack ${name}?`,
     label: hasServices ? "Remove" : "Delete volumes",
     danger: true,
-    body: () => [hasServices && h("p", null, about), preview(plan, volumes)],
-    isReady: () => Boolean(plan.value) && (!deletes || confirmation.matches()),
+    body: () => [hasServices && h("p", null, about), preview(plan, volumes), needsName() && confirmation.field()],
+    isReady: () => Boolean(plan.value) && (!needsName() || confirmation.matches()),
     async action() {
       // The gateway refuses if the stack has changed since this dialog was opened.
       const { keptVolumes, checksum } = plan.value;
@@ -171,7 +169,7 @@ function remove(stack) {
       });
       warnOfNew(done, plan.value);
       navigate(href("/stacks"));
-      return `Removed stack ${name}${done.keptVolumes.length ? ". Its volumes were kept." : ""}`;
+      return `Removed stack ${name}${done.keptVolumes.length ? ". Its named volumes were kept." : ""}`;
     },
   });
 }
