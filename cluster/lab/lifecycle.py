@@ -83,6 +83,8 @@ class LabOptions:
     suite: str = SUITE
     #: The guests can mount SMB shares.
     smb: bool = False
+    #: The search for a free number starts here. The number decides the hosts' subnet.
+    first_number: int = 1
 
     def topology(self, number: int | None) -> Topology:
         """Return the hosts. Raises UsageError if there can be no such laboratory."""
@@ -241,7 +243,8 @@ def claim_laboratory(options: LabOptions, number: int | None) -> tuple[LabLayout
     owner: ProcessRecord | None = None
     if number is None:
         owner = record_of(os.getpid())
-        number = next(n for n in range(1, MAX_LABORATORIES) if not LabLayout(n).state_dir.exists())
+        numbers = range(options.first_number, MAX_LABORATORIES)
+        number = next(n for n in numbers if not LabLayout(n).state_dir.exists())
     layout = LabLayout(number)
     cluster_id = f"{system_random().getrandbits(64):016x}"
     settings = LabSettings(

@@ -91,13 +91,16 @@ def volume_cluster(
     smb: bool = False,
     spare: bool = False,
     source: Path | None = None,
+    first_number: int = 1,
 ) -> Iterator[VolumeCluster]:
     """Yield a new cluster whose nodes are ready and have the images `postgres` and `busybox`; remove it at
     the end. If the guests are its servers, `CLIENT` is a worker that takes no pods, and new volumes are
     replicated by default. `public`: these servers also have Ingresses, and the laboratory's free address as
     their virtual one. `qemu`: the guests have Debian's kernel. `smb`: they can mount SMB shares. `source`:
     a folder with another version of h9s. Raises H9sError."""
-    with volume_machines(guests, qemu=qemu, smb=smb, spare=spare, source=source) as cluster:
+    with volume_machines(
+        guests, qemu=qemu, smb=smb, spare=spare, source=source, first_number=first_number
+    ) as cluster:
         if guests_are_servers:
             _install_servers(
                 cluster, f"--ingress --vip {cluster.lab.topology.free_address}" if public else ""
@@ -110,13 +113,25 @@ def volume_cluster(
 
 @contextmanager
 def volume_machines(
-    guests: int, *, qemu: bool = False, smb: bool = False, spare: bool = False, source: Path | None = None
+    guests: int,
+    *,
+    qemu: bool = False,
+    smb: bool = False,
+    spare: bool = False,
+    source: Path | None = None,
+    first_number: int = 1,
 ) -> Iterator[VolumeCluster]:
     """Yield the machines of `volume_cluster` with their programs and images, before there is a cluster. The
     guests are still off."""
     remove_abandoned_laboratories()
     options = LabOptions(
-        near=1, bare=True, guests=guests + spare, qemu=qemu, smb=smb, image_cache=_provide_images()
+        near=1,
+        bare=True,
+        guests=guests + spare,
+        qemu=qemu,
+        smb=smb,
+        image_cache=_provide_images(),
+        first_number=first_number,
     )
     lab = start_bare_laboratory(options, progress=NoProgress())
     try:

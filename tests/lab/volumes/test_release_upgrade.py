@@ -29,6 +29,8 @@ from tests.releases import RELEASES, unpack_release
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(3000)]
 
+#: The new machines need the subnet of the old ones, so both get a number that other tests do not reach.
+LABORATORY = 40
 #: The stacks, and where each publishes its database.
 PORTS = {"shop": 5432, "wiki": 5433}
 COMPOSE = """
@@ -299,10 +301,10 @@ def test_the_last_release_is_upgraded_under_load_and_its_backup_is_restored(tmp_
     site = Site(tmp_path)
     for machines, steps in (
         (
-            volume_cluster(3, guests_are_servers=True, public=True, source=source),
+            volume_cluster(3, guests_are_servers=True, public=True, source=source, first_number=LABORATORY),
             (set_up, upgrade_under_load, go_on_working),
         ),
-        (volume_machines(2), (restore_on_new_machines,)),
+        (volume_machines(2, first_number=LABORATORY), (restore_on_new_machines,)),
     ):
         with machines as cluster:
             site.start(cluster)
@@ -312,3 +314,4 @@ def test_the_last_release_is_upgraded_under_load_and_its_backup_is_restored(tmp_
             except BaseException:
                 print_journals(cluster.lab)
                 raise
+        eventually(lambda: not site.cluster.lab.layout.state_dir.exists())
