@@ -115,7 +115,7 @@ class SavedLogFolder:
             (self._path / each.name).unlink(missing_ok=True)
         self._total = sum(each.size for each in kept)
 
-    def clear(self, spared: Collection[str]) -> int:
+    def clear(self, spared: Collection[str] = ()) -> int:
         """Delete all logs except those of the pods with these UIDs, and return how many were deleted."""
 
         def is_spared(name: str) -> bool:
