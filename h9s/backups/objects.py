@@ -49,6 +49,11 @@ def select(
         inside = [each for each in claims if each.metadata.name == spec.claim_name]
     elif spec.stack:
         inside = [each for each in inside if stack_of(each) == spec.stack]
+        remarks += (
+            f"warning: the stack uses claim {name!r}, which is not its own and is left out: restore that"
+            " claim separately"
+            for name in _external_claims(inside)
+        )
     if not inside:
         what = (
             f"claim {spec.claim_name!r} in "
@@ -78,6 +83,13 @@ def select(
     kinds = {(kind_of(each).group, kind_of(each).kind) for each in chosen}
     outside = (each for each in saved if not each.metadata.namespace)
     return sorted((*chosen, *(each for each in outside if _is_needed(each, spec, names, kinds))), key=_order)
+
+
+def _external_claims(members: Sequence[ApiObject]) -> list[str]:
+    own = {each.metadata.name for each in members if isinstance(each, volumes_pb2.PersistentVolumeClaim)}
+    specs = (spec for each in members if controller_of(each) is None for spec in _pod_specs(each))
+    used = {volume.persistent_volume_claim.claim_name for spec in specs for volume in spec.volumes}
+    return sorted(used - own - {""})
 
 
 def _with_copied_folders(obj: ApiObject, claims: Sequence[volumes_pb2.PersistentVolumeClaim]) -> ApiObject:

@@ -39,7 +39,7 @@ from h9s.placement import filters
 from h9s.placement.node import observed_node
 from h9s.placement.node_affinity import matches_any
 from h9s.placement.pod_requirements import requirements_of
-from h9s.placement.volume_matching import node_affinity_terms
+from h9s.placement.volume_matching import node_affinity_terms, requested_bytes
 from h9s.stacks.members import stack_of
 
 #: How a step begins that overwrites a claim.
@@ -342,7 +342,9 @@ class Plan:
             record = self._state.find(ReplicatedVolume, "", saved.spec.volume_name)
             order.status.backup.claim.CopyFrom(new)
             order.status.backup.needed_bytes = (
-                record.spec.size_bytes if record else storage.room_for(part.size_bytes, part.files)
+                record.spec.size_bytes
+                if record
+                else max(storage.room_for(part.size_bytes, part.files), requested_bytes(saved))
             )
             if old is not None and not self._spec.copy_to:
                 order.status.backup.reclaim_policy = old.spec.persistent_volume_reclaim_policy

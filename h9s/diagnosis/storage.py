@@ -20,6 +20,7 @@ from h9s.diagnosis.host_folders import lost_folder
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.verdict import Level, Verdict, condition, count, is_deleted, listed, quoted
 from h9s.presentation.volume_copies import claim_of
+from h9s.syntax.quantity import byte_count
 
 _BINDING_SECONDS = 30
 #: Even a volume that waits in vain for its second copy is made sooner.
@@ -53,7 +54,13 @@ def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
         if is_new and not snapshot.is_recent(replicated.last_transition_time, _CREATING_SECONDS):
             step = "check its copies with `howbectl volume ls`, and run `h9s doctor` on their machines"
             return Verdict("warning", replicated.reason, "its nodes have not created its volume yet", step)
-        return with_fullness(_of_copies(replicated.reason, replicated.message), claim, snapshot)
+        verdict = _of_copies(replicated.reason, replicated.message)
+        if verdict.is_unwell and replicated.reason == replication.REPLICATED and _requests_more(claim):
+            size = claim.status.capacity["storage"]
+            verdict = verdict._replace(
+                next_step=f"fix that, or lower the request of the claim to {size} again"
+            )
+        return with_fullness(verdict, claim, snapshot)
     if claim.status.phase == "Bound":
         return Verdict("ok", "Bound")
     events = snapshot.events(claim, "involvedObject.kind=PersistentVolumeClaim")[:1]
@@ -76,6 +83,11 @@ def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
     if snapshot.is_recent(claim.metadata.creation_timestamp, _BINDING_SECONDS):
         return Verdict("busy", "Pending", said)
     return Verdict("warning", "Pending", said or "it has no volume yet", step, quoted(events))
+
+
+def _requests_more(claim: PersistentVolumeClaim) -> bool:
+    size, wanted = claim.status.capacity.get("storage"), claim.spec.resources.requests.get("storage")
+    return bool(size and wanted and byte_count(wanted) > byte_count(size))
 
 
 def claim_in_the_way(pod: Pod, snapshot: Snapshot) -> Verdict | None:

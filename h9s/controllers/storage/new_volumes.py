@@ -103,18 +103,22 @@ def size_for(state: RestoreState, content_bytes: int) -> int:
     """The size of the new volume if it is to be replicated, else 0. It is never less than the old one's."""
     claim, around = claim_to_bind(state), state.around
     found = state.classes.get(storage.class_of(claim) or "")
+    was_replicated = state.snapshot is not None and state.snapshot.status.replicated_bytes > 0
     if around.volume is not None and not state.restore.spec.storage_class_name:
         is_replicated = replication.is_replicated(around.volume)
     elif found is not None:
         is_replicated = found.provisioner == replication.PROVISIONER
     else:
-        is_replicated = state.snapshot is not None and state.snapshot.status.replicated_bytes > 0
+        is_replicated = was_replicated
     if not is_replicated:
         return 0
     if why := replication.refusal(claim):
         raise RefusedError(why)
     before = 0 if around.record is None else around.record.spec.size_bytes
-    return replication.volume_bytes(max(content_bytes, before, requested_bytes(claim)))
+    # The claim may request more than its volume could ever get, and that must not keep its data from coming
+    # back. So a replicated volume returns with the size that it had, and grows afterwards if it can.
+    is_sized = before or state.mode == snapshots.FROM_BACKUP or was_replicated
+    return replication.volume_bytes(max(content_bytes, before, 0 if is_sized else requested_bytes(claim)))
 
 
 def new_class(state: RestoreState) -> volumes_pb2.StorageClass:

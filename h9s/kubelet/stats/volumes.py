@@ -7,6 +7,7 @@ import logging
 from collections.abc import Sequence
 
 from h9s._pb import core_pb2, volumes_pb2
+from h9s.api.pods import container_statuses
 from h9s.api.replication import is_replicated
 from h9s.client.client import Client
 from h9s.errors import H9sError
@@ -21,14 +22,19 @@ logger = logging.getLogger(__name__)
 _TIMEOUT = 2.0
 
 
+def _run_of(pod: core_pb2.Pod) -> tuple[str, ...]:
+    """A restore or a move gives a claim another volume. The pod may stay, but its containers are replaced."""
+    return (pod.metadata.uid, *(each.container_id for each in container_statuses(pod.status)))
+
+
 class VolumeMeter:
     """At most one measurement runs, so a file system that hangs takes one thread and fails no scrape."""
 
     def __init__(self, client: Client, copies: CopyFiles | None = None) -> None:
         self._copies = copies
         self._client = client
-        #: By pod uid and claim; "" for other kinds of volumes. A claim that is in use keeps its volume.
-        self._paths: dict[tuple[str, str], str] = {}
+        #: By `_run_of` a pod, and claim; "" for other kinds of volumes.
+        self._paths: dict[tuple[tuple[str, ...], str], str] = {}
         self._measuring: asyncio.Task[dict[str, list[ClaimedVolume]]] | None = None
 
     async def measure(self, pods: Sequence[core_pb2.Pod]) -> dict[str, list[ClaimedVolume]]:
@@ -40,8 +46,8 @@ class VolumeMeter:
 
     async def _measure(self, pods: Sequence[core_pb2.Pod]) -> dict[str, list[ClaimedVolume]]:
         found: dict[str, list[ClaimedVolume]] = {}
-        uids = {pod.metadata.uid for pod in pods}
-        self._paths = {key: path for key, path in self._paths.items() if key[0] in uids}
+        runs = set(map(_run_of, pods))
+        self._paths = {key: path for key, path in self._paths.items() if key[0] in runs}
         for pod in pods:
             for volume in pod.spec.volumes:
                 claim = claim_name(pod, volume)
@@ -53,7 +59,7 @@ class VolumeMeter:
         return found
 
     async def _path(self, pod: core_pb2.Pod, name: str) -> str:
-        key = (pod.metadata.uid, name)
+        key = (_run_of(pod), name)
         if key not in self._paths:
             try:
                 claim = await self._client.get(

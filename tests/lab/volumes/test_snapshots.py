@@ -151,3 +151,31 @@ def test_a_backup_of_a_larger_replicated_volume_reads_and_writes_no_more(cluster
         print(f"{size} GB: {sectors[size]} sectors, frozen for {frozen} s")
         assert min(frozen) > 0
     assert 0 < min(sectors[10]) < 2 * min(sectors[1])
+
+
+@pytest.mark.usefixtures("rest_target")
+def test_a_claim_that_requests_more_than_fits_is_restored_and_measured(cluster, howbectl):
+    def is_measured() -> bool:
+        (node,) = nodes_of_pods(howbectl)
+        return 'persistentvolumeclaim="data"' in cluster.shell(node, "curl -s 127.0.0.1:7461/metrics")
+
+    howbectl("apply -f -", text=MANIFEST % "replicated")
+    await_output(cluster, "echo kept >/data/file; cat /data/file", "kept")
+    await_two_copies(howbectl)
+    howbectl("patch pvc data -p", "spec: {resources: {requests: {storage: 500Gi}}}")
+    block_until(
+        lambda: "lower the request" in cluster.shell(SERVER, "howbectl why -n moves pvc/data || true")
+    )
+    howbectl("volume snapshot data greedy")
+    howbectl("backup create greedy")
+    block_until(is_measured)
+    for damage, restore in (
+        ("exec db-0 -- rm /data/file", "volume restore greedy"),
+        ("exec db-0 -- rm /data/file", "backup restore greedy --replace --yes"),
+        ("delete statefulset/db pvc/data", "backup restore greedy --replace --yes"),
+    ):
+        howbectl(damage)
+        howbectl(restore)
+        await_output(cluster, "cat /data/file", "kept")
+        await_two_copies(howbectl)
+        block_until(is_measured)

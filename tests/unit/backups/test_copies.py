@@ -241,3 +241,18 @@ def test_a_server_that_cannot_isolate_makes_a_copy_only_if_told(options, is_made
     monkeypatch.setattr(command, "_finish", finish)
     done = CliRunner().invoke(howbectl, f"backup restore monday -n shop --as copy {options}")
     assert (confirmed, "too old to keep the copy" in done.output) == ([is_made], not is_made)
+
+
+def test_the_restore_of_a_stack_names_the_external_volumes_that_it_leaves_out():
+    volumes = ", ".join(
+        f"{{name: {it}, persistentVolumeClaim: {{claimName: {it}}}}}" for it in ("own", "media")
+    )
+    own, external = (manifest("PersistentVolumeClaim", name, "spec: {}") for name in ("own", "media"))
+    external.metadata.labels.clear()
+    saved, spec = [app(spec=f"volumes: [{volumes}]"), own, external], BackupRestore().spec
+    remarks: list[str] = []
+    assert (external in objects.select(saved, spec, remarks), remarks) == (True, [])
+    spec.stack = "shop"
+    assert external not in objects.select(saved, spec, remarks)
+    (remark,) = remarks
+    assert remark.startswith("warning: the stack uses claim 'media', which is not its own and is left out")

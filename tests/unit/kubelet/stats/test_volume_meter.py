@@ -60,3 +60,12 @@ async def test_a_file_system_that_hangs_fails_no_scrape_and_takes_one_thread(tmp
         answers.set()
         await asyncio.gather(*asyncio.all_tasks() - before)
     assert asked == [str(tmp_path)]
+
+
+async def test_the_new_volume_of_a_restored_claim_is_measured(tmp_path, monkeypatch):
+    monkeypatch.setattr(volumes, "_TIMEOUT", 60.0)
+    pod, client = pod_and_client(tmp_path / "removed")
+    status, meter = pod.status.container_statuses.add(container_id="docker://1"), VolumeMeter(client)
+    assert await meter.measure([pod]) == {}
+    client.get, status.container_id = pod_and_client(tmp_path)[1].get, "docker://2"
+    assert [each.claim for each in (await meter.measure([pod]))["u1"]] == ["near"]
