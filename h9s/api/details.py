@@ -28,6 +28,7 @@ class Fault(StrEnum):
     NOT_FOUND = "NotFound"
     KEY_NOT_FOUND = "KeyNotFound"
     NOT_BOUND = "NotBound"
+    GETTING_VOLUME = "GettingVolume"
     QUOTA_EXCEEDED = "QuotaExceeded"
     NOT_ADMITTED = "NotAdmitted"
 

@@ -22,8 +22,8 @@ from h9s.diagnosis.pending import PATIENCE_SECONDS
 from h9s.diagnosis.pods import trouble_of
 from h9s.diagnosis.readiness import no_match_hint
 from h9s.diagnosis.snapshot import Query, Snapshot
-from h9s.diagnosis.verdict import STATELESS, State, Verdict, command, listed, worst
-from h9s.diagnosis.workloads import REPLICATED, Replicated, counts_of, of_workload
+from h9s.diagnosis.verdict import STATELESS, State, Verdict, command, is_deleted, listed, worst
+from h9s.diagnosis.workloads import REPLICATED, Replicated, counts_of, of_workload, pods_of
 from h9s.errors import InvalidError
 
 TLS_TYPE = "kubernetes.io/tls"
@@ -128,6 +128,8 @@ def _without_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
             step = f"run {command('scale --replicas=1', workload)}"
             return Verdict("idle", label, f"{title} is scaled to zero", step).through(workload)
         verdict = of_workload(workload, snapshot)
+        if not verdict.is_unwell and any(map(is_deleted, pods_of(workload, snapshot))):
+            return Verdict("busy", "Starting", "its pods are being replaced").through(workload)
         cause = f"{because} {title} has no pods" + f": {verdict.cause}" * verdict.is_unwell
         return verdict.through(workload, level="warning", label=label, cause=cause)
     labels = [f"{key}={value}" for key, value in sorted(service.spec.selector.items())]

@@ -302,6 +302,9 @@ def _obstacle(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict | 
     if not waiting.message and waiting.reason in _STARTING_REASONS:
         return None
     details = _why_it_waits(pod, container, waiting.reason, snapshot)
+    if details.fault == Fault.GETTING_VOLUME:
+        cause, step = f"the claim “{details.name}” is getting a new volume", "wait for the restore or move"
+        return _unless_overdue(Verdict("busy", "Starting", cause, step), pod, snapshot)
     if waiting.reason in _PULL_REASONS:
         return Verdict("error", "No image", *messages.failed_pull(container.spec.image, waiting, details))
     if waiting.reason in _STARTING_REASONS and (claim := claim_in_the_way(pod, snapshot)):

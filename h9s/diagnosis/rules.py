@@ -114,6 +114,8 @@ def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict:
         if verdict.level == "ok":
             verdict = missing_folder(pods, snapshot) or workloads.missing_proxy(obj, snapshot) or verdict
         verdict = with_full_claims(verdict, pods, snapshot)
+        if verdict.level == "ok":
+            verdict = workloads.rolled_back(obj) or verdict
     return (
         verdict._replace(next_step=look_closer(obj))
         if verdict.is_unwell and not verdict.next_step

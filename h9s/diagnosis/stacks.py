@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
@@ -12,14 +11,15 @@ from h9s._pb.batch_pb2 import Job
 from h9s._pb.core_pb2 import Pod
 from h9s.api import conditions, pods
 from h9s.api.kinds import ApiObject
-from h9s.api.stacks import MODE, ROLLBACK, ROLLBACK_LOG, ROLLED_BACK, SERVICE_LABEL, STACK_LABEL, ended_pods
+from h9s.api.stacks import MODE, SERVICE_LABEL, STACK_LABEL, ended_pods
 from h9s.conventions.stopped_services import is_stopped
 from h9s.diagnosis import rollouts
 from h9s.diagnosis.pods import delay_of, stale_ready_count
 from h9s.diagnosis.rules import diagnose, listed_objects
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.syncs import origin_of
-from h9s.diagnosis.verdict import Log, State, Subject, Verdict, command, listed, look_closer, worst
+from h9s.diagnosis.verdict import State, Subject, Verdict, listed, look_closer, worst
+from h9s.diagnosis.workloads import rolled_back
 from h9s.errors import NotFoundError, RefusedError
 
 Workload: TypeAlias = Deployment | StatefulSet | DaemonSet | Job
@@ -54,7 +54,7 @@ def of_service(workload: Workload, snapshot: Snapshot) -> Verdict:
         return verdict
     # A one-off that serves is a Job that never completes.
     is_serving = verdict.level == "busy" and is_up(workload, snapshot)
-    return _rolled_back(workload) or (verdict._replace(level="ok") if is_serving else verdict)
+    return rolled_back(workload) or (verdict._replace(level="ok") if is_serving else verdict)
 
 
 def _of_members(stack: Subject, snapshot: Snapshot) -> Verdict:
@@ -128,7 +128,7 @@ def service_state(workload: Workload, snapshot: Snapshot) -> ServiceState:
     own = _own_pods(workload, snapshot)
     own.sort(key=lambda pod: -pod.metadata.creation_timestamp.seconds)
     runs, failure = _outcome(workload, snapshot)
-    if problem := _rolled_back(workload):
+    if problem := rolled_back(workload):
         runs, failure = False, problem.cause
     elif runs and _runs_nowhere(workload):
         # As in Swarm, the deploy does not wait for a machine that matches.
@@ -152,19 +152,6 @@ def _own_pods(workload: Workload, snapshot: Snapshot) -> list[Pod]:
     namespace, name = workload.metadata.namespace, workload.metadata.labels.get(STACK_LABEL, "")
     found = snapshot.find(Pod, namespace, ("label", STACK_LABEL, name), labels=f"{STACK_LABEL}={name}")
     return [pod for pod in found if _runs_for(pod, workload)]
-
-
-def _rolled_back(workload: Workload) -> Verdict | None:
-    said = workload.metadata.annotations.get(ROLLBACK, "")
-    if not said.startswith(ROLLED_BACK):
-        return None
-    cause = f"the update was rolled back: {said.removeprefix(ROLLED_BACK)}"
-    step = "fix that in the Compose file, and deploy again"
-    pod, _, container = workload.metadata.annotations.get(ROLLBACK_LOG, "").partition("/")
-    if not container:
-        return Verdict("warning", "Rolled back", cause, step)
-    step += f"; {command(f'logs -c {shlex.quote(container)}', workload, pod)} shows the failed pod's log"
-    return Verdict("warning", "Rolled back", cause, step, log=Log(pod, container))
 
 
 def _runs_for(pod: Pod, workload: Workload) -> bool:

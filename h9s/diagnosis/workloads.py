@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from typing import NamedTuple, TypeAlias
 
@@ -14,13 +15,32 @@ from h9s.api.details import Details
 from h9s.api.kinds import ApiObject
 from h9s.api.labels import Selector
 from h9s.api.objects import is_controlled_by
-from h9s.api.stacks import PROXIED, PROXY, ROUTING_LABEL, SERVER_LABEL, STACK_LABEL
+from h9s.api.stacks import (
+    PROXIED,
+    PROXY,
+    ROLLBACK,
+    ROLLBACK_LOG,
+    ROLLED_BACK,
+    ROUTING_LABEL,
+    SERVER_LABEL,
+    STACK_LABEL,
+)
 from h9s.conventions.stopped_services import is_stopped
 from h9s.diagnosis import messages
 from h9s.diagnosis.pending import PATIENCE_SECONDS
 from h9s.diagnosis.pods import delay_of, of_pod, trouble_of
 from h9s.diagnosis.snapshot import Query, Snapshot
-from h9s.diagnosis.verdict import State, Verdict, command, condition, count, is_deleted, look_closer, worst
+from h9s.diagnosis.verdict import (
+    Log,
+    State,
+    Verdict,
+    command,
+    condition,
+    count,
+    is_deleted,
+    look_closer,
+    worst,
+)
 from h9s.presentation.columns.events import event_time
 from h9s.syntax.durations import human_duration
 
@@ -215,6 +235,20 @@ def _of_rollout(workload: Replicated, counts: Counts, snapshot: Snapshot) -> Ver
     if not wanted and isinstance(workload, DaemonSet):
         return _without_nodes(workload, snapshot)
     return Verdict("ok", "Ready") if wanted else Verdict("idle", "Scaled to zero")
+
+
+def rolled_back(workload: Replicated | Job) -> Verdict | None:
+    """Return a warning if the last update of a stack's service was rolled back."""
+    said = workload.metadata.annotations.get(ROLLBACK, "")
+    if not said.startswith(ROLLED_BACK):
+        return None
+    cause = f"the update was rolled back: {said.removeprefix(ROLLED_BACK)}"
+    step = "fix that in the Compose file, and deploy again"
+    pod, _, container = workload.metadata.annotations.get(ROLLBACK_LOG, "").partition("/")
+    if not container:
+        return Verdict("warning", "Rolled back", cause, step)
+    step += f"; {command(f'logs -c {shlex.quote(container)}', workload, pod)} shows the failed pod's log"
+    return Verdict("warning", "Rolled back", cause, step, log=Log(pod, container))
 
 
 def missing_proxy(workload: ApiObject, snapshot: Snapshot) -> Verdict | None:

@@ -193,6 +193,12 @@ def test_a_drain_that_is_cancelled_during_its_last_check_does_not_start(page, ap
     assert not is_cordoned(api)
 
 
+def test_the_overview_counts_cordoned_nodes(page, api):
+    api.request("PATCH", NODE, {"spec": {"unschedulable": True}})
+    page.goto("#/")
+    expect(page.locator(".overview-tile", has_text="Nodes")).to_contain_text("1 cordoned")
+
+
 def test_a_drain_stops_when_somebody_uncordons_the_node(page, api, namespace, run_on_n2, console):
     console.allow("status of 400")
     run_on_n2("guarded")

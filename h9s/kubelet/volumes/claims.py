@@ -73,7 +73,8 @@ async def claimed_path(
     if found.spec.claim_ref.uid != claim.metadata.uid:
         raise VolumeError(f"persistentvolume {found.metadata.name!r} is bound to another claim than {name!r}")
     if snapshots.CLOSED_BY in found.metadata.annotations:
-        raise VolumeError(f"persistentvolumeclaim {name!r} is getting a new volume")
+        closed = VolumeError(f"persistentvolumeclaim {name!r} is getting a new volume")
+        raise Details(Fault.GETTING_VOLUME, "PersistentVolumeClaim", name).on(closed)
     if replicated is not None and replication.is_replicated(found):
         folder = await replicated.acquire(found.metadata.name, pod.metadata.uid)
         return ClaimedPath(str(folder), may_change_owner=True, is_provisioned=True)

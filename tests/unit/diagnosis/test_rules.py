@@ -575,3 +575,28 @@ def test_a_verdict_points_to_a_log_but_never_quotes_it(policy, is_quoted):
     verdict = diagnose(crashing, snapshot_of([crashing]))
     assert ("hunter2" in repr(verdict)) == is_quoted
     assert verdict.log == ("a", "app", False)
+
+
+def test_a_service_that_was_rolled_back_needs_attention_although_it_runs():
+    web, *rest = deployment(pod("a", "web-1"), ready=1)
+    assert diagnose(web, snapshot_of([web, *rest])).level == "ok"
+    web.metadata.annotations["h9s.io/rollback"] = "done: it crashed"
+    verdict = diagnose(web, snapshot_of([web, *rest]))
+    assert (verdict.level, verdict.cause) == ("warning", "the update was rolled back: it crashed")
+
+
+def test_a_service_whose_only_pod_is_being_replaced_is_not_unhealthy():
+    web, replica_set, old = deployment(pod("a", "web-1"))
+    web.spec.template.metadata.labels["app"] = "web"
+    old.metadata.deletion_timestamp.seconds = int(START)
+    service = made(Service, "web", spec={"selector": {"app": "web"}, "ports": [{"port": 80}]})
+    assert diagnose(service, snapshot_of([service, web, replica_set, old])).level == "busy"
+    assert diagnose(service, snapshot_of([service, web, replica_set])).label == "No endpoints"
+
+
+def test_a_pod_that_waits_for_a_restored_volume_is_not_unhealthy():
+    waiting = {"reason": "ContainerCreating", "message": "no"}
+    stuck = pod("a", container={"state": {"waiting": waiting}}, phase="Pending", conditions=())
+    said = event("a", "no", fault="GettingVolume", name="db", waiting="ContainerCreating", container="app")
+    verdict = diagnose(stuck, snapshot_of([stuck, said]))
+    assert (verdict.level, verdict.cause) == ("busy", "the claim “db” is getting a new volume")

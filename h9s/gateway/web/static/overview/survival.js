@@ -92,7 +92,7 @@ function answer({ severity, verdict, notes, losses }) {
   ];
 }
 
-/** Returns a function that gives `{view, concern}`; null in the past, or for a user who may not list nodes. */
+/** Returns a function that gives the overview's card; null in the past, or for a user who may not list nodes. */
 export function survivalCard(signal) {
   const load = async (own) => {
     await sleep(DELAY_MS, own);
@@ -107,6 +107,7 @@ export function survivalCard(signal) {
     return {
       view: card({ title: "If a machine is lost" }, h("div", { class: "overview-survival" }, content)),
       concern: !plan.error && CONCERNS[plan.value?.status.severity],
+      isChecking: !plan.error && !plan.value,
     };
   };
 }

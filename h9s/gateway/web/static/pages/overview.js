@@ -105,6 +105,7 @@ function healthTile(title, kind, levels, word) {
   let summary = { level: "ok", label: "All healthy" };
   if (unwell) summary = { level: levels.error ? "error" : "warning", label: `${integer(unwell)} unhealthy` };
   else if (levels.busy) summary = { level: "busy", label: `${integer(levels.busy)} in progress` };
+  else if (kind === "Node" && levels.idle) summary = { level: "idle", label: `${integer(levels.idle)} cordoned` };
   else if (!active) summary = { level: "idle", label: "None active" };
   return tile(title, path, outOf(levels.ok, active, word), { ...levels, idle: 0 }, summary);
 }
@@ -196,14 +197,14 @@ function eventsCard() {
 }
 
 /** `concerns`: a sentence for each thing that is red or yellow elsewhere on the page. */
-function headline(problems, concerns) {
+function headline(problems, concerns, isChecking) {
   const where = route.params.namespace ? ` in ${route.params.namespace}` : "";
   if (cluster.error && !cluster.isPast) return "This is the last known state.";
   const sentences = [...concerns];
   if (problems.length)
     sentences.unshift(`${count(problems.length, "object needs", "objects need")} attention${where}.`);
   else if (["Pod", ...WORKLOAD_KINDS].every(isUnseen)) sentences.unshift(`You may not see what runs${where}.`);
-  return text(sentences.join(" ") || `Nothing needs attention${where}.`);
+  return text(sentences.join(" ") || (isChecking ? "Checking the cluster." : `Nothing needs attention${where}.`));
 }
 
 /** What the tiles show as unhealthy although no problem is listed, such as a failed pod of a healthy workload. */
@@ -242,7 +243,7 @@ export default function Overview(_, signal) {
   const usage = queryNodeUsage(signal);
   // The cards that say how well the cluster is prepared for a loss. Each function gives null or `{view, concern}`.
   // A card that is red or yellow must give the headline a concern, unless its cause is among the problems, as a
-  // failing or overdue backup target is.
+  // failing or overdue backup target is. With `isChecking`, a card says that it has no answer yet.
   const preparedness = [survivalCard(signal), drillCard(signal), backupCard];
   let [replicas, limit] = [null, PROBLEMS];
   return () => {
@@ -252,12 +253,13 @@ export default function Overview(_, signal) {
     const problems = [...serverProblems(replicas), ...unwell];
     const cards = preparedness.map((each) => each());
     const concerns = [...(problems.length ? [] : tileConcerns(pods, replicas)), ...cards.map((each) => each?.concern)];
+    const isChecking = cards.some((each) => each?.isChecking);
     const isEmpty =
       !cluster.isPast && !isUnseen("Pod") && !["Pod", ...WORKLOAD_KINDS].some((kind) => cluster.list(kind).length);
     return h(
       "div",
       { class: "stack" },
-      pageHeader("Overview", headline(problems, concerns.filter(Boolean))),
+      pageHeader("Overview", headline(problems, concerns.filter(Boolean), isChecking)),
       h(
         "div",
         { class: "overview-tiles" },

@@ -61,6 +61,7 @@ export function makeReplicated(target) {
       null,
       "The files move to a volume that has a copy on two nodes, so that they survive the loss of one. The nodes need DRBD.",
     ),
+    h("p", null, "Unlike a local volume, it cannot hold more than its size. You can grow it later."),
     notice(
       "warning",
       "The pods that use this volume stop while its files are copied. If the move fails, they go on with the old volume.",
