@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import gzip
 import json
 from functools import partial
 
@@ -155,9 +157,13 @@ def test_a_backup_of_a_larger_replicated_volume_reads_and_writes_no_more(cluster
 
 @pytest.mark.usefixtures("rest_target")
 def test_a_claim_that_requests_more_than_fits_is_restored_and_measured(cluster, howbectl):
+    async def metrics_of(node: str) -> str:
+        async with cluster.open_client() as client:
+            return gzip.decompress((await client.inspect_node(node, path="metrics")).gzipped_body).decode()
+
     def is_measured() -> bool:
         (node,) = nodes_of_pods(howbectl)
-        return 'persistentvolumeclaim="data"' in cluster.shell(node, "curl -s 127.0.0.1:7461/metrics")
+        return 'persistentvolumeclaim="data"' in asyncio.run(metrics_of(node))
 
     howbectl("apply -f -", text=MANIFEST % "replicated")
     await_output(cluster, "echo kept >/data/file; cat /data/file", "kept")
