@@ -4,6 +4,7 @@ import asyncio
 import sys
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 
 import aiohttp
 import pytest
@@ -111,6 +112,18 @@ async def status(config, server):
         await transport.close()
 
 
+async def has_leader(server):
+    """Until it has one, a server that sees a restored one refuses all calls."""
+    try:
+        async with client_of(server[1].admin_config) as client:
+            await client.list(core_pb2.Node)
+    except UntrustedServerError as error:
+        if "was replaced" not in error.message:
+            raise
+        return False
+    return True
+
+
 async def ready(server):
     settings, layout = server
     identity = MachineIdentity.load(layout.identity)
@@ -213,8 +226,8 @@ async def test_three_old_servers_and_a_restore_at_the_address_of_one(machines, t
         await ready(first)
     await machines.start(second[1])
     # A worker stays only with servers that have a leader.
-    async with client_of(second[1].admin_config) as client:
-        await client.list(core_pb2.Node)
+    for server in (first, second):
+        await until(partial(has_leader, server))
     async with howbelet(worker):
         node = await node_in(second)
         await ready(first)
