@@ -69,7 +69,7 @@ async def test_a_token_that_is_not_good_is_refused(tmp_path):
         token = JoinToken(issued.id, "wrong", issued.ca).format()
         with pytest.raises(UnauthenticatedError):
             await join_as(cluster.join_address, token, tmp_path)
-    with pytest.raises(UsageError, match="copied all of it"):
+    with pytest.raises(UsageError, match="copy it whole"):
         await join_as("127.0.0.1:1", "h9s1.broken", tmp_path)
 
 

@@ -49,7 +49,7 @@ async def test_an_address_that_no_engine_can_have_is_an_error(tmp_path, wish):
 async def test_an_engine_that_answers_is_used(tmp_path):
     prepared = await choose("auto", tmp_path, ENGINE)
     assert prepared.runtime.name == "docker"
-    assert "answers" in prepared.reason
+    assert "Docker Engine responds" in prepared.reason
 
 
 @pytest.mark.docker
