@@ -247,7 +247,7 @@ class Supervisor:
 def _how(code: int | None) -> str:
     if code is not None and code < 0:
         return f"by {signal.Signals(-code).name}"
-    return f"with exit code {code}"
+    return f"with code {code}"
 
 
 def stop_with(parent: int) -> None:

@@ -173,7 +173,7 @@ def test_a_repair_loses_neither_the_wheel_nor_added_packages(installation, tmp_p
     assert run(installation, "h9s") == "h9s 1.0"
     assert list(folder.glob("lib/*/*/kept.py"))
     assert "rare, which you had added, is missing" in capsys.readouterr().err
-    assert "again: rare" in check_python(folder)[0].findings[-1].cause
+    assert "reinstalled: rare" in check_python(folder)[0].findings[-1].cause
     write_wheel(tmp_path, "7.0", distribution="rare", programs="")
     installation.add_packages(folder.name, missing_packages(folder), find_links=links)
     assert missing_packages(folder) == []

@@ -100,7 +100,7 @@ def test_a_process_that_the_kernel_refuses_is_tried_again(start, monkeypatch):
     block_until(lambda: supervised.notes("proxy") and supervised.notes("howbelet"))
     _, log = supervised.end(signal.SIGTERM)
     assert "cannot start proxy, trying again in 0.1 s" in log
-    assert "proxy runs again" in log
+    assert "proxy is running again" in log
 
 
 def test_it_runs_although_its_state_cannot_be_written(start, tmp_path):
@@ -124,6 +124,8 @@ def test_a_howbelet_that_has_just_failed_ends_its_pods_too(start):
     supervised = start(howbelet=3, proxy=0)
     # Its pauses are long by then.
     block_until(lambda: len(supervised.notes("howbelet")) >= 4 and not supervised.component("howbelet").pid)
+    # Otherwise the next one could fail before the supervisor has passed the signal on.
+    (supervised.folder / "mended").touch()
     supervised.process.send_signal(signal.SIGUSR1)
     block_until(lambda: "SIGUSR1" in supervised.notes("howbelet"))
     supervised.end(signal.SIGTERM)

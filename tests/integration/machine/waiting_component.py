@@ -1,5 +1,5 @@
 """A component for tests of the supervisor: writes that it runs, and what it gets, into a file, and its name
-into the file `stopped` beside it."""
+into the file `stopped` beside it. With --fail it exits at once, until there is a file `mended`."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def main(file: Path, fail: int) -> None:
     signal.signal(signal.SIGUSR1, stop)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGUSR1})
     note("runs")
-    if fail:
+    if fail and not file.with_name("mended").exists():
         sys.exit(fail)
     while True:
         time.sleep(60)
