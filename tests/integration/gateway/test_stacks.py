@@ -63,9 +63,10 @@ async def test_a_stack_that_was_deployed_again_since_the_dry_run_is_not_removed(
 
 async def test_the_loss_of_unnamed_volumes_is_announced(https):
     await verbs(https, "name: default\nservices: {db: {image: app}, web: {image: app, scale: 2}}")
-    (warning,) = (await act(https, action="Stop")).json["status"]["warnings"]
-    assert "deleted with the pods of web;" in warning
-    assert (await act(https, action="Start")).json["status"]["warnings"] == []
+    for action, losing in (("Stop", ["web"]), ("Start", []), ("Remove", ["web"])):
+        status = (await act(https, action=action)).json["status"]
+        assert [it.partition("deleted with the pods of ")[2] for it in status["warnings"]] == losing
+        assert status["losingUnnamedVolumes"] == losing
 
 
 async def test_a_restart_after_a_rollback_is_judged_and_guarded_anew(https):
