@@ -18,7 +18,6 @@ from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.kinds import kind_of
 from h9s.api.maintenance import is_active
 from h9s.cli import maintenance as cli
-from h9s.cli.errors import CommandError
 from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.client.undo import Target, undo
@@ -373,7 +372,7 @@ def test_a_machine_whose_answer_gets_no_reply_repeats_it_or_says_so(monkeypatch,
 def test_howbectl_refuses_a_cluster_without_installed_machines():
     @with_all_on_n1()
     async def _(cluster):
-        with pytest.raises(CommandError, match="The nodes of `h9s up` share your computer"):
+        with pytest.raises(RefusedError, match="The nodes of `h9s up` share your computer"):
             await cli._show_plan(
                 cluster.admin,
                 Maintenance(metadata=ObjectMeta(name="a"), spec=MaintenanceSpec(action="Reboot")),
