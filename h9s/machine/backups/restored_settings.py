@@ -13,6 +13,7 @@ import yaml
 from h9s._pb.cluster_settings_pb2 import ClusterSettings, FormerNode, MachineDefaults, MachineReport
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.core_pb2 import Node
+from h9s._pb.network_pb2 import ClusterNetwork
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.services_pb2 import Service
 from h9s.api import conditions
@@ -20,6 +21,7 @@ from h9s.api.cluster_settings import NAME, machine_reports
 from h9s.api.components import CONTROL_PLANE_LABEL, INGRESS_CONTROLLER_READY
 from h9s.api.kinds import M, kind_of
 from h9s.api.manifests import json_mapping
+from h9s.api.services import load_balancer_address
 from h9s.api.stacks import SERVER_LABEL
 from h9s.apiserver.commit.object_metadata import new_uid
 from h9s.backups.new_cluster import with_objects
@@ -28,7 +30,7 @@ from h9s.client.election import NAMESPACE
 from h9s.clock import Clock
 from h9s.conventions.ingress_classes import DEFAULT_CLASS, announced_classes
 from h9s.conventions.machine_defaults import ACME_FIELDS, as_options, replaced
-from h9s.conventions.virtual_ips import held_addresses
+from h9s.conventions.virtual_ips import VIRTUAL_IP_LABEL, held_addresses
 from h9s.host.layout import Layout
 from h9s.host.settings import MachineSettings
 from h9s.machine.checks.preflight import vip_error
@@ -102,13 +104,14 @@ def _all(cls: type[M], state: StateSnapshot) -> list[M]:
 
 
 def _balancer_addresses(saved: StateSnapshot) -> dict[str, str]:
-    """The virtual addresses of Services, with the Services' names."""
+    """The virtual addresses that Services have from a pool, with the Services' names. The status of any other
+    load balancer lists the servers' virtual address, which is not its own."""
     held = _held(saved)
     return {
-        each.ip: f"{service.metadata.namespace}/{service.metadata.name}"
+        address: f"{service.metadata.namespace}/{service.metadata.name}"
+        for network in _all(ClusterNetwork, saved)
         for service in _all(Service, saved)
-        for each in service.status.load_balancer.ingress
-        if each.ip in held
+        if (address := load_balancer_address(service, network)) in held
     }
 
 
@@ -122,6 +125,8 @@ def _older_defaults(saved: StateSnapshot) -> MachineDefaults:
     addresses = sorted(_held(saved) - _balancer_addresses(saved).keys())
     if len(addresses) > 1:
         warn(f"skipped --vip: the servers had several virtual addresses, {', '.join(addresses)}")
+    if not addresses and any(VIRTUAL_IP_LABEL in each.metadata.labels for each in _all(Lease, saved)):
+        warn("no server held a virtual address when this backup was made: if you need one, specify --vip")
     serving = [
         it for it in _all(Node, saved) if conditions.get(it.status.conditions, INGRESS_CONTROLLER_READY)
     ]

@@ -10,8 +10,10 @@ from h9s._pb.cluster_settings_pb2 import ClusterSettings, MachineDefaults
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.core_pb2 import Node
 from h9s._pb.machine_pb2 import MachineConfiguration
+from h9s._pb.network_pb2 import ClusterNetwork
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.services_pb2 import Service
+from h9s.api.defaults import set_defaults
 from h9s.api.kinds import kind_of
 from h9s.backups.new_cluster import with_objects
 from h9s.clock import SystemClock, system_random
@@ -114,8 +116,23 @@ def test_a_backup_without_defaults_tells_its_address_and_its_ingress(restore, ca
         )
         for it in (FREE, USED, "holder-m1")
     ]
-    _, stored = restore(NODE, Service(**WEB), *leases)
+    network = ClusterNetwork(metadata={"name": "cluster"}, spec={"load_balancer_addresses": [f"{USED}/32"]})
+    set_defaults(network)
+    pooled = Service(**WEB, spec={"type": "LoadBalancer", "load_balancer_ip": USED})
+    # The published port of a stack answers at the addresses of the machines, the virtual one among them.
+    published = Service(
+        metadata={"name": "db-published", "namespace": "shop"},
+        spec={"type": "LoadBalancer"},
+        status={"load_balancer": {"ingress": [{"ip": FREE}, {"ip": "192.0.2.1"}]}},
+    )
+    _, stored = restore(NODE, network, published, pooled, *leases)
     assert stored.spec.machine_defaults == MachineDefaults(vip=FREE, ingress=True)
     said = capsys.readouterr().err
     assert "--acme options: specify them again" in said
     assert "cannot hold the address of the Service shop/web: in use" in said
+
+
+def test_an_address_that_nobody_held_is_not_dropped_in_silence(restore, capsys):
+    metadata = {"name": f"virtual-ip-{FREE}", "namespace": "h9s-system", "labels": {"h9s.io/virtual-ip": ""}}
+    assert not restore(NODE, Lease(metadata=metadata))[0].vip
+    assert "no server held a virtual address" in capsys.readouterr().err
