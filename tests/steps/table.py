@@ -341,6 +341,9 @@ AREAS = (
     Step("benchmarks", "the benchmarks run and report", (Tests("e2e/test_benchmarks.py"),), _DOCKER),
 )
 
+#: This area takes longer than the usual limit of a step, however fast the machine is.
+_CHURN_MINUTES = float(os.environ.get("H9S_CHURN_MINUTES", "30"))
+
 #: Of their files, these run only the tests that are marked as slow.
 SLOW_AREAS = (
     Step(
@@ -435,7 +438,12 @@ SLOW_AREAS = (
         _GUESTS,
     ),
     Step("year", "PostgreSQL through all that happens to machines in a year", (_volumes("year"),), _GUESTS),
-    Step("churn", "half an hour of pods, deploys and backups leaks nothing", (Tests("lab/churn"),), _HOSTS),
+    Step(
+        "churn",
+        "half an hour of pods, deploys and backups leaks nothing",
+        (Tests("lab/churn", environment={"H9S_TEST_TIMEOUT": f"{2 * _CHURN_MINUTES + 30:g}m"}),),
+        _HOSTS,
+    ),
     Step(
         "long-waits",
         "single tests that wait for minutes, or need more programs",
