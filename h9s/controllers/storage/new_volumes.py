@@ -117,7 +117,9 @@ def size_for(state: RestoreState, content_bytes: int) -> int:
     before = 0 if around.record is None else around.record.spec.size_bytes
     # The claim may request more than its volume could ever get, and that must not keep its data from coming
     # back. So a replicated volume returns with the size that it had, and grows afterwards if it can.
-    is_sized = before or state.mode == snapshots.FROM_BACKUP or was_replicated
+    # A claim that was created anew for the restore gets what it requests.
+    is_new = around.claim is not None and not around.claim.spec.volume_name
+    is_sized = not is_new and (before or state.mode == snapshots.FROM_BACKUP or was_replicated)
     return replication.volume_bytes(max(content_bytes, before, 0 if is_sized else requested_bytes(claim)))
 
 
@@ -205,6 +207,8 @@ def bind(state: RestoreState, node_name: str) -> Decision:
         volume = local_path.new_volume(name, claim, new_class(state), node, directory)
     else:
         volume = replicated.new_volume(name, claim, new_class(state), node)
+        if record.spec.size_bytes < requested_bytes(claim):
+            volume.spec.capacity["storage"] = format_bytes(record.spec.size_bytes)
         record.metadata.annotations.pop(snapshots.UNBOUND_SINCE, "")
         further.append(operations.update(record))
         remark = _limit_size(claim, record) if state.mode == snapshots.MOVE and around.record is None else ""

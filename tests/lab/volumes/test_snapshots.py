@@ -185,3 +185,6 @@ def test_a_claim_that_requests_more_than_fits_is_restored_and_measured(cluster, 
         await_output(cluster, "cat /data/file", "kept")
         await_two_copies(howbectl)
         block_until(is_measured)
+        assert howbectl("get pvc data -o jsonpath={.status.capacity.storage}").strip() == "32Mi"
+    howbectl("patch pvc data -p", "spec: {resources: {requests: {storage: 64Mi}}}")
+    howbectl("wait pvc/data --for jsonpath={.status.capacity.storage}=64Mi", WAIT_LIMIT)
