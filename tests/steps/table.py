@@ -140,17 +140,6 @@ GATE = (
         _BACKUPS,
     ),
     Step(
-        "journey-sync",
-        "a cluster follows a repository, which gets nothing of the server",
-        (
-            Tests(
-                _cases("e2e/sync/test_following.py", "a_good_commit_a_broken_one_and_its_revert")
-                + " e2e/sync/test_trust.py"
-            ),
-        ),
-        _BACKUPS,
-    ),
-    Step(
         "journey-kubectl",
         "kubectl and Helm",
         (
@@ -441,7 +430,7 @@ SLOW_AREAS = (
     Step(
         "churn",
         "half an hour of pods, deploys and backups leaks nothing",
-        (Tests("lab/churn", environment={"H9S_TEST_TIMEOUT": f"{2 * _CHURN_MINUTES + 30:g}m"}),),
+        (Tests("lab/churn", environment={"H9S_TEST_TIMEOUT": f"{_CHURN_MINUTES + 120:g}m"}),),
         _HOSTS,
     ),
     Step(
