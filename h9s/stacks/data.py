@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 
 from h9s._pb.apps_pb2 import Deployment
+from h9s._pb.batch_pb2 import Job
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import pods, smb
@@ -68,7 +69,10 @@ def keepers(objects: Sequence[ApiObject]) -> dict[str, Workload]:
 
 def forgets_unnamed_volumes(workload: Workload) -> bool:
     """Return whether it may have unnamed volumes that are deleted with its pods."""
-    return not is_stopped(workload) and IMAGE_VOLUMES not in workload.metadata.annotations
+    is_idle = is_stopped(workload) or (
+        isinstance(workload, Job) and workload.status.HasField("completion_time")
+    )
+    return not is_idle and IMAGE_VOLUMES not in workload.metadata.annotations
 
 
 def forgetful_services(members: Sequence[ApiObject]) -> list[str]:

@@ -68,6 +68,9 @@ async def test_a_deploy_that_is_rolled_back_shows_the_crash_and_its_advice_works
     assert "| column 42 is missing" in await howbectl.ok("why", f"stack/{project.name}")
     assert "column 42" in await howbectl.ok("logs", "-n", project.name, "deployment/web", "--since=1h")
     assert "column 42" not in await howbectl.ok("why", f"stack/{project.name}", "-o", "json")
+    await howbectl.ok("stack", "stop", project.name)
+    assert "web: 1/1, up" in await howbectl.ok("stack", "start", project.name)
+    assert "service web: 1/1, Rolled back" in await howbectl.ok("why", f"stack/{project.name}")
 
 
 async def test_an_evicted_pod_keeps_its_log_but_a_new_namespace_does_not_get_it(howbectl, namespace):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
@@ -12,6 +12,7 @@ import click
 
 from h9s._pb.core_pb2 import Event
 from h9s._pb.services_pb2 import Service
+from h9s.api.stacks import ROLLBACK
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.printers.tables import printable
 from h9s.cli.resources.last_lines import last_lines
@@ -33,17 +34,25 @@ SETTLE_SECONDS = 2.0
 
 
 async def wait_for_services(
-    client: Client, stack: Stack, services: Sequence[str], *, timeout: float, has_changed: bool, quiet: bool
+    client: Client,
+    stack: Stack,
+    services: Sequence[str],
+    *,
+    timeout: float,
+    has_changed: bool,
+    quiet: bool,
+    rolled_back: Collection[str] = (),
 ) -> None:
     """Wait until these services are up; print each change unless `quiet`. Raises CommandError with the
-    causes if one has failed, or after `timeout` seconds (0: no limit)."""
+    causes if one has failed, or after `timeout` seconds (0: no limit). `rolled_back`: the services whose
+    rollback happened earlier, and is no failure of this change."""
     began = steady_since = client.clock.monotonic()
     settle = SETTLE_SECONDS if has_changed else 0.0
     before: list[ServiceState] = []
     said: dict[str, str] = {}
     deadline = began + timeout if timeout else math.inf
     while True:
-        states = await _read_patiently(client, stack, services, deadline)
+        states = await _read_patiently(client, stack, services, deadline, rolled_back)
         now = client.clock.monotonic()
         if states != before:
             before, steady_since = states, now
@@ -89,11 +98,11 @@ async def _warn_of_ports_in_use(client: Client, stack: Stack) -> None:
 
 
 async def _read_patiently(
-    client: Client, stack: Stack, services: Sequence[str], deadline: float
+    client: Client, stack: Stack, services: Sequence[str], deadline: float, rolled_back: Collection[str]
 ) -> list[ServiceState]:
     while True:
         try:
-            return await _read_states(client, stack, services)
+            return await _read_states(client, stack, services, rolled_back)
         except H9sError as error:
             if not is_retriable(error) or client.clock.monotonic() >= deadline:
                 raise
@@ -102,13 +111,20 @@ async def _read_patiently(
 
 
 async def _read_states(
-    client: Client, stack: Stack, services: Sequence[str], *, asks_scheduler: bool = False
+    client: Client,
+    stack: Stack,
+    services: Sequence[str],
+    rolled_back: Collection[str] = (),
+    *,
+    asks_scheduler: bool = False,
 ) -> list[ServiceState]:
     """`asks_scheduler` reads the whole cluster for a pod that finds no node: too much for every look."""
     members = await read_members(client, stack, WORKLOAD_KINDS)
     workloads = {service_of(each): each for each in members if isinstance(each, Workload)}
     if gone := [name for name in services if name not in workloads]:
         raise CommandError(f"service {gone[0]} of stack {stack.name} was deleted meanwhile")
+    for name in rolled_back:
+        workloads[name].metadata.annotations.pop(ROLLBACK, None)
     reader = Reader(client, asks_scheduler=asks_scheduler)
     return await reader.ask_each(service_state, [workloads[name] for name in services])
 

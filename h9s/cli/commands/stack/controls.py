@@ -19,6 +19,7 @@ from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
 from h9s.cli.stacks.waiting import wait_for_services
 from h9s.conventions.stopped_services import is_stopped
+from h9s.diagnosis.workloads import rolled_back
 from h9s.programs.command_line import combined, goes_on_despite
 from h9s.stacks.members import (
     Stack,
@@ -114,11 +115,20 @@ def _control(
         outcomes = await control_services(client, stack, control, services, warn_once)
         for each in outcomes:
             click.echo(printable(f"{each.service}: {each.result}"))
-        running = [it.service for it in outcomes if it.changed is not None and not is_stopped(it.changed)]
+        running = {it.service: it.changed for it in outcomes if it.changed and not is_stopped(it.changed)}
         if control is Control.STOP and not detach:
             await wait_until_stopped(client, stack, [each.service for each in outcomes], timeout=timeout)
         elif running and not detach:
-            await wait_for_services(client, stack, running, timeout=timeout, has_changed=True, quiet=False)
+            earlier = [service for service, workload in running.items() if rolled_back(workload)]
+            await wait_for_services(
+                client,
+                stack,
+                list(running),
+                timeout=timeout,
+                has_changed=True,
+                quiet=False,
+                rolled_back=earlier,
+            )
 
     _run_if_agreed(session, preview, work, yes=yes)
 
@@ -134,8 +144,9 @@ def remove_command(
 ) -> None:
     """Remove stacks, and wait until their pods are gone.
 
-    Volumes are kept unless you add --volumes. The exception is a service with several replicas or with
-    Swarm's `deploy` keys, whose unnamed volumes are always deleted with its pods.
+    Volumes are kept unless you add --volumes. The exceptions are the unnamed volumes of a service with
+    several replicas or with Swarm's `deploy` keys, and of a job that other services wait for. These are
+    always deleted with their pods.
     """
     from h9s.cli.stacks.removal import remove_stack, wait_until_removed
     from h9s.stacks.data import forgetful_services, unnamed_volumes_warning
