@@ -226,10 +226,12 @@ def test_removal_does_not_wait_for_a_lost_node(howbectl: Howbectl, cluster: Fake
     howbectl(f"{DEPLOY} -d", stdin=GLOBAL)
     put_lost_pod(cluster)
     result = howbectl(f"stack rm shop --timeout={scaled(30):.0f}s")
-    assert (result.exit_code, result.stderr) == (
-        0,
-        "Warning: pod/web-1 ends when node n1 is back or deleted\n",
-    )
+    assert result.exit_code == 0
+    assert result.stderr.splitlines() == [
+        "Warning: stack shop: as in Swarm, unnamed volumes and an image's VOLUME are deleted with the pods"
+        " of web",
+        "Warning: pod/web-1 ends when node n1 is back or deleted",
+    ]
     assert cluster.stored(core_pb2.Namespace, "shop") is not None
 
 
