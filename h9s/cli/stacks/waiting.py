@@ -114,7 +114,7 @@ async def _read_states(
     client: Client,
     stack: Stack,
     services: Sequence[str],
-    rolled_back: Collection[str] = (),
+    rolled_back: Collection[str],
     *,
     asks_scheduler: bool = False,
 ) -> list[ServiceState]:
@@ -139,7 +139,9 @@ def _line(state: ServiceState) -> str:
 
 async def _next_step(client: Client, stack: Stack, state: ServiceState) -> list[str]:
     if state.problem and state.problem.state is State.UNSCHEDULABLE:
-        [state] = await _read_states(client, stack, [state.name], asks_scheduler=True)
+        # If the service has a rollback, it is an earlier one, or it would be the problem.
+        names = [state.name]
+        [state] = await _read_states(client, stack, names, rolled_back=names, asks_scheduler=True)
     return (
         [f"    next step: {one_line(state.problem.next_step)}"]
         if state.problem and state.problem.next_step

@@ -18,8 +18,10 @@ from h9s._pb.services_pb2 import Service
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import smb
 from h9s.api.kinds import APPLICATIONS_LEVEL
+from h9s.api.stacks import ROLLBACK, ROLLED_BACK
 from h9s.cli.stacks import waiting
 from h9s.client.client import Client
+from h9s.conventions.stopped_services import stopped
 from h9s.errors import ForbiddenError, TimeoutExpiredError
 from h9s.stacks.members import Stack, read_members
 from tests.unit.cli.conftest import Howbectl
@@ -112,6 +114,21 @@ def test_the_cause_is_named(
     assert "\n    next step: " in result.stderr
     assert ("| no \\x1b[2Jdatabase" in result.stderr) == (harm is crashes)
     assert howbectl("stack ps shop").lines[1].endswith(cause)
+
+
+def test_an_earlier_rollback_is_not_blamed_for_a_start_that_finds_no_node(howbectl, cluster):
+    howbectl(f"{DEPLOY} -d", stdin=WEB)
+    web = cluster.stored(Deployment, "web", "shop")
+    web.metadata.annotations[ROLLBACK] = f"{ROLLED_BACK}container web exited with code 1"
+    cluster.put(stopped(web))
+    found = web_pod()
+    fits_nowhere(cluster, found)
+    cluster.put(found)
+    result = howbectl("stack start shop --timeout=1ms")
+    assert result.exit_code == 1
+    assert "web: 0/1, waiting: no node can run it" in result.stderr
+    assert "\n    next step: " in result.stderr
+    assert "fix that in the Compose file" not in result.stderr
 
 
 def test_a_port_that_a_machine_keeps_is_named(howbectl: Howbectl, cluster: FakeCluster) -> None:
