@@ -30,7 +30,7 @@ from h9s.client.election import NAMESPACE
 from h9s.clock import Clock
 from h9s.conventions.ingress_classes import DEFAULT_CLASS, announced_classes
 from h9s.conventions.machine_defaults import ACME_FIELDS, as_options, replaced
-from h9s.conventions.virtual_ips import VIRTUAL_IP_LABEL, held_addresses
+from h9s.conventions.virtual_ips import LEASE_PREFIX, held_addresses
 from h9s.host.layout import Layout
 from h9s.host.settings import MachineSettings
 from h9s.machine.checks.preflight import vip_error
@@ -69,7 +69,8 @@ def write_restored_server(
     # Only a machine that joins may find its virtual address in use, and config.yaml may be from such a one.
     founder = replace(settings, join=(), address=address)
     old = next(iter(_all(ClusterSettings, saved)), ClusterSettings())
-    defaults = old.spec.machine_defaults if old.spec.HasField("machine_defaults") else _older_defaults(saved)
+    has_defaults = old.spec.HasField("machine_defaults")
+    defaults = old.spec.machine_defaults if has_defaults else _older_defaults(saved, settings)
     taken = take_defaults(defaults, founder, layout, role=SERVER)
 
     new = ClusterSettings(metadata=old.metadata, spec=old.spec)
@@ -106,27 +107,35 @@ def _all(cls: type[M], state: StateSnapshot) -> list[M]:
 def _balancer_addresses(saved: StateSnapshot) -> dict[str, str]:
     """The virtual addresses that Services have from a pool, with the Services' names. The status of any other
     load balancer lists the servers' virtual address, which is not its own."""
-    held = _held(saved)
+    leased = _leased_addresses(saved)
     return {
         address: f"{service.metadata.namespace}/{service.metadata.name}"
         for network in _all(ClusterNetwork, saved)
         for service in _all(Service, saved)
-        if (address := load_balancer_address(service, network)) in held
+        if (address := load_balancer_address(service, network)) in leased
     }
 
 
-def _held(saved: StateSnapshot) -> set[str]:
-    leases = (each for each in _all(Lease, saved) if each.metadata.namespace == NAMESPACE)
-    return set(filter(is_ip, held_addresses(leases)))
+def _leased_addresses(saved: StateSnapshot) -> dict[str, bool]:
+    """The virtual addresses that have a Lease, and whether a machine held each one."""
+    leases = [each for each in _all(Lease, saved) if each.metadata.namespace == NAMESPACE]
+    held = held_addresses(leases)
+    names = (each.metadata.name for each in leases if each.metadata.name.startswith(LEASE_PREFIX))
+    return {it: it in held for name in names if is_ip(it := name.removeprefix(LEASE_PREFIX))}
 
 
-def _older_defaults(saved: StateSnapshot) -> MachineDefaults:
+def _older_defaults(saved: StateSnapshot, settings: MachineSettings) -> MachineDefaults:
     """What the Leases and Nodes in a backup without defaults tell about its servers."""
-    addresses = sorted(_held(saved) - _balancer_addresses(saved).keys())
+    leased = _leased_addresses(saved)
+    unpooled = sorted(leased.keys() - _balancer_addresses(saved).keys())
+    addresses = [each for each in unpooled if leased[each]]
     if len(addresses) > 1:
         warn(f"skipped --vip: the servers had several virtual addresses, {', '.join(addresses)}")
-    if not addresses and any(VIRTUAL_IP_LABEL in each.metadata.labels for each in _all(Lease, saved)):
-        warn("no server held a virtual address when this backup was made: if you need one, specify --vip")
+    if unpooled and not addresses and not settings.vip:
+        warn(
+            f"no server held the virtual address {', '.join(unpooled)} when this backup was made: if you "
+            "need it, specify --vip"
+        )
     serving = [
         it for it in _all(Node, saved) if conditions.get(it.status.conditions, INGRESS_CONTROLLER_READY)
     ]

@@ -109,30 +109,44 @@ def test_what_single_machines_had_is_named(restore, capsys):
     ]
 
 
-def test_a_backup_without_defaults_tells_its_address_and_its_ingress(restore, capsys):
-    leases = [
-        Lease(
-            metadata={"name": f"virtual-ip-{it}", "namespace": "h9s-system"}, spec={"holder_identity": "m1"}
-        )
-        for it in (FREE, USED, "holder-m1")
+def leases_of(*names, holder=""):
+    metadata = {"namespace": "h9s-system", "labels": {"h9s.io/virtual-ip": ""}}
+    return [
+        Lease(metadata={"name": f"virtual-ip-{it}", **metadata}, spec={"holder_identity": holder})
+        for it in names
     ]
+
+
+def pooled_service():
     network = ClusterNetwork(metadata={"name": "cluster"}, spec={"load_balancer_addresses": [f"{USED}/32"]})
     set_defaults(network)
-    pooled = Service(**WEB, spec={"type": "LoadBalancer", "load_balancer_ip": USED})
+    return network, Service(**WEB, spec={"type": "LoadBalancer", "load_balancer_ip": USED})
+
+
+def test_a_backup_without_defaults_tells_its_address_and_its_ingress(restore, capsys):
+    leases = leases_of(FREE, USED, "holder-m1", holder="m1")
     # The published port of a stack answers at the addresses of the machines, the virtual one among them.
     published = Service(
         metadata={"name": "db-published", "namespace": "shop"},
         spec={"type": "LoadBalancer"},
         status={"load_balancer": {"ingress": [{"ip": FREE}, {"ip": "192.0.2.1"}]}},
     )
-    _, stored = restore(NODE, network, published, pooled, *leases)
+    _, stored = restore(NODE, published, *pooled_service(), *leases)
     assert stored.spec.machine_defaults == MachineDefaults(vip=FREE, ingress=True)
     said = capsys.readouterr().err
     assert "--acme options: specify them again" in said
     assert "cannot hold the address of the Service shop/web: in use" in said
 
 
-def test_an_address_that_nobody_held_is_not_dropped_in_silence(restore, capsys):
-    metadata = {"name": f"virtual-ip-{FREE}", "namespace": "h9s-system", "labels": {"h9s.io/virtual-ip": ""}}
-    assert not restore(NODE, Lease(metadata=metadata))[0].vip
-    assert "no server held a virtual address" in capsys.readouterr().err
+@pytest.mark.parametrize("vip", ["", FREE])
+def test_an_address_that_nobody_held_is_not_dropped_in_silence(restore, capsys, vip):
+    own, _ = restore(NODE, *leases_of(FREE), **({"vip": vip} if vip else {}))
+    assert own.vip == vip
+    assert (f"no server held the virtual address {FREE}" in capsys.readouterr().err) == (not vip)
+
+
+@pytest.mark.parametrize("holder", ["", "m1"])
+def test_the_address_of_a_load_balancer_is_not_missed_as_the_servers(restore, capsys, holder):
+    own, _ = restore(NODE, *pooled_service(), *leases_of(USED, "holder-m1", holder=holder))
+    assert not own.vip
+    assert "--vip" not in capsys.readouterr().err
