@@ -1,4 +1,4 @@
-# Sourced by scripts/test: a Docker Engine for the tests, and the images that they run.
+# Sourced by scripts/test and others: a Docker Engine for tests and benchmarks.
 #
 # provide_docker leaves a working engine behind, or says why there is none (docker_missing).
 # release_docker stops the engine again if provide_docker started it.
