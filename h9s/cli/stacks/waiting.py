@@ -139,7 +139,7 @@ def _line(state: ServiceState) -> str:
 
 async def _next_step(client: Client, stack: Stack, state: ServiceState) -> list[str]:
     if state.problem and state.problem.state is State.UNSCHEDULABLE:
-        # If the service has a rollback, it is an earlier one, or it would be the problem.
+        # A rollback of this change would have been reported instead, so any rollback here is an old one.
         names = [state.name]
         [state] = await _read_states(client, stack, names, rolled_back=names, asks_scheduler=True)
     return (
