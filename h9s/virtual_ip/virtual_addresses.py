@@ -25,7 +25,7 @@ from h9s.clock import Clock
 from h9s.concurrency.periods import until_beat
 from h9s.concurrency.time_limit import is_set_within
 from h9s.conventions.virtual_ips import VIRTUAL_IP_LABEL
-from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError
+from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError, TimeoutExpiredError
 from h9s.virtual_ip.interface import AddressInterface
 from h9s.virtual_ip.leases import HOLD_SECONDS, AddressLeases
 from h9s.virtual_ip.load_balancers import LoadBalancers, turns
@@ -47,6 +47,9 @@ _LINK_SECONDS = 0.2
 #: How long this machine's apiserver may take to answer, and how many times in a row it may fail before the
 #: machine gives the control plane's address up.
 _API_SECONDS, _API_FAILURES = 1.0, 2
+#: How many times in a row it may be too slow, which takes five seconds. A move breaks every open connection,
+#: also those to Ingresses, so a busy apiserver gets about as long as a machine that stops renewing its Lease.
+_API_TIMEOUTS = 3
 #: An address is announced at each of the first renewals, then at every so many.
 _FIRST_ANNOUNCEMENTS, _ANNOUNCEMENT_INTERVAL = 5, 30
 
@@ -87,8 +90,9 @@ class VirtualAddresses:
         self._held: dict[str, int] = {}
         #: When the last successful renewal began, and when the next one is due (monotonic).
         self._renewed_at = self._renew_at = 0.0
-        #: Whether the interface is connected and, on a server, the apiserver works.
-        self._is_connected = self._is_healthy = True
+        self._is_connected = True
+        #: Why this machine may hold no address, or not that of the control plane; "": it may.
+        self._obstacle = ""
         self._api_failures = 0
         self._stands_aside = False
         #: Addresses that a machine outside the cluster uses, and when to look again.
@@ -165,7 +169,7 @@ class VirtualAddresses:
         """Give up, take and renew what is due."""
         due = await self._due()
         self._drop([address for address in self._held if not self._leases.is_mine(address)], "lost")
-        self._drop([address for address in self._held if address not in due], "gave up")
+        self._drop([address for address in self._held if address not in due], "gave up", why=self._obstacle)
         now = self._clock.monotonic()
         taken = [address for address, at in due.items() if at <= now and address not in self._held]
         given_up = self._leases.assigned() - self._held.keys() - set(taken)
@@ -191,13 +195,12 @@ class VirtualAddresses:
         self._is_connected = (
             self._interface.is_connected() and own is not None and str(own.ip) not in self._held
         )
-        self._is_healthy = self._is_connected and not self._stands_aside
-        if not self._is_healthy:
+        if not self._is_connected or self._stands_aside:
+            self._obstacle = "this machine reboots" if self._is_connected else "the interface is disconnected"
             return {}
         due = self._due_of_services()
-        if self._vip:
-            self._is_healthy = not self._prefers_others() and await self._may_hold_vip()
-        if self._vip and self._is_healthy:
+        self._obstacle = await self._why_not_vip() if self._vip else ""
+        if self._vip and not self._obstacle:
             due[self._vip] = self._leases.free_at(self._vip)
         return {address: max(at, self._in_use.get(address, 0.0)) for address, at in due.items()}
 
@@ -223,21 +226,26 @@ class VirtualAddresses:
             due[address] = self._free_since[address] + count * _TURN_SECONDS
         return {address: at for address, at in due.items() if self._node_name in candidates[address]}
 
-    async def _may_hold_vip(self) -> bool:
-        """Whether this machine's apiserver answers and knows a leader. Asks it only when that matters."""
+    async def _why_not_vip(self) -> str:
+        """Why this server may not hold the control plane's address, or "". Asks its apiserver only when that
+        matters."""
+        if self._prefers_others():
+            return "this server's gateway is not ready, but another one is"
         is_held = self._vip in self._held
         if is_held and not self._api_failures and self._held[self._vip] % 2:
-            return True
+            return ""
         if not is_held and self._leases.free_at(self._vip) > self._clock.monotonic():
-            return True
+            return ""
+        limit = _API_FAILURES
         try:
             status = await self._client.cluster_status(self._api_server, timeout=_API_SECONDS)
-            is_healthy = bool(status.leader_id)
+            problem = "" if status.leader_id else "this server's apiserver knows no leader"
         except H9sError as error:
-            logger.debug("this machine's apiserver is not responding: %s", error.message)
-            is_healthy = False
-        self._api_failures = 0 if is_healthy else self._api_failures + 1
-        return is_healthy or (is_held and self._api_failures < _API_FAILURES)
+            problem = f"this server's apiserver is not responding: {error.message}"
+            if isinstance(error, TimeoutExpiredError):
+                limit = _API_TIMEOUTS
+        self._api_failures = self._api_failures + 1 if problem else 0
+        return "" if is_held and self._api_failures < limit else problem
 
     async def _add(self, addresses: Collection[str]) -> None:
         """Hold addresses that the Leases assign to this machine since now, unless a machine outside the
@@ -303,9 +311,9 @@ class VirtualAddresses:
         if self._held and self._clock.monotonic() >= self._renewed_at + HOLD_SECONDS:
             self._drop(list(self._held), "could not renew the lease and lost")
 
-    def _drop(self, addresses: Collection[str], what: str) -> None:
+    def _drop(self, addresses: Collection[str], what: str, *, why: str = "") -> None:
         for address in addresses:
-            logger.info("%s %s", what, address)
+            logger.info("%s %s%s", what, address, f": {why}" if why else "")
             del self._held[address]
         self._remove(addresses)
 
@@ -321,7 +329,7 @@ class VirtualAddresses:
         times = [at for address, at in due.items() if address not in self._held]
         if self._held:
             times.append(self._renew_at)
-        if not self._is_healthy:
+        if self._obstacle:
             times.append(now + (_RETRY_SECONDS if self._is_connected else _LINK_SECONDS))
         return max(min(times) - now, 0.0) if times else None
 

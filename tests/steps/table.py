@@ -426,7 +426,13 @@ SLOW_AREAS = (
         (_volumes("release_upgrade"),),
         _GUESTS,
     ),
-    Step("year", "PostgreSQL through all that happens to machines in a year", (_volumes("year"),), _GUESTS),
+    Step(
+        "year",
+        "PostgreSQL through all that happens to machines in a year",
+        # One cluster goes through all events, so this area cannot be split.
+        (Tests("lab/volumes/test_year.py", environment={"H9S_TEST_TIMEOUT": "120m"}),),
+        _GUESTS,
+    ),
     Step(
         "churn",
         "half an hour of pods, deploys and backups leaks nothing",

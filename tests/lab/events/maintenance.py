@@ -68,6 +68,11 @@ def reboot_servers(lab: BareLaboratory, host: str, workers: Sequence[str] = ()) 
         print(lab.run(host, "howbectl", "cluster", "reboot", "--status", timeout=ROUND_SECONDS))
     print(f"{len(outcomes)} requests")
     assert len(outcomes) > 100
+    if any(outcomes):
+        # By the end of a module, these lines are no longer among the last ones of a journal.
+        for name in servers:
+            lines = lab.journal(name, "--unit=h9s", "--lines=5000", "--output=cat").splitlines()
+            print(f"--- {name}", *(line for line in lines if "h9s.virtual_ip." in line), sep="\n")
     assert not any(outcomes), "\n".join(filter(None, outcomes))
     assert all(boot_id(lab, name) != before[name] for name in names)
     assert "SchedulingDisabled" not in lab.run(host, "howbectl", "get", "nodes")

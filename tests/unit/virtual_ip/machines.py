@@ -85,9 +85,11 @@ class Link(FakeApi):
         super().__init__(api.servers)
         self.api = api
         self.is_cut = False
+        #: The apiserver that does not answer in time.
+        self.slow_server = ""
 
     async def unary(self, server: str, method: Any, request: Any, *, timeout: float) -> Any:
-        if not self.is_cut:
+        if not self.is_cut and server != self.slow_server:
             answer = await self.api.unary(server, method, request, timeout=timeout)
             if not self.is_cut:
                 return answer

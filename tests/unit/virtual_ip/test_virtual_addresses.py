@@ -29,6 +29,15 @@ async def holder_of(network: Network, machines: list[Machine], address: str = VI
     return next(machine for machine in machines if machine.name == name)
 
 
+async def holder_that_follows(api: FakeApi, network: Network) -> tuple[Machine, str]:
+    """Return the holder and its apiserver, which is not the leader."""
+    holder = await holder_of(network, servers(api, network))
+    own = f"{'abc'[int(holder.name[1:])]}:1"
+    api.leader = next(server for server in api.servers if server != own)
+    await asyncio.sleep(20.0)
+    return holder, own
+
+
 @virtual
 async def test_one_server_holds_the_address_and_keeps_it():
     network = Network()
@@ -116,11 +125,7 @@ async def test_the_holder_keeps_the_address_while_the_apiservers_elect_a_leader(
 @virtual
 async def test_a_server_gives_the_address_up_when_its_apiserver_fails_and_does_not_take_it_back():
     api, network = FakeApi(), Network()
-    machines = servers(api, network)
-    holder = await holder_of(network, machines)
-    await asyncio.sleep(20.0)
-    own = f"{'abc'[int(holder.name[1:])]}:1"
-    api.leader = next(server for server in api.servers if server != own)
+    holder, own = await holder_that_follows(api, network)
     api.kill(own)
     failed_at = now()
     await until(lambda: network.holders(VIP) not in ([], [holder.name]))
@@ -129,6 +134,30 @@ async def test_a_server_gives_the_address_up_when_its_apiserver_fails_and_does_n
     api.restart(own)
     await asyncio.sleep(20.0)
     assert network.holders(VIP) == heir
+
+
+@virtual
+async def test_the_holder_keeps_the_address_while_its_apiserver_is_busy_for_some_seconds():
+    network = Network()
+    holder, own = await holder_that_follows(FakeApi(), network)
+    for _ in range(10):
+        holder.link.slow_server = own
+        await asyncio.sleep(3.9)
+        holder.link.slow_server = ""
+        await asyncio.sleep(3.4)
+    assert network.holders(VIP) == [holder.name]
+    assert len(network.moves) == 1
+
+
+@virtual
+async def test_a_server_gives_the_address_up_when_its_apiserver_hangs_and_says_why(caplog):
+    caplog.set_level("INFO")
+    network = Network()
+    holder, own = await holder_that_follows(FakeApi(), network)
+    holder.link.slow_server, hangs_since = own, now()
+    await until(lambda: network.holders(VIP) not in ([], [holder.name]), seconds=15.0)
+    assert now() - hangs_since < 8.0
+    assert f"gave up {VIP}: this server's apiserver is not responding" in caplog.text
 
 
 @virtual
