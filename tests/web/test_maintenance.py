@@ -193,6 +193,23 @@ def test_a_drain_that_is_cancelled_during_its_last_check_does_not_start(page, ap
     assert not is_cordoned(api)
 
 
+@pytest.mark.usefixtures("scratch_pod")
+def test_a_drain_does_not_start_if_consent_is_withdrawn_during_its_last_check(page, api):
+    page.goto("#/object/Node/-/n2")
+    dialog = act(page, "Drain")
+    for flag in ("--delete-emptydir-data", "--force"):
+        dialog.get_by_role("checkbox", name=flag).check()
+    dialog.get_by_label("Type n2 to confirm").fill("n2")
+    held = []
+    page.route("**/plans/drain*", lambda route: held.append(route), times=1)
+    with page.expect_request("**/plans/drain*"):
+        submit(dialog).click()
+    dialog.get_by_role("checkbox", name="--force").uncheck()
+    held[0].continue_()
+    expect(dialog).to_contain_text("The plan or your choices have changed.")
+    assert not is_cordoned(api)
+
+
 def test_the_overview_counts_cordoned_nodes(page, api):
     api.request("PATCH", NODE, {"spec": {"unschedulable": True}})
     page.goto("#/")

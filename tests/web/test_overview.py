@@ -99,6 +99,14 @@ def test_the_overview_says_what_would_stop_without_a_machine(page, api, namespac
     )
 
 
+def test_the_overview_gives_no_all_clear_before_it_knows_what_a_lost_machine_would_stop(page, namespace):
+    page.route("**/plans/any-node", lambda _: None)
+    with page.expect_request("**/plans/any-node"):
+        page.goto(f"#/?namespace={namespace}")
+    expect(page.locator(".overview-survival")).to_contain_text("Checking each machine")
+    expect(headline(page)).to_have_text("Checking the cluster.")
+
+
 def test_the_overview_shows_the_last_drill(page, api):
     spec = {"action": "Drill", "machines": ["n2"], "cancelled": True}
     order = api.create(

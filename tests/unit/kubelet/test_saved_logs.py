@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 
 import pytest
 
@@ -91,6 +92,19 @@ async def test_a_pod_that_was_replaced_while_its_node_was_away_has_a_saved_log(t
         await until(lambda: node.runtime.everything("web").is_empty, seconds=60)
         assert [await read(node, log) for log in await find(node)] == [b"before the power cut\n"]
         await until(lambda: node.howbelet.desired.last_known("web") is None, seconds=5)
+
+
+@virtual
+async def test_the_log_of_a_pod_that_the_node_has_no_record_of_is_dropped_with_a_warning(tmp_path, caplog):
+    async with Node(tmp_path) as node:
+        pod = await start(node, "web", line(1, "secret"))
+        await node.stop()
+        node.remove(pod)
+        shutil.rmtree(tmp_path / "pods")
+        await node.start()
+        await until(lambda: node.runtime.everything("web").is_empty, seconds=60)
+        assert await find(node) == []
+    assert "the log of container main is not saved: its pod web is unknown" in caplog.text
 
 
 @virtual
