@@ -123,14 +123,15 @@ def is_replicated(volume: volumes_pb2.PersistentVolume) -> bool:
     return volume.metadata.annotations.get(storage.PROVISIONED_BY) == PROVISIONER
 
 
-def refusal(claim: volumes_pb2.PersistentVolumeClaim) -> str:
-    """Why the claim cannot have a replicated volume; "" if it can."""
+def refusal(claim: volumes_pb2.PersistentVolumeClaim, *, size_bytes: int = 0) -> str:
+    """Why the claim cannot have a replicated volume of this size, or else of the size that it requests; ""
+    if it can."""
     for mode in sorted({"ReadWriteMany", "ReadOnlyMany"}.intersection(claim.spec.access_modes)):
         return (
             f"a replicated volume can be used on only one node at a time, not {mode}: choose ReadWriteOnce, "
             "or NFS"
         )
-    if byte_count(claim.spec.resources.requests.get("storage") or "0") > LARGEST_BYTES:
+    if (size_bytes or byte_count(claim.spec.resources.requests.get("storage") or "0")) > LARGEST_BYTES:
         return f"a replicated volume can be at most {format_bytes(LARGEST_BYTES)}"
     if claim.spec.volume_mode == "Block":
         return "a replicated volume cannot have volumeMode Block"

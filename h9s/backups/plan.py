@@ -534,9 +534,8 @@ class Plan:
     def _class_on(self, node: str, order: ClaimRestore) -> str:
         """The one that is asked for, or else the default, or else a local one."""
         default = storage.default_class(self._present.classes.values()) or StorageClass()
-        lacks_drbd = replication.offer_of(
-            self._present.nodes.get(node, Node())
-        ).refusal or replication.refusal(order.status.backup.claim)
+        offer, saved = replication.offer_of(self._present.nodes.get(node, Node())), order.status.backup
+        lacks_drbd = offer.refusal or replication.refusal(saved.claim, size_bytes=saved.needed_bytes)
         for name in (order.spec.storage_class_name, default.metadata.name):
             provisioner = self._provisioner(name)
             if self._spec.storage_class_name or (

@@ -112,15 +112,16 @@ def size_for(state: RestoreState, content_bytes: int) -> int:
         is_replicated = was_replicated
     if not is_replicated:
         return 0
-    if why := replication.refusal(claim):
-        raise RefusedError(why)
     before = 0 if around.record is None else around.record.spec.size_bytes
     # The claim may request more than its volume could ever get, and that must not keep its data from coming
     # back. So a replicated volume returns with the size that it had, and grows afterwards if it can.
     # A claim that was created anew for the restore gets what it requests.
     is_new = around.claim is not None and not around.claim.spec.volume_name
     is_sized = not is_new and (before or state.mode == snapshots.FROM_BACKUP or was_replicated)
-    return replication.volume_bytes(max(content_bytes, before, 0 if is_sized else requested_bytes(claim)))
+    size = replication.volume_bytes(max(content_bytes, before, 0 if is_sized else requested_bytes(claim)))
+    if why := replication.refusal(claim, size_bytes=size):
+        raise RefusedError(why)
+    return size
 
 
 def new_class(state: RestoreState) -> volumes_pb2.StorageClass:
@@ -209,6 +210,8 @@ def bind(state: RestoreState, node_name: str) -> Decision:
         volume = replicated.new_volume(name, claim, new_class(state), node)
         if record.spec.size_bytes < requested_bytes(claim):
             volume.spec.capacity["storage"] = format_bytes(record.spec.size_bytes)
+            # Without this mark, a new claim is not bound to a volume that is smaller than it requests.
+            claim.metadata.annotations[storage.BIND_COMPLETED] = "yes"
         record.metadata.annotations.pop(snapshots.UNBOUND_SINCE, "")
         further.append(operations.update(record))
         remark = _limit_size(claim, record) if state.mode == snapshots.MOVE and around.record is None else ""

@@ -24,6 +24,7 @@ from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api import pods, snapshots, storage
 from h9s.api.snapshots import FROM_BACKUP, FROM_CLAIM, FROM_SNAPSHOT, MOVE
 from h9s.backups.state import OBJECTS, SavedState
+from h9s.client.updates import read_merge_write
 from h9s.files.state_snapshot import MAGIC, encode_frame
 from h9s.store.model import RevisionRecord
 from tests.sim.restores.machines import COORDINATOR, FILE, Machines
@@ -42,6 +43,8 @@ class Route:
     spec: dict[str, Any] = field(default_factory=dict)
     #: Whether the claims and their workload are deleted before the order is given.
     is_deleted: bool = False
+    #: The size that `data` requests once it has its volume of 1 GiB.
+    request: str = ""
 
 
 ROUTES = {
@@ -132,6 +135,12 @@ class Story:
         await cluster.create([*own, *(_claim(name, LOCAL) for name in sources)])
         await cluster.create(_workload(name, [name]) for name in sources)
         await self.until(lambda: all(self.writers.content[it] for it in self.claims + sources), "the pods")
+        if route.request:
+            await read_merge_write(
+                cluster.admin,
+                partial(cluster.admin.get, PersistentVolumeClaim, "data", "default"),
+                self._request_more,
+            )
         cluster.saved = dict(self.writers.content)
         if route.mode == FROM_SNAPSHOT:
             taken = await cluster.admin.create(
@@ -146,6 +155,10 @@ class Story:
             for each in own:
                 await cluster.admin.delete(type(each), each.metadata.name, "default")
             await self.until(lambda: len(cluster.objects(PersistentVolume)) == len(sources), "the deletion")
+
+    async def _request_more(self, claim: PersistentVolumeClaim) -> None:
+        claim.spec.resources.requests["storage"] = self.route.request
+        await self.cluster.admin.update(claim)
 
     async def _back_up(self) -> None:
         admin = self.cluster.admin
