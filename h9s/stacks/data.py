@@ -84,7 +84,8 @@ def forgetful_services(members: Sequence[ApiObject]) -> list[str]:
 def unnamed_volumes_warning(services: Sequence[str]) -> str:
     """Return what a user must know before the pods of such services are deleted."""
     return (
-        f"as in Swarm, unnamed volumes and an image's VOLUME are deleted with the pods of {listed(services)}"
+        f"if the pods of {listed(services)} have unnamed volumes, or their image has a VOLUME, that data is"
+        " deleted with them"
     )
 
 

@@ -102,6 +102,8 @@ def test_a_restore_shows_its_plan_and_replaces_data_only_after_the_name_is_typed
     check_accessibility(page)
     plan = show_plan(page)
     expect(plan.get_by_role("alert")).to_contain_text("It would replace persistentvolumeclaim/data")
+    expect(plan.get_by_role("alert")).to_contain_text("Select “Change the choices”")
+    expect(plan.get_by_role("alert")).not_to_contain_text("--replace")
     expect(plan.locator("[type=submit]")).to_be_disabled()
     check_accessibility(page)
     plan.get_by_role("button", name="Change the choices").click()

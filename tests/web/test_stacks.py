@@ -88,7 +88,7 @@ def shop(api, namespace, page) -> dict[str, str]:
 def test_a_stack_is_stopped_and_started_with_its_replicas(api, namespace, page, shop):
     dialog = open_dialog(page, "Stop")
     expect(dialog).to_contain_text(re.compile("setupAlready finished.*webWill be stopped"))
-    expect(dialog).to_contain_text(re.compile("unnamed volumes .* are deleted with the pods of agent.* web"))
+    expect(dialog).to_contain_text(re.compile("the pods of agent.* web have unnamed volumes.* is deleted"))
     expect(dialog.get_by_role("button", name="Stop")).to_be_disabled()
     dialog.get_by_label("Type shop to confirm").fill("shop")
     check_accessibility(page)
@@ -126,6 +126,16 @@ def test_the_logs_of_all_services_are_shown_together(page, shop):
     page.get_by_label("Container").select_option("db")
     expect(logs).not_to_contain_text("serving")
     expect(logs).to_contain_text("storing")
+
+
+def test_a_crash_leads_to_the_logs_from_the_overview_and_from_its_stack(api, namespace, page):
+    crashing = {"image": "h9s-hello:1", "entrypoint": ["sh", "-c", "echo no database; exit 3"]}
+    deploy(api, namespace, {"services": {"web": {**crashing, "restart": "always"}}})
+    for place in (f"#/?namespace={namespace}", f"#/stacks/{namespace}/shop"):
+        page.goto(place)
+        page.locator(".next-step").get_by_role("link", name="Read the logs").click()
+        expect(page).to_have_url(re.compile("/logs"))
+        expect(page.get_by_role("main")).to_contain_text("no database")
 
 
 def test_a_pull_marks_a_service_whose_image_may_be_old(api, namespace, page):

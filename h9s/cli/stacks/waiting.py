@@ -50,6 +50,7 @@ async def wait_for_services(
     settle = SETTLE_SECONDS if has_changed else 0.0
     before: list[ServiceState] = []
     said: dict[str, str] = {}
+    quoted: dict[str, list[str]] = {}
     deadline = began + timeout if timeout else math.inf
     while True:
         states = await _read_patiently(client, stack, services, deadline, rolled_back)
@@ -61,6 +62,10 @@ async def wait_for_services(
                 said[state.name] = line
                 click.echo(printable(line))
                 if state.problem and state.problem.is_unwell and not state.has_failed:
+                    # A container that keeps crashing usually says the same each time.
+                    if (log := await _log_lines(client, stack, state)) and log != quoted.get(state.name):
+                        quoted[state.name] = log
+                        click.echo("\n".join(map(printable, log)), err=True)
                     with _unless_busy("find the next step"):
                         for step in await _next_step(client, stack, state):
                             click.echo(printable(step), err=True)
@@ -137,6 +142,10 @@ def _line(state: ServiceState) -> str:
     return f"{state.name}: {state.replicas}, {word}{cause}"
 
 
+async def _log_lines(client: Client, stack: Stack, state: ServiceState) -> list[str]:
+    return [f"    | {line}" for line in await last_lines(client, stack.namespace, state.problem)]
+
+
 async def _next_step(client: Client, stack: Stack, state: ServiceState) -> list[str]:
     if state.problem and state.problem.state is State.UNSCHEDULABLE:
         # A rollback of this change would have been reported instead, so any rollback here is an old one.
@@ -154,6 +163,6 @@ async def _explain(client: Client, stack: Stack, states: Sequence[ServiceState])
     for state in states:
         if not state.is_up:
             lines.append(f"  {_line(state)}")
-            lines += [f"    | {line}" for line in await last_lines(client, stack.namespace, state.problem)]
+            lines += await _log_lines(client, stack, state)
             lines += await _next_step(client, stack, state)
     return "\n".join([*lines, f"`howbectl stack ps {stack.arguments}` shows its pods."])

@@ -107,13 +107,33 @@ def test_the_cause_is_named(
     found = web_pod()
     harm(cluster, found)
     cluster.put(found)
-    cluster.logs["web-1", "web"] = [[b"no \x1b[2Jdatabase\n"]]
+    cluster.logs["web-1", "web"] = [[b"no \x1b[2Jdatabase\n"]] * 2
     result = howbectl(f"{DEPLOY} --timeout=1ms", stdin=WEB)
     assert result.exit_code == 1
     assert f"web: 0/1, waiting: {cause}" in result.stderr
     assert "\n    next step: " in result.stderr
-    assert ("| no \\x1b[2Jdatabase" in result.stderr) == (harm is crashes)
+    error = result.stderr.partition("not all of its services are up")[2]
+    assert ("| no \\x1b[2Jdatabase" in error) == (harm is crashes)
     assert howbectl("stack ps shop").lines[1].endswith(cause)
+
+
+def test_the_last_lines_of_a_crash_are_shown_while_the_deploy_still_waits(howbectl, cluster, monkeypatch):
+    found = web_pod()
+    crashes(cluster, found)
+    cluster.put(found)
+    cluster.logs["web-1", "web"] = [[b"no \x1b[2Jdatabase\n"]]
+    next_step = waiting._next_step
+
+    async def recover(*arguments):
+        set_ready(cluster, 1)
+        cluster.put(pod("web-1", namespace="shop", labels=dict(found.metadata.labels), containers=("web",)))
+        return await next_step(*arguments)
+
+    monkeypatch.setattr(waiting, "_next_step", recover)
+    monkeypatch.setattr(waiting, "SETTLE_SECONDS", 0.0)
+    result = howbectl(f"{DEPLOY} --timeout={scaled(30):.0f}s", stdin=WEB)
+    assert result.exit_code == 0
+    assert result.stderr.count("    | no \\x1b[2Jdatabase\n") == 1
 
 
 def test_an_earlier_rollback_is_not_blamed_for_a_start_that_finds_no_node(howbectl, cluster):
@@ -245,8 +265,8 @@ def test_removal_does_not_wait_for_a_lost_node(howbectl: Howbectl, cluster: Fake
     result = howbectl(f"stack rm shop --timeout={scaled(30):.0f}s")
     assert result.exit_code == 0
     assert result.stderr.splitlines() == [
-        "Warning: stack shop: as in Swarm, unnamed volumes and an image's VOLUME are deleted with the pods"
-        " of web",
+        "Warning: stack shop: if the pods of web have unnamed volumes, or their image has a VOLUME, that data"
+        " is deleted with them",
         "Warning: pod/web-1 ends when node n1 is back or deleted",
     ]
     assert cluster.stored(core_pb2.Namespace, "shop") is not None

@@ -28,6 +28,9 @@ const IF_IT_EXISTS = [
   ["Keep", "Keep it, and restore only what is missing"],
   ["Replace", "Replace it with what the backup has"],
 ];
+// The cluster's advice names the options of howbectl.
+const FLAGS = /Choose whether to replace what exists .*\(--as NAMESPACE\)/;
+const CHOICES = "Select “Change the choices”, and then replace what exists, keep it, or restore a copy";
 
 export const mayRestore = (backup) =>
   !cluster.isPast &&
@@ -101,7 +104,7 @@ function showPlan(created, goBack) {
   function content() {
     if (!current()) return notice("warning", "The page does not see this restore. It may have been deleted.");
     const { level, cause } = healthOf(current());
-    if (level === "error") return notice("error", sentence(cause));
+    if (level === "error") return notice("error", sentence(cause.replace(FLAGS, CHOICES)));
     if (!isPlanned()) return notice("busy", "The cluster is reading the backup to make a plan.");
     const steps = current().status.steps ?? [];
     return [

@@ -5,6 +5,8 @@ import { RESOURCES, resourceOf } from "./resources.js";
 import { cluster, memoized } from "./state.js";
 
 export const WORKLOAD_KINDS = ["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController"];
+/** The kinds that have pods, and therefore logs. */
+export const WITH_PODS = ["Pod", ...WORKLOAD_KINDS, "Job", "CronJob"];
 const USER_KINDS = [...WORKLOAD_KINDS, "CronJob", "Job", "Ingress", "Pod"];
 
 /**

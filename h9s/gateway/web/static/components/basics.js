@@ -186,8 +186,11 @@ export function tabs(label, links) {
 export const withCode = (message) =>
   text(message.split(/`([^`]+)`/).map((part, index) => (index % 2 ? h("code", null, part) : part)));
 
-/** What a diagnosis advises. */
-export function nextStep(health) {
+/** What a diagnosis advises. If that is to read a log, a link to `logsHref` saves the way to a terminal. */
+export function nextStep(health, logsHref = "") {
+  if (!health.nextStep) return null;
   const label = h("span", { class: "strong" }, "Next step: ");
-  return health.nextStep && h("p", { class: "next-step" }, label, withCode(health.nextStep));
+  const isLog = logsHref && health.nextStep.includes("`howbectl logs ");
+  const link = isLog && [" ", h("a", { href: logsHref }, "Read the logs")];
+  return h("p", { class: "next-step" }, label, withCode(health.nextStep), link);
 }

@@ -1,7 +1,7 @@
 // The page of one object of any kind: its header, its tabs, and what to show when it is not there.
 
 import { healthOf } from "../cluster/health.js";
-import { WORKLOAD_KINDS, ownersOf, referenceTo } from "../cluster/relations.js";
+import { WITH_PODS, ownersOf, referenceTo } from "../cluster/relations.js";
 import { objectHref, resourceOf } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
 import {
@@ -25,7 +25,6 @@ import Summary from "../object/summary.js";
 
 await useStyles(new URL("../styles/object.css", import.meta.url));
 
-const WITH_PODS = ["Pod", ...WORKLOAD_KINDS, "Job", "CronJob"];
 // After these, a container's own words say most.
 const ENDINGS = ["Crashing", "Restarting", "Failed", "Retrying", "Last run failed"];
 const Actions = lazy(() => import("../object/actions.js"));

@@ -5,7 +5,7 @@ import { healthFrom } from "../cluster/cache.js";
 import { queryNodeUsage } from "../cluster/capacity.js";
 import { healthOf, isUnwell } from "../cluster/health.js";
 import { isHidden, may } from "../cluster/permissions.js";
-import { WORKLOAD_KINDS, isManaged } from "../cluster/relations.js";
+import { WITH_PODS, WORKLOAD_KINDS, isManaged } from "../cluster/relations.js";
 import { OWN_API, RESOURCES, objectHref } from "../cluster/resources.js";
 import { cluster, memoized } from "../cluster/state.js";
 import { eventTime, latestFirst } from "../cluster/status.js";
@@ -146,7 +146,7 @@ function problemsCard(problems, limit, showMore) {
           h("span", { class: "muted small" }, [object.kind, object.metadata.namespace].filter(Boolean).join(" in ")),
         ),
         h("div", { class: "muted" }, text(health.cause)),
-        nextStep(health),
+        nextStep(health, WITH_PODS.includes(object.kind) ? objectHref(object, "logs") : ""),
       ),
     );
   const more = h(

@@ -123,9 +123,10 @@ export function StackPage({ namespace, name }, signal) {
   function content(stack, error) {
     const health = healthIn(stack.status);
     const isLogs = route.segments[3] === "logs";
+    const advice = isUnwell(health) && nextStep(health, isLogs ? "" : stackHref(place, "logs"));
     return [
       error && notice("warning", "This may be out of date: ", text(error.message)),
-      health.cause && notice(health.level, h("p", null, text(health.cause)), isUnwell(health) && nextStep(health)),
+      health.cause && notice(health.level, h("p", null, text(health.cause)), advice),
       tabs("Parts of this stack", [
         { label: "Summary", href: stackHref(place), isCurrent: !isLogs },
         { label: "Logs", href: stackHref(place, "logs"), isCurrent: isLogs },

@@ -3,7 +3,7 @@
 import { objectHref } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
 import { condition } from "../cluster/status.js";
-import { notice } from "../components/basics.js";
+import { notice, text, withCode } from "../components/basics.js";
 import { selectField, textField } from "../components/fields.js";
 import { confirmAction } from "../components/overlays.js";
 import { h } from "../core/dom.js";
@@ -15,6 +15,7 @@ import { create, mayCreate, timeForName } from "./forms.js";
 
 const CLAIM = "PersistentVolumeClaim";
 const REPLICATED_CLASS = "replicated";
+const NODE_OFFER = "h9s.io/replication";
 const GIB = 2 ** 30;
 // This leaves room in a snapshot's name for the time.
 const LONGEST_PREFIX = 200;
@@ -50,6 +51,27 @@ function askSize(target) {
   confirmAction({ title: `Grow the volume ${target.name}`, label: "Grow", body, action, isReady });
 }
 
+/** Says which nodes take no copy, and why, if fewer than two do. The cluster still decides. */
+function lackOfNodes() {
+  const nodes = cluster.all("Node");
+  const refusals = nodes.flatMap(({ metadata }) => {
+    const why = refusalIn(metadata.annotations?.[NODE_OFFER]);
+    return why ? [h("li", null, text(metadata.name), ": ", withCode(why))] : [];
+  });
+  if (!refusals.length || nodes.length - refusals.length >= 2) return null;
+  return notice("warning", h("p", null, "Fewer than two nodes can store a copy:"), h("ul", null, refusals));
+}
+
+function refusalIn(offer) {
+  try {
+    const { problem, fence_problem: fenceProblem } = JSON.parse(offer);
+    return String(problem || fenceProblem || "");
+  } catch {
+    // The annotation is missing or damaged.
+    return "its version of h9s has no replicated volumes";
+  }
+}
+
 /** Writes the same order as `howbectl volume move --class replicated`. */
 export function makeReplicated(target) {
   const { name, namespace } = target.object.metadata;
@@ -66,6 +88,7 @@ export function makeReplicated(target) {
       "warning",
       "The pods that use this volume stop while its files are copied. If the move fails, they go on with the old volume.",
     ),
+    lackOfNodes(),
   ];
   async function action() {
     const spec = { claimName: name, move: true, storageClassName: REPLICATED_CLASS };
