@@ -84,8 +84,7 @@ def forgetful_services(members: Sequence[ApiObject]) -> list[str]:
 def unnamed_volumes_warning(services: Sequence[str]) -> str:
     """Return what a user must know before the pods of such services are deleted."""
     return (
-        f"if the pods of {listed(services)} have unnamed volumes, or their image has a VOLUME, that data is"
-        " deleted with them"
+        f"any data in unnamed volumes or in an image's VOLUME is deleted with the pods of {listed(services)}"
     )
 
 

@@ -47,9 +47,9 @@ _LINK_SECONDS = 0.2
 #: How long this machine's apiserver may take to answer, and how many times in a row it may fail before the
 #: machine gives the control plane's address up.
 _API_SECONDS, _API_FAILURES = 1.0, 2
-#: How many times in a row it may be too slow, which takes five seconds. A move breaks every open connection,
-#: also those to Ingresses, so a busy apiserver gets about as long as a machine that stops renewing its Lease.
-_API_TIMEOUTS = 3
+#: The same if it was too slow, which takes about five seconds. A move breaks every open connection, also
+#: those to Ingresses, so a busy apiserver gets about as long as a machine that stops renewing its Lease.
+_SLOW_API_FAILURES = 3
 #: An address is announced at each of the first renewals, then at every so many.
 _FIRST_ANNOUNCEMENTS, _ANNOUNCEMENT_INTERVAL = 5, 30
 
@@ -93,7 +93,8 @@ class VirtualAddresses:
         self._is_connected = True
         #: Why this machine may hold no address, or not that of the control plane; "": it may.
         self._obstacle = ""
-        self._api_failures = 0
+        #: How often in a row the apiserver has failed, and whether it was too slow at any of these times.
+        self._api_failures, self._api_was_slow = 0, False
         self._stands_aside = False
         #: Addresses that a machine outside the cluster uses, and when to look again.
         self._in_use: dict[str, float] = {}
@@ -169,7 +170,9 @@ class VirtualAddresses:
         """Give up, take and renew what is due."""
         due = await self._due()
         self._drop([address for address in self._held if not self._leases.is_mine(address)], "lost")
-        self._drop([address for address in self._held if address not in due], "gave up", why=self._obstacle)
+        for address in [address for address in self._held if address not in due]:
+            is_hindered = address == self._vip or self._stands_aside or not self._is_connected
+            self._drop([address], "gave up", why=self._obstacle if is_hindered else "")
         now = self._clock.monotonic()
         taken = [address for address, at in due.items() if at <= now and address not in self._held]
         given_up = self._leases.assigned() - self._held.keys() - set(taken)
@@ -236,15 +239,17 @@ class VirtualAddresses:
             return ""
         if not is_held and self._leases.free_at(self._vip) > self._clock.monotonic():
             return ""
-        limit = _API_FAILURES
         try:
             status = await self._client.cluster_status(self._api_server, timeout=_API_SECONDS)
             problem = "" if status.leader_id else "this server's apiserver knows no leader"
         except H9sError as error:
             problem = f"this server's apiserver is not responding: {error.message}"
-            if isinstance(error, TimeoutExpiredError):
-                limit = _API_TIMEOUTS
-        self._api_failures = self._api_failures + 1 if problem else 0
+            self._api_was_slow |= isinstance(error, TimeoutExpiredError)
+        if not problem:
+            self._api_failures, self._api_was_slow = 0, False
+            return ""
+        self._api_failures += 1
+        limit = _SLOW_API_FAILURES if self._api_was_slow else _API_FAILURES
         return "" if is_held and self._api_failures < limit else problem
 
     async def _add(self, addresses: Collection[str]) -> None:

@@ -59,7 +59,7 @@ async def test_a_deploy_that_is_rolled_back_shows_the_crash_and_its_advice_works
     assert (await deploy("echo fine; exec sleep 1d")).code == 0
     failed = await deploy("echo column $$((6*7)) is missing; exit 1")
     assert failed.code == 1
-    assert "| column 42 is missing" in failed.err
+    assert "| column 42 is missing" in failed.err.partition("not all of its services are up")[2]
     await await_pods(howbectl, project.name, 1)
     advised = set(re.findall(r"`howbectl (logs .*?)`", failed.err))
     assert advised

@@ -88,7 +88,7 @@ def shop(api, namespace, page) -> dict[str, str]:
 def test_a_stack_is_stopped_and_started_with_its_replicas(api, namespace, page, shop):
     dialog = open_dialog(page, "Stop")
     expect(dialog).to_contain_text(re.compile("setupAlready finished.*webWill be stopped"))
-    expect(dialog).to_contain_text(re.compile("the pods of agent.* web have unnamed volumes.* is deleted"))
+    expect(dialog).to_contain_text(re.compile("unnamed volumes .* is deleted with the pods of agent.* web"))
     expect(dialog.get_by_role("button", name="Stop")).to_be_disabled()
     dialog.get_by_label("Type shop to confirm").fill("shop")
     check_accessibility(page)

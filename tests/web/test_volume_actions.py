@@ -64,7 +64,7 @@ def test_a_claim_that_cannot_be_replicated_says_why_and_keeps_its_data(page, api
     page.goto(f"#/object/PersistentVolumeClaim/{namespace}/data")
     dialog = act(page, "Make replicated")
     expect(dialog).to_contain_text("The pods that use this volume stop while its files are copied.")
-    expect(dialog).to_contain_text(re.compile("Fewer than two nodes can store a copy:.*n1: it .*n2: it "))
+    expect(dialog).to_contain_text(re.compile("Fewer than two nodes can store a copy.*n1: it .*n2: it "))
     confirm(dialog)
     expect(page.get_by_role("alert")).to_contain_text("The move to class replicated failed.")
     [order] = own_objects(api, "claimrestores", namespace)

@@ -191,10 +191,7 @@ class Admission:
             nodes = (core_pb2.Node.FromString(value) for _, value in self._keys.scan_unguarded(_NODE, ""))
             transport.require_possible(new.spec, old.spec, nodes, cluster_level=self._cluster_level())
         if isinstance(new, volumes_pb2.PersistentVolumeClaim) and isinstance(old, type(new)):
-            self._check_move(new, old.spec.volume_name, index)
-            keeps_volume = old.spec.volume_name in ("", new.spec.volume_name)
-            if keeps_volume and storage.moved_class(new) != storage.moved_class(old):
-                raise _forbidden(new, f"only `howbectl volume move` changes {storage.MOVED_TO_CLASS}")
+            self._check_move(new, old, index)
         if isinstance(new, ClaimRestore) and new.spec.move and self._cluster_level() < REPLICATION_LEVEL:
             raise RefusedError(
                 "volumes cannot be moved until every replica has this version of h9s: upgrade them"
@@ -217,14 +214,22 @@ class Admission:
         if ranges and (violations := limit_ranges.violations(new, ranges)):
             raise _forbidden(new, "; ".join(violations))
 
-    def _check_move(self, claim: volumes_pb2.PersistentVolumeClaim, before: str, index: int) -> None:
+    def _check_move(
+        self, claim: volumes_pb2.PersistentVolumeClaim, old: volumes_pb2.PersistentVolumeClaim, index: int
+    ) -> None:
         """The volume that a claim leaves is deleted. So only a restore may move it, which creates the new
-        volume in the same transaction: an undo or an old manifest does not."""
-        if before in ("", claim.spec.volume_name):
+        volume in the same transaction: an undo or an old manifest does not. The same goes for its class."""
+        before, after = old.spec.volume_name, claim.spec.volume_name
+        leaves_volume = before not in ("", after)
+        if not leaves_volume and storage.moved_class(claim) == storage.moved_class(old):
             return
-        volume = self._keys.read_object(_VOLUME, "", claim.spec.volume_name, index)
-        if volume.stored is not None or volume.value is None:
+        if before != after:
+            volume = self._keys.read_object(_VOLUME, "", after, index)
+            if volume.stored is None and volume.value is not None:
+                return
+        if leaves_volume:
             raise _forbidden(claim, f'its volume is "{before}": only `howbectl volume restore` changes that')
+        raise _forbidden(claim, f"only `howbectl volume move` changes {storage.MOVED_TO_CLASS}")
 
     # Charge quota
 

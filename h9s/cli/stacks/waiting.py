@@ -50,7 +50,7 @@ async def wait_for_services(
     settle = SETTLE_SECONDS if has_changed else 0.0
     before: list[ServiceState] = []
     said: dict[str, str] = {}
-    quoted: dict[str, list[str]] = {}
+    quoted: set[str] = set()
     deadline = began + timeout if timeout else math.inf
     while True:
         states = await _read_patiently(client, stack, services, deadline, rolled_back)
@@ -62,10 +62,11 @@ async def wait_for_services(
                 said[state.name] = line
                 click.echo(printable(line))
                 if state.problem and state.problem.is_unwell and not state.has_failed:
-                    # A container that keeps crashing usually says the same each time.
-                    if (log := await _log_lines(client, stack, state)) and log != quoted.get(state.name):
-                        quoted[state.name] = log
-                        click.echo("\n".join(map(printable, log)), err=True)
+                    # Once is enough: a container that keeps crashing usually says the same each time.
+                    if state.problem.log and state.name not in quoted:
+                        quoted.add(state.name)
+                        for text in await _log_lines(client, stack, state):
+                            click.echo(printable(text), err=True)
                     with _unless_busy("find the next step"):
                         for step in await _next_step(client, stack, state):
                             click.echo(printable(step), err=True)

@@ -134,8 +134,7 @@ def test_a_removal_asks_too(howbectl, run, monkeypatch):
     deploy(run, "ask-rm", SHOP)
     monkeypatch.setattr("h9s.programs.command_line._is_at_terminal", lambda: True)
     refused = howbectl("stack rm -d ask-rm", stdin="n\n")
-    assert "if the pods of agent" in refused.stderr
-    assert "have unnamed volumes, or their image has a VOLUME, that data is deleted" in refused.stderr
+    assert "unnamed volumes or in an image's VOLUME is deleted with the pods of agent" in refused.stderr
     assert (refused.exit_code, len(specs(run, "ask-rm"))) == (1, 5)
     run("stack rm -d ask-rm --yes")
     assert specs(run, "ask-rm") == {}

@@ -121,18 +121,25 @@ def test_the_last_lines_of_a_crash_are_shown_while_the_deploy_still_waits(howbec
     found = web_pod()
     crashes(cluster, found)
     cluster.put(found)
-    cluster.logs["web-1", "web"] = [[b"no \x1b[2Jdatabase\n"]]
+    cluster.logs["web-1", "web"] = [[b"no \x1b[2Jdatabase\n"]] * 2
     next_step = waiting._next_step
 
-    async def recover(*arguments):
-        set_ready(cluster, 1)
-        cluster.put(pod("web-1", namespace="shop", labels=dict(found.metadata.labels), containers=("web",)))
+    async def crash_again_and_recover(*arguments):
+        ended = found.status.container_statuses[0].last_state.terminated
+        ended.exit_code += 1
+        if ended.exit_code == 4:
+            cluster.put(found)
+        else:
+            set_ready(cluster, 1)
+            labels = dict(found.metadata.labels)
+            cluster.put(pod("web-1", namespace="shop", labels=labels, containers=("web",)))
         return await next_step(*arguments)
 
-    monkeypatch.setattr(waiting, "_next_step", recover)
+    monkeypatch.setattr(waiting, "_next_step", crash_again_and_recover)
     monkeypatch.setattr(waiting, "SETTLE_SECONDS", 0.0)
     result = howbectl(f"{DEPLOY} --timeout={scaled(30):.0f}s", stdin=WEB)
     assert result.exit_code == 0
+    assert "exits with code 4" in result.stdout
     assert result.stderr.count("    | no \\x1b[2Jdatabase\n") == 1
 
 
@@ -265,8 +272,8 @@ def test_removal_does_not_wait_for_a_lost_node(howbectl: Howbectl, cluster: Fake
     result = howbectl(f"stack rm shop --timeout={scaled(30):.0f}s")
     assert result.exit_code == 0
     assert result.stderr.splitlines() == [
-        "Warning: stack shop: if the pods of web have unnamed volumes, or their image has a VOLUME, that data"
-        " is deleted with them",
+        "Warning: stack shop: any data in unnamed volumes or in an image's VOLUME is deleted with the pods"
+        " of web",
         "Warning: pod/web-1 ends when node n1 is back or deleted",
     ]
     assert cluster.stored(core_pb2.Namespace, "shop") is not None

@@ -7,6 +7,7 @@ from ipaddress import IPv4Address
 
 import pytest
 
+from h9s.errors import TimeoutExpiredError
 from h9s.testing.fake_api import FakeApi
 from h9s.testing.virtual_loop import run_virtual
 from tests.unit.client.virtual import until, virtual
@@ -146,6 +147,27 @@ async def test_the_holder_keeps_the_address_while_its_apiserver_is_busy_for_some
         holder.link.slow_server = ""
         await asyncio.sleep(3.4)
     assert network.holders(VIP) == [holder.name]
+    assert len(network.moves) == 1
+
+
+@virtual
+async def test_the_holder_keeps_the_address_if_its_apiserver_was_slow_and_then_knows_no_leader(monkeypatch):
+    network = Network()
+    holder, _ = await holder_that_follows(FakeApi(), network)
+    client = holder.addresses._client
+    ask, faults = client.cluster_status, [TimeoutExpiredError("it is busy"), None]
+
+    async def answer(*arguments, **options):
+        status = await ask(*arguments, **options)
+        if faults:
+            if fault := faults.pop(0):
+                raise fault
+            status.leader_id = ""
+        return status
+
+    monkeypatch.setattr(client, "cluster_status", answer)
+    await asyncio.sleep(20.0)
+    assert not faults
     assert len(network.moves) == 1
 
 

@@ -58,8 +58,9 @@ function lackOfNodes() {
     const why = refusalIn(metadata.annotations?.[NODE_OFFER]);
     return why ? [h("li", null, text(metadata.name), ": ", withCode(why))] : [];
   });
-  if (!refusals.length || nodes.length - refusals.length >= 2) return null;
-  return notice("warning", h("p", null, "Fewer than two nodes can store a copy:"), h("ul", null, refusals));
+  if (cluster.isForbidden("Node") || nodes.length - refusals.length >= 2) return null;
+  const list = refusals.length > 0 && h("ul", null, refusals);
+  return notice("warning", h("p", null, "Fewer than two nodes can store a copy."), list);
 }
 
 function refusalIn(offer) {
