@@ -85,7 +85,7 @@ class Aggregator:
             self._client.delegated(delegation),
             connections=self._connections,
             is_revocable=not has_fixed_role(delegation),
-            failure=found.failure,
+            failure=await found.failure(),
         )
 
     def _use(self, services: Iterable[APIService], tasks: asyncio.TaskGroup) -> None:

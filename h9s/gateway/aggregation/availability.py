@@ -18,7 +18,7 @@ from h9s._pb.extensions_pb2 import APIService
 from h9s._pb.meta_pb2 import Condition
 from h9s.api import conditions
 from h9s.client.http.endpoints import Endpoint, ready_endpoints
-from h9s.concurrency.time_limit import time_limit
+from h9s.concurrency.time_limit import is_set_within, time_limit
 from h9s.errors import ConflictError, H9sError, NotFoundError, UnavailableError
 from h9s.gateway.aggregation.answers import openapi_hash_in, resources_in
 from h9s.gateway.aggregation.connections import Connections
@@ -51,8 +51,11 @@ class Availability:
     def __init__(self, service: APIService, connections: Connections) -> None:
         #: As it was seen last.
         self.service = service
-        #: Why the Service is not available; "" if it is, or may be.
-        self.failure = ""
+        self._failure = ""
+        #: Set when this gateway or another one has checked the Service.
+        self._is_checked = asyncio.Event()
+        if _is_available(service):
+            self._is_checked.set()
         self._connections = connections
         self._resources: list[Document] | None = None
         #: The answer that `_resources` are from.
@@ -78,6 +81,16 @@ class Availability:
             self._openapi_hash,
         )
 
+    async def failure(self) -> str:
+        """Return why the Service is not available, or "" if it is or may be.
+
+        This waits for the first check. Otherwise, a request could reach a server that is just starting, and
+        the next one would be refused because of what the server had answered to the check before.
+        """
+        if not self._is_checked.is_set():
+            await is_set_within(self._is_checked, _ANSWER_SECONDS)
+        return self._failure
+
     def is_about(self, service: APIService) -> bool:
         """Whether the checks so far hold for this later state of the APIService."""
         return all(
@@ -89,17 +102,22 @@ class Availability:
         """Take a later state that it `is_about`."""
         if _is_available(service) and not _is_available(self.service):
             # Another gateway has reached the Service, and clients that waited for that come at once.
-            self.failure = ""
+            self._failure = ""
+            self._is_checked.set()
         self.service = service
 
     async def run(self) -> None:
         """Check periodically, until cancelled. Every gateway does, and writes only what differs."""
         while True:
-            is_available = False
+            is_available, was_available = False, _is_available(self.service)
             try:
                 reason, message = await self._check()
                 is_available = reason in ("Passed", "Local")
-                self.failure = "" if is_available else message
+                if not is_available and not was_available and _is_available(self.service):
+                    # Another gateway has reached the Service meanwhile, so this failure may be out of date.
+                    continue
+                self._failure = "" if is_available else message
+                self._is_checked.set()
                 if not is_available:
                     self._resources = self._openapi_hash = None
                 await self._report(
@@ -107,7 +125,8 @@ class Availability:
                 )
             except H9sError as error:
                 # The apiservers do not answer, which says nothing about the Service.
-                self.failure = ""
+                self._failure = ""
+                self._is_checked.set()
                 logger.info("cannot check the APIService %s: %s", self.service.metadata.name, error.message)
             await asyncio.sleep(_AVAILABLE_SECONDS if is_available else _UNAVAILABLE_SECONDS)
 

@@ -93,7 +93,7 @@ async def test_one_endpoint_that_answers_is_enough(server, checked, check):
     assert [await check() for _ in range(4)] == ["Passed", None, None, None]
     server.broken |= {"b": UnavailableError("refused"), "c": UnavailableError("reset")}
     assert [await check() for _ in range(4)] == ["FailedDiscoveryCheck", None, None, None]
-    assert (checked.version.resources, "waiting for a node" in checked.failure) == (None, True)
+    assert (checked.version.resources, "waiting for a node" in await checked.failure()) == (None, True)
 
 
 @pytest.mark.parametrize("call", ["look_up", "credential"])
@@ -101,18 +101,45 @@ async def test_apiservers_that_fail_say_nothing_about_the_service(server, checke
     await check()
     before = checked.version
     getattr(server, call).side_effect = UnavailableError("no leader")
-    assert (await check(), checked.version, checked.failure) == (None, before, "")
+    assert (await check(), checked.version, await checked.failure()) == (None, before, "")
 
 
 async def test_requests_pass_as_soon_as_another_gateway_has_reached_the_service(server, checked, check):
     server.answers[DISCOVERY] = 500
     await check()
     checked.follow(copy.deepcopy(checked.service))
-    assert "status 500" in checked.failure
+    assert "status 500" in await checked.failure()
     reached = copy.deepcopy(checked.service)
     reached.status.conditions[0].status = "True"
     checked.follow(reached)
-    assert not checked.failure
+    assert not await checked.failure()
+
+
+async def test_a_request_waits_for_the_first_check(server, checked, check):
+    server.answers[DISCOVERY] = 403
+    request = asyncio.create_task(checked.failure())
+    await asyncio.sleep(0)
+    assert not request.done()
+    await check()
+    assert "status 403" in await request
+
+
+async def test_a_failure_from_before_another_gateway_reached_the_service_is_checked_again(
+    server, checked, check
+):
+    server.answers[DISCOVERY] = 403
+    await check()
+    reached = copy.deepcopy(checked.service)
+    reached.status.conditions[0].status = "True"
+
+    def start_meanwhile():
+        if server.credential.await_count == 1:
+            checked.follow(reached)
+        else:
+            server.answers[DISCOVERY] = {"resources": [FLUNDERS]}
+
+    server.credential = AsyncMock(side_effect=start_meanwhile)
+    assert (await check(), await checked.failure()) == ("Passed", "")
 
 
 async def test_thousands_of_metrics_are_discovered(server, checked, check):
