@@ -25,6 +25,7 @@ from h9s.api.stacks import (
     SERVER_LABEL,
     STACK_LABEL,
 )
+from h9s.conventions.single_pods import runs_once
 from h9s.conventions.stopped_services import is_stopped
 from h9s.diagnosis import messages
 from h9s.diagnosis.pending import PATIENCE_SECONDS
@@ -101,6 +102,8 @@ def of_workload(workload: Replicated, snapshot: Snapshot) -> Verdict:
     verdict = trouble_of(shown, snapshot)
     if not verdict and len(active) < wanted and _waits_for_old_pods(workload):
         verdict = trouble_of([*active, *filter(is_deleted, own)], snapshot)
+    if verdict and verdict.state is State.NODE_LOST and not active:
+        verdict = _with_wait_of_recreate(verdict, workload, own, snapshot)
     if not verdict and (len(active) < wanted or condition(workload, "ReplicaFailure", "True")):
         some = (
             f"{wanted - len(active):,} of {count(wanted, 'pod')}" if 0 < len(active) < wanted else "its pods"
@@ -164,6 +167,29 @@ def _waits_for_old_pods(workload: Replicated) -> bool:
     if isinstance(workload, Deployment):
         return workload.spec.strategy.type == "Recreate"
     return isinstance(workload, StatefulSet | DaemonSet)
+
+
+def _with_wait_of_recreate(
+    verdict: Verdict, workload: Replicated, own: Sequence[Pod], snapshot: Snapshot
+) -> Verdict:
+    """Say so if the new version waits for an old pod on a lost node. The pod's status does not know."""
+    if not (isinstance(workload, Deployment) and _waits_for_old_pods(workload)):
+        return verdict
+    awaited = [pod for pod in own if not pods.is_terminal(pod) and not runs_once(pod)]
+    updated = _updated_pods(workload, awaited, snapshot)
+    # A pod with advice of its own could not be replaced with any strategy.
+    nodes = [
+        pod.spec.node_name
+        for pod in awaited
+        if pod not in updated and not snapshot.details(pod, "NodeNotReady").advice
+    ]
+    if not (node := next(filter(snapshot.is_down, nodes), "")):
+        return verdict
+    return verdict._replace(
+        cause="with the strategy Recreate, the new version starts only when all old pods have stopped,"
+        f" and the node {node} cannot confirm that because it is not ready",
+        next_step=f"start {node} again; if it is permanently lost, see docs/operating/machine-failure.md",
+    )
 
 
 def _updated_pods(workload: Replicated, active: Sequence[Pod], snapshot: Snapshot) -> Sequence[Pod]:

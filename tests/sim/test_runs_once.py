@@ -14,7 +14,10 @@ from cluster.sim.whole.scenarios import renew
 from h9s._pb.apps_pb2 import Deployment, StatefulSet
 from h9s._pb.core_pb2 import Node, Pod
 from h9s.client import operations
+from h9s.compose.conversion.placement import on_machine_of
 from h9s.controllers.pod_gc import OUT_OF_SERVICE
+from h9s.conventions.single_pods import WRITER_LABEL
+from h9s.diagnosis.reading import Reader
 from h9s.errors import RefusedError
 from tests.sim.test_cluster_invariants import NODES, deploy, made, workload
 
@@ -209,5 +212,62 @@ def test_recreate_waits_for_a_lost_node_only_with_a_new_revision() -> None:
         await cluster.edit(cluster.objects(Deployment)[0], with_image("app:2"))
         await cluster.rest(12)
         assert list(running(cluster)) == [pod.metadata.uid]
+        (verdict,) = await Reader(cluster.admin).diagnose(cluster.objects(Deployment))
+        assert verdict.cause.startswith("with the strategy Recreate, the new version starts only when")
+        assert verdict.next_step.startswith(f"start {node.metadata.name} again")
+
+    simulate(story, NODES)
+
+
+def only_writer(**pod: Any) -> Any:
+    """A stack's service with a volume that all machines can mount."""
+    label = {f"{WRITER_LABEL}data": "only"}
+    apart = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [on_machine_of(label)]}}
+    found = workload("db", 1, terminationGracePeriodSeconds=120, affinity=apart, **pod)
+    found.spec.strategy.type = "Recreate"
+    found.spec.template.metadata.labels.update(label)
+    return found
+
+
+@pytest.mark.parametrize("seconds", [-3, 1, 60], ids=["before the loss", "before the eviction", "after it"])
+def test_the_new_version_of_a_stacks_only_writer_does_not_wait_for_a_lost_node(seconds) -> None:
+    async def story(cluster: SimCluster) -> None:
+        _, node = await start(cluster, only_writer())
+        if seconds < 0:
+            cluster.runtimes[node.metadata.name].stop_seconds = (100.0, 100.0)
+        else:
+            await cluster.power_off(node.metadata.name)
+            await asyncio.sleep(seconds)
+        await cluster.edit(cluster.objects(Deployment)[0], with_image("app:2"))
+        if seconds < 0:
+            await asyncio.sleep(-seconds)
+            assert len(cluster.objects(Pod)) == 1
+            await cluster.power_off(node.metadata.name)
+        await asyncio.sleep(20)
+        images = [
+            pod.spec.containers[0].image
+            for pod in cluster.objects(Pod)
+            if pod.metadata.uid in running(cluster)
+        ]
+        assert images == ["app:2"]
+
+    simulate(story, NODES)
+
+
+def test_the_new_version_of_a_stacks_only_writer_waits_for_the_old_pod_on_its_own_machine() -> None:
+    async def story(cluster: SimCluster) -> None:
+        name = NODES[0].name
+        old, _ = await start(cluster, only_writer(nodeSelector={"kubernetes.io/hostname": name}))
+        cluster.runtimes[name].stop_seconds = (30.0, 30.0)
+        cluster.cut(name)
+        await cluster.edit(cluster.objects(Deployment)[0], with_image("app:2"))
+        await cluster.rest(12)
+        assert len(cluster.objects(Pod)) == 2
+        await cluster.power_on(name)
+        await asyncio.sleep(20)
+        assert list(running(cluster)) == [old.metadata.uid]
+        await cluster.rest(40)
+        (uid,) = running(cluster)
+        assert uid != old.metadata.uid
 
     simulate(story, NODES)

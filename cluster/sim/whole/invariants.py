@@ -21,6 +21,7 @@ from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.kinds import M
 from h9s.api.objects import decode, parse_key
 from h9s.conventions.rebalancing import MOVE
+from h9s.conventions.single_pods import runs_once
 from h9s.kubelet.pods.observed import PodIdentity
 from h9s.store.model import RevisionRecord
 from h9s.syntax import quantity
@@ -150,7 +151,8 @@ class Invariants:
                 yield from self._broken_rollout_limit(pod, app)
 
     def _broken_recreate(self, pod: Pod) -> Iterator[str]:
-        """Pods that were given up with their node count only against a new revision."""
+        """Pods that were given up with their node count only against a new revision, and a stack's only
+        writer not even then."""
         app = (pod.metadata.namespace, pod.metadata.labels.get("app", ""))
         owner = self._stored[Deployment].get(app)
         if owner is None or owner.spec.strategy.type != "Recreate":
@@ -160,6 +162,7 @@ class Invariants:
             for runtime in self._runtimes.values()
             for other in (self._pods[each.uid] for each in runtime.running_pods())
             if (other.metadata.namespace, other.metadata.labels.get("app")) == app
+            and not (other.metadata.uid in self._lost and runs_once(other))
         ]
         if any(other.spec.containers[0].image != pod.spec.containers[0].image for other in running):
             yield "runs beside another revision, against the strategy Recreate"

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import ClassVar
 
 from h9s._pb import apps_pb2, core_pb2
@@ -10,15 +12,22 @@ from h9s.api import pods
 from h9s.api.objects import controller_of
 from h9s.client.informer import Key
 from h9s.controllers.controller import Watch, keys_of_old_and_new, watch_own
-from h9s.controllers.decision import NOTHING_TO_DO, Decision
+from h9s.controllers.decision import NOTHING_TO_DO, Decision, earliest
 from h9s.controllers.deployment import revisions
 from h9s.controllers.deployment.decide import ObservedDeployment, decide
 from h9s.controllers.deployment.rollout import is_recreated
+from h9s.controllers.ending_pods import awaited_less, awaited_until, is_ending
 from h9s.controllers.workloads import WorkloadController
+from h9s.conventions.single_pods import runs_once
 
 
 class DeploymentController(WorkloadController):
-    """Keys are those of Deployments."""
+    """Keys are those of Deployments.
+
+    With the strategy Recreate, a new version waits for all old pods, even on a lost node, as in Kubernetes.
+    A stack's only writer is the exception: its owner has not asked for that strategy, and Swarm does not wait
+    either. Its anti-affinity still keeps the new pod off the old pod's machine.
+    """
 
     name: ClassVar[str] = "deployment"
     events_on = apps_pb2.Deployment
@@ -28,6 +37,7 @@ class DeploymentController(WorkloadController):
             watch_own(self._cluster.deployments),
             Watch(self._cluster.replica_sets, keys_of_old_and_new(self._keys_of_part)),
             Watch(self._cluster.pods, self._keys_of_ended_pod),
+            Watch(self._cluster.nodes, self._keys_of_lost_node),
         )
 
     async def decide(self, key: Key) -> Decision:
@@ -36,14 +46,16 @@ class DeploymentController(WorkloadController):
             return NOTHING_TO_DO
         next_name = revisions.new_replica_set(deployment).metadata.name
         replica_sets = self._cluster.replica_sets_by_controller.candidates(deployment, next_name=next_name)
-        return decide(
-            ObservedDeployment(
-                deployment=deployment,
-                replica_sets=replica_sets,
-                pods=self._pods(replica_sets) if is_recreated(deployment) else (),
-                now=self._clock.wall(),
-            )
-        )
+        now = self._clock.wall()
+        members = self._pods(replica_sets) if is_recreated(deployment) else ()
+        awaited = tuple(pod for pod in members if self._awaited_until(pod) > now)
+        decision = decide(ObservedDeployment(deployment, replica_sets, awaited, now))
+        if (until := min(map(self._awaited_until, awaited), default=math.inf)) < math.inf:
+            decision = replace(decision, requeue_after=earliest(decision.requeue_after, until - now))
+        return decision
+
+    def _awaited_until(self, pod: core_pb2.Pod) -> float:
+        return awaited_until(self._cluster, pod) if is_ending(pod) and runs_once(pod) else math.inf
 
     def _pods(self, replica_sets: Iterable[apps_pb2.ReplicaSet]) -> tuple[core_pb2.Pod, ...]:
         index = self._cluster.pods_by_controller
@@ -54,7 +66,13 @@ class DeploymentController(WorkloadController):
         pod."""
         if old is None or (new is not None and not pods.is_terminal(new)):
             return ()
-        controller, namespace = controller_of(old), old.metadata.namespace
+        return self._keys_of_pod(old)
+
+    def _keys_of_lost_node(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> Iterable[Key]:
+        return [key for pod in awaited_less(self._cluster, old, new) for key in self._keys_of_pod(pod)]
+
+    def _keys_of_pod(self, pod: core_pb2.Pod) -> Iterable[Key]:
+        controller, namespace = controller_of(pod), pod.metadata.namespace
         if controller is None:
             return ()
         replica_set = self._cluster.replica_sets.get(namespace, controller.name)

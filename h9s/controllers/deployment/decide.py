@@ -164,7 +164,7 @@ class ObservedDeployment:
     """A Deployment with ReplicaSets and pods, all at one revision of the store.
 
     `replica_sets`: those that it controls, those without a controller, and the one, if any, that already has
-    the name of its next ReplicaSet. `pods`: the pods of these, only needed for the strategy Recreate. `now`:
+    the name of its next ReplicaSet. `pods`: those of their pods that the strategy Recreate waits for. `now`:
     seconds since 1970.
     """
 

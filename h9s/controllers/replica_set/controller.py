@@ -8,14 +8,14 @@ from dataclasses import replace
 from typing import ClassVar, Generic
 
 from h9s._pb import apps_pb2, core_pb2
-from h9s.api import conditions, pods
-from h9s.api.components import NODE_SHUTDOWN, READY
+from h9s.api import conditions
 from h9s.api.objects import controller_of
 from h9s.client.informer import Key, key_of
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Watch, keys_of_old_and_new
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, earliest
 from h9s.controllers.deployment.rollout import is_recreated
+from h9s.controllers.ending_pods import awaited_less, awaited_until, is_ending
 from h9s.controllers.replica_set.decide import FAILURE, ObservedReplicaSet, R, decide
 from h9s.controllers.workloads import WorkloadController
 
@@ -26,8 +26,6 @@ _STATUS_INTERVAL_PER_POD = 0.001
 _MAX_STATUS_INTERVAL = 0.5
 #: The maximum grows with each so many pods, or the decisions would take all the time there is.
 _MANY_PODS = 1000
-#: How long after the end of its grace period a pod of a machine that shuts down is taken to have ended.
-_KILL_SECONDS = 5
 
 
 class PodReplicasController(WorkloadController, Generic[R]):
@@ -84,8 +82,7 @@ class ReplicaSetController(PodReplicasController[apps_pb2.ReplicaSet]):
     """Keys are those of ReplicaSets.
 
     With the strategy Recreate, a deleted pod is replaced only when it has ended, unlike in Kubernetes: people
-    choose that strategy so that two pods never use the same files. A lost node is not waited for. One that
-    shuts down is, but only for the pod's grace period: it may lose its power meanwhile.
+    choose that strategy so that two pods never use the same files. A lost node is not waited for.
     """
 
     name: ClassVar[str] = "replicaset"
@@ -102,16 +99,10 @@ class ReplicaSetController(PodReplicasController[apps_pb2.ReplicaSet]):
         if deployment is None or not is_recreated(deployment):
             return []
         members = cluster.pods_by_controller.get(replica_set.metadata.uid)
-        return [
-            pod.metadata.deletion_timestamp.seconds + _patience(cluster.nodes.get("", pod.spec.node_name))
-            for pod in filter(_is_ending, members)
-        ]
+        return [awaited_until(cluster, pod) for pod in filter(is_ending, members)]
 
     def _keys_of_lost_node(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> Iterable[Key]:
-        if old is None or _patience(new) >= _patience(old):
-            return ()
-        ending = filter(_is_ending, self._cluster.pods_by_node.get(old.metadata.name))
-        return [key for pod in ending for key in self._keys_of_part(pod)]
+        return [key for pod in awaited_less(self._cluster, old, new) for key in self._keys_of_part(pod)]
 
 
 class ReplicationControllerController(PodReplicasController[apps_pb2.ReplicationController]):
@@ -119,18 +110,6 @@ class ReplicationControllerController(PodReplicasController[apps_pb2.Replication
 
     name: ClassVar[str] = "replicationcontroller"
     events_on = apps_pb2.ReplicationController
-
-
-def _patience(node: core_pb2.Node | None) -> float:
-    """How many seconds past its grace period a pod of this node is waited for."""
-    ready = None if node is None else conditions.get(node.status.conditions, READY)
-    if ready is not None and ready.status == "True":
-        return math.inf
-    return _KILL_SECONDS if ready is not None and ready.reason == NODE_SHUTDOWN else -math.inf
-
-
-def _is_ending(pod: core_pb2.Pod) -> bool:
-    return pod.metadata.deletion_grace_period_seconds > 0 and not pods.is_terminal(pod)
 
 
 def _is_short(replica_set: apps_pb2.ReplicaSet | apps_pb2.ReplicationController) -> bool:

@@ -1,0 +1,44 @@
+"""How long the strategy Recreate waits for a deleted pod, whose node may never report that it has stopped."""
+
+from __future__ import annotations
+
+import math
+
+from h9s._pb import core_pb2
+from h9s.api import conditions, pods
+from h9s.api.components import NODE_SHUTDOWN, READY
+from h9s.controllers.cluster import Cluster
+
+#: How long after the end of its grace period a pod of a machine that shuts down is taken to have ended.
+_KILL_SECONDS = 5
+
+
+def is_ending(pod: core_pb2.Pod) -> bool:
+    """Return whether the pod is deleted, and its node has yet to stop it."""
+    return pod.metadata.deletion_grace_period_seconds > 0 and not pods.is_terminal(pod)
+
+
+def awaited_until(cluster: Cluster, pod: core_pb2.Pod) -> float:
+    """Return until when a pod that `is_ending` is waited for, in seconds since 1970.
+
+    A ready node is always waited for, and a lost node never. A node that shuts down is waited for only until
+    the pod's grace period is over, because it may lose its power meanwhile.
+    """
+    return pod.metadata.deletion_timestamp.seconds + _patience(cluster.nodes.get("", pod.spec.node_name))
+
+
+def awaited_less(
+    cluster: Cluster, old: core_pb2.Node | None, new: core_pb2.Node | None
+) -> list[core_pb2.Pod]:
+    """Return the pods whose wait ends sooner after this change of their node."""
+    if old is None or _patience(new) >= _patience(old):
+        return []
+    return list(filter(is_ending, cluster.pods_by_node.get(old.metadata.name)))
+
+
+def _patience(node: core_pb2.Node | None) -> float:
+    """How many seconds past its grace period a pod of this node is waited for."""
+    ready = None if node is None else conditions.get(node.status.conditions, READY)
+    if ready is not None and ready.status == "True":
+        return math.inf
+    return _KILL_SECONDS if ready is not None and ready.reason == NODE_SHUTDOWN else -math.inf
