@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import math
 
-from h9s._pb import core_pb2
+from h9s._pb import core_pb2, meta_pb2
 from h9s.api import conditions, pods
-from h9s.api.components import NODE_SHUTDOWN, READY
+from h9s.api.components import HOWBELET_STOPPED, NODE_SHUTDOWN, READY
 from h9s.controllers.cluster import Cluster
+from h9s.controllers.node_evictions import STOPPED_SECONDS
 
 #: How long after the end of its grace period a pod of a machine that shuts down is taken to have ended.
 _KILL_SECONDS = 5
@@ -27,18 +28,33 @@ def awaited_until(cluster: Cluster, pod: core_pb2.Pod) -> float:
     return pod.metadata.deletion_timestamp.seconds + _patience(cluster.nodes.get("", pod.spec.node_name))
 
 
-def awaited_less(
+def awaited_by_rollout_until(cluster: Cluster, pod: core_pb2.Pod) -> float:
+    """Like `awaited_until`, but a pod whose howbelet has stopped is known to run, so a new version waits
+    for as long as an eviction would."""
+    ready = _ready(cluster.nodes.get("", pod.spec.node_name))
+    if ready.reason == HOWBELET_STOPPED:
+        return ready.last_transition_time.seconds + STOPPED_SECONDS
+    return awaited_until(cluster, pod)
+
+
+def affected_pods(
     cluster: Cluster, old: core_pb2.Node | None, new: core_pb2.Node | None
 ) -> list[core_pb2.Pod]:
-    """Return the pods whose wait ends sooner after this change of their node."""
-    if old is None or _patience(new) >= _patience(old):
+    """Return the pods whose wait may end sooner after this change of their node."""
+    before, after = _ready(old), _ready(new)
+    if old is None or (before.status, before.reason) == (after.status, after.reason):
         return []
     return list(filter(is_ending, cluster.pods_by_node.get(old.metadata.name)))
 
 
 def _patience(node: core_pb2.Node | None) -> float:
     """How many seconds past its grace period a pod of this node is waited for."""
-    ready = None if node is None else conditions.get(node.status.conditions, READY)
-    if ready is not None and ready.status == "True":
+    ready = _ready(node)
+    if ready.status == "True":
         return math.inf
-    return _KILL_SECONDS if ready is not None and ready.reason == NODE_SHUTDOWN else -math.inf
+    return _KILL_SECONDS if ready.reason == NODE_SHUTDOWN else -math.inf
+
+
+def _ready(node: core_pb2.Node | None) -> meta_pb2.Condition:
+    ready = None if node is None else conditions.get(node.status.conditions, READY)
+    return meta_pb2.Condition() if ready is None else ready

@@ -29,7 +29,7 @@ _NODE_GONE = "DeletionByPodGC"
 #: By default, how long pods stay on a node that is not ready.
 EVICTION_SECONDS = 5.0
 #: How long pods stay on a machine that responds although its howbelet has stopped, as in Kubernetes.
-_STOPPED_SECONDS = 300.0
+STOPPED_SECONDS = 300.0
 #: How long critical pods stay on a machine that shuts down: its howbelet ends them after the others.
 _SHUTDOWN_SECONDS = 60.0
 #: Key and value of a taint with effect NoExecute.
@@ -177,7 +177,7 @@ def _not_ready_eviction(
     is_silent = ready is not None and ready.status == "Unknown"
     seconds = observed.eviction_timeout_seconds
     if ready is not None and ready.reason == HOWBELET_STOPPED:
-        seconds = max(observed.eviction_timeout_seconds, _STOPPED_SECONDS)
+        seconds = max(observed.eviction_timeout_seconds, STOPPED_SECONDS)
     if is_shutdown and pods.is_critical(pod):
         seconds = max(observed.eviction_timeout_seconds, _SHUTDOWN_SECONDS)
     due = _due(observed, pod, taints.UNREACHABLE if is_silent else taints.NOT_READY, not_ready_since, seconds)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from h9s._pb import core_pb2
 
 #: On each pod of a StatefulSet, also after the set was deleted without its pods.
@@ -13,6 +15,15 @@ WRITER_LABEL = "writer.h9s.io/"
 def runs_once(pod: core_pb2.Pod) -> bool:
     """Whether it is a member of a StatefulSet, or a stack's only writer."""
     return any(key == POD_NAME_LABEL or key.startswith(WRITER_LABEL) for key in pod.metadata.labels)
+
+
+def is_kept_apart(pod: core_pb2.Pod, labels: Mapping[str, str]) -> bool:
+    """Return whether it is a stack's only writer, and a pod with these labels cannot start on its machine.
+
+    A writer has an anti-affinity for each of its writer labels, which can change from version to version.
+    """
+    own = pod.metadata.labels.items()
+    return any(key.startswith(WRITER_LABEL) and labels.get(key) == value for key, value in own)
 
 
 def may_be_replaced(pod: core_pb2.Pod) -> bool:

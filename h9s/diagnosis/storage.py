@@ -104,6 +104,21 @@ def claim_in_the_way(pod: Pod, snapshot: Snapshot) -> Verdict | None:
     return None
 
 
+def volumes_on_its_node(pod: Pod, snapshot: Snapshot) -> dict[str, PersistentVolume]:
+    """Return the pod's volumes that no other node can use, by the names of their claims."""
+    # Not at the top: most commands end sooner without.
+    from h9s.placement.volume_matching import is_only_on
+
+    return {
+        name: volume
+        for name in filter(None, (each.persistent_volume_claim.claim_name for each in pod.spec.volumes))
+        if (claim := snapshot.get(PersistentVolumeClaim, pod.metadata.namespace, name))
+        and (volume := snapshot.get(PersistentVolume, "", claim.spec.volume_name))
+        and not replication.is_replicated(volume)
+        and is_only_on(volume, pod.spec.node_name, snapshot.find(Node))
+    }
+
+
 def last_resort(pod: Pod, snapshot: Snapshot) -> str:
     """Return how to go on without the pod's lost node. That can lose data, so the result is "" until the
     node has had its time to return."""
@@ -111,17 +126,7 @@ def last_resort(pod: Pod, snapshot: Snapshot) -> str:
     node = snapshot.get(Node, "", name)
     if not (node and snapshot.is_down(name)) or snapshot.is_before(give_up_time(node)):
         return ""
-    # Not at the top: most commands end sooner without.
-    from h9s.placement.volume_matching import is_only_on
-
-    held = {
-        claim_name: volume
-        for claim_name in filter(None, (each.persistent_volume_claim.claim_name for each in pod.spec.volumes))
-        if (claim := snapshot.get(PersistentVolumeClaim, namespace, claim_name))
-        and (volume := snapshot.get(PersistentVolume, "", claim.spec.volume_name))
-        and not replication.is_replicated(volume)
-        and is_only_on(volume, name, snapshot.find(Node))
-    }
+    held = volumes_on_its_node(pod, snapshot)
     deletion = f"`howbectl delete node {name}`, then `howbectl delete pvc -n {namespace} {' '.join(held)}`"
     step = f"discard the data ({deletion})"
     if not held:

@@ -25,12 +25,13 @@ from h9s.api.stacks import (
     SERVER_LABEL,
     STACK_LABEL,
 )
-from h9s.conventions.single_pods import runs_once
+from h9s.conventions.single_pods import is_kept_apart
 from h9s.conventions.stopped_services import is_stopped
 from h9s.diagnosis import messages
 from h9s.diagnosis.pending import PATIENCE_SECONDS
 from h9s.diagnosis.pods import delay_of, of_pod, trouble_of
 from h9s.diagnosis.snapshot import Query, Snapshot
+from h9s.diagnosis.storage import volumes_on_its_node
 from h9s.diagnosis.verdict import (
     Log,
     State,
@@ -175,13 +176,12 @@ def _with_wait_of_recreate(
     """Say so if the new version waits for an old pod on a lost node. The pod's status does not know."""
     if not (isinstance(workload, Deployment) and _waits_for_old_pods(workload)):
         return verdict
-    awaited = [pod for pod in own if not pods.is_terminal(pod) and not runs_once(pod)]
+    labels = workload.spec.template.metadata.labels
+    awaited = [pod for pod in own if not pods.is_terminal(pod) and not is_kept_apart(pod, labels)]
     updated = _updated_pods(workload, awaited, snapshot)
-    # A pod with advice of its own could not be replaced with any strategy.
+    # A pod with a local volume could not be replaced with any strategy, and its own verdict says so.
     nodes = [
-        pod.spec.node_name
-        for pod in awaited
-        if pod not in updated and not snapshot.details(pod, "NodeNotReady").advice
+        pod.spec.node_name for pod in awaited if pod not in updated and not volumes_on_its_node(pod, snapshot)
     ]
     if not (node := next(filter(snapshot.is_down, nodes), "")):
         return verdict

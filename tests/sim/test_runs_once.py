@@ -9,12 +9,13 @@ from typing import Any
 
 import pytest
 
-from cluster.sim.whole.cluster import SimCluster, simulate
+from cluster.sim.whole.cluster import HOWBELET, SimCluster, simulate
 from cluster.sim.whole.scenarios import renew
 from h9s._pb.apps_pb2 import Deployment, StatefulSet
 from h9s._pb.core_pb2 import Node, Pod
 from h9s.client import operations
 from h9s.compose.conversion.placement import on_machine_of
+from h9s.controllers.node_evictions import STOPPED_SECONDS
 from h9s.controllers.pod_gc import OUT_OF_SERVICE
 from h9s.conventions.single_pods import WRITER_LABEL
 from h9s.diagnosis.reading import Reader
@@ -219,9 +220,24 @@ def test_recreate_waits_for_a_lost_node_only_with_a_new_revision() -> None:
     simulate(story, NODES)
 
 
-def only_writer(**pod: Any) -> Any:
+def test_a_pod_that_is_freed_from_its_lost_node_is_told_that_recreate_waits() -> None:
+    async def story(cluster: SimCluster) -> None:
+        tied = database("Deployment")
+        tied.spec.template.spec.node_selector["kubernetes.io/hostname"] = NODES[0].name
+        await start(cluster, tied)
+        await cluster.power_off(NODES[0].name)
+        await cluster.rest(12)
+        await cluster.edit(tied, lambda stored: stored.spec.template.spec.node_selector.clear())
+        await cluster.rest(12)
+        (verdict,) = await Reader(cluster.admin).diagnose(cluster.objects(Deployment))
+        assert verdict.cause.startswith("with the strategy Recreate")
+
+    simulate(story, NODES)
+
+
+def only_writer(value: str = "only", **pod: Any) -> Any:
     """A stack's service with a volume that all machines can mount."""
-    label = {f"{WRITER_LABEL}data": "only"}
+    label = {f"{WRITER_LABEL}data": value}
     apart = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [on_machine_of(label)]}}
     found = workload("db", 1, terminationGracePeriodSeconds=120, affinity=apart, **pod)
     found.spec.strategy.type = "Recreate"
@@ -254,15 +270,34 @@ def test_the_new_version_of_a_stacks_only_writer_does_not_wait_for_a_lost_node(s
     simulate(story, NODES)
 
 
-def test_the_new_version_of_a_stacks_only_writer_waits_for_the_old_pod_on_its_own_machine() -> None:
+def test_the_new_version_of_a_stacks_only_writer_waits_for_a_stopped_howbelet_like_an_eviction() -> None:
+    async def story(cluster: SimCluster) -> None:
+        old, node = await start(cluster, only_writer())
+        await cluster.kill(node.metadata.name, HOWBELET)
+        await cluster.edit(cluster.objects(Deployment)[0], with_image("app:2"))
+        await asyncio.sleep(STOPPED_SECONDS)
+        assert list(running(cluster)) == [old.metadata.uid]
+        await asyncio.sleep(60)
+        assert len(running(cluster)) == 2
+
+    simulate(story, NODES)
+
+
+@pytest.mark.parametrize(("value", "created"), [("only", 1), ("db", 0)], ids=["same label", "another label"])
+def test_the_new_version_of_a_stacks_only_writer_waits_for_the_old_pod_on_its_machine(value, created) -> None:
     async def story(cluster: SimCluster) -> None:
         name = NODES[0].name
-        old, _ = await start(cluster, only_writer(nodeSelector={"kubernetes.io/hostname": name}))
+        there = {"kubernetes.io/hostname": name}
+        old, _ = await start(cluster, only_writer(nodeSelector=there))
         cluster.runtimes[name].stop_seconds = (30.0, 30.0)
         cluster.cut(name)
-        await cluster.edit(cluster.objects(Deployment)[0], with_image("app:2"))
+        new = only_writer(value, nodeSelector=there)
+        with_image("app:2")(new)
+        await cluster.edit(
+            cluster.objects(Deployment)[0], lambda stored: stored.spec.template.CopyFrom(new.spec.template)
+        )
         await cluster.rest(12)
-        assert len(cluster.objects(Pod)) == 2
+        assert len(cluster.objects(Pod)) == 1 + created
         await cluster.power_on(name)
         await asyncio.sleep(20)
         assert list(running(cluster)) == [old.metadata.uid]

@@ -16,9 +16,9 @@ from h9s.controllers.decision import NOTHING_TO_DO, Decision, earliest
 from h9s.controllers.deployment import revisions
 from h9s.controllers.deployment.decide import ObservedDeployment, decide
 from h9s.controllers.deployment.rollout import is_recreated
-from h9s.controllers.ending_pods import awaited_less, awaited_until, is_ending
+from h9s.controllers.ending_pods import affected_pods, awaited_by_rollout_until, is_ending
 from h9s.controllers.workloads import WorkloadController
-from h9s.conventions.single_pods import runs_once
+from h9s.conventions.single_pods import is_kept_apart
 
 
 class DeploymentController(WorkloadController):
@@ -26,7 +26,7 @@ class DeploymentController(WorkloadController):
 
     With the strategy Recreate, a new version waits for all old pods, even on a lost node, as in Kubernetes.
     A stack's only writer is the exception: its owner has not asked for that strategy, and Swarm does not wait
-    either. Its anti-affinity still keeps the new pod off the old pod's machine.
+    either. That needs an anti-affinity which keeps the new pod off the old pod's machine.
     """
 
     name: ClassVar[str] = "deployment"
@@ -48,14 +48,17 @@ class DeploymentController(WorkloadController):
         replica_sets = self._cluster.replica_sets_by_controller.candidates(deployment, next_name=next_name)
         now = self._clock.wall()
         members = self._pods(replica_sets) if is_recreated(deployment) else ()
-        awaited = tuple(pod for pod in members if self._awaited_until(pod) > now)
+        waits = [(pod, until) for pod in members if (until := self._awaited_until(deployment, pod)) > now]
+        awaited = tuple(pod for pod, _ in waits)
         decision = decide(ObservedDeployment(deployment, replica_sets, awaited, now))
-        if (until := min(map(self._awaited_until, awaited), default=math.inf)) < math.inf:
-            decision = replace(decision, requeue_after=earliest(decision.requeue_after, until - now))
+        if (soonest := min((until for _, until in waits), default=math.inf)) < math.inf:
+            decision = replace(decision, requeue_after=earliest(decision.requeue_after, soonest - now))
         return decision
 
-    def _awaited_until(self, pod: core_pb2.Pod) -> float:
-        return awaited_until(self._cluster, pod) if is_ending(pod) and runs_once(pod) else math.inf
+    def _awaited_until(self, deployment: apps_pb2.Deployment, pod: core_pb2.Pod) -> float:
+        if is_ending(pod) and is_kept_apart(pod, deployment.spec.template.metadata.labels):
+            return awaited_by_rollout_until(self._cluster, pod)
+        return math.inf
 
     def _pods(self, replica_sets: Iterable[apps_pb2.ReplicaSet]) -> tuple[core_pb2.Pod, ...]:
         index = self._cluster.pods_by_controller
@@ -69,7 +72,7 @@ class DeploymentController(WorkloadController):
         return self._keys_of_pod(old)
 
     def _keys_of_lost_node(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> Iterable[Key]:
-        return [key for pod in awaited_less(self._cluster, old, new) for key in self._keys_of_pod(pod)]
+        return [key for pod in affected_pods(self._cluster, old, new) for key in self._keys_of_pod(pod)]
 
     def _keys_of_pod(self, pod: core_pb2.Pod) -> Iterable[Key]:
         controller, namespace = controller_of(pod), pod.metadata.namespace

@@ -15,7 +15,7 @@ from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Watch, keys_of_old_and_new
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, earliest
 from h9s.controllers.deployment.rollout import is_recreated
-from h9s.controllers.ending_pods import awaited_less, awaited_until, is_ending
+from h9s.controllers.ending_pods import affected_pods, awaited_until, is_ending
 from h9s.controllers.replica_set.decide import FAILURE, ObservedReplicaSet, R, decide
 from h9s.controllers.workloads import WorkloadController
 
@@ -102,7 +102,7 @@ class ReplicaSetController(PodReplicasController[apps_pb2.ReplicaSet]):
         return [awaited_until(cluster, pod) for pod in filter(is_ending, members)]
 
     def _keys_of_lost_node(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> Iterable[Key]:
-        return [key for pod in awaited_less(self._cluster, old, new) for key in self._keys_of_part(pod)]
+        return [key for pod in affected_pods(self._cluster, old, new) for key in self._keys_of_part(pod)]
 
 
 class ReplicationControllerController(PodReplicasController[apps_pb2.ReplicationController]):
