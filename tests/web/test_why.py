@@ -57,7 +57,8 @@ def test_all_name_the_same_quota_and_the_same_only_copy(page, api, cluster, name
     block_until(lambda: api.get(claim)["status"].get("phase") == "Bound")
     create("ResourceQuota", "small", hard={"pods": "1"})
     api.create(deployment("web"), namespace)
-    block_until(lambda: "small" in howbectl(cluster, f"why deploy/web -n {namespace}"))
+    # Until the event with the details arrives, the cause is the refusal's own text.
+    block_until(lambda: "“small” allows only" in howbectl(cluster, f"why deploy/web -n {namespace}"))
 
     unwell = json.loads(howbectl(cluster, f"why -n {namespace} -o json"))["items"]
     examined, plan = doctor(cluster), json.loads(howbectl(cluster, "plan --any-node -o json"))
