@@ -151,8 +151,8 @@ class Invariants:
                 yield from self._broken_rollout_limit(pod, app)
 
     def _broken_recreate(self, pod: Pod) -> Iterator[str]:
-        """Pods that were given up with their node count only against a new revision, and a stack's only
-        writer not even then."""
+        """A pod on a lost node may run beside its replacement of the same revision. A stack's only writer
+        on a lost node may also run beside another revision."""
         app = (pod.metadata.namespace, pod.metadata.labels.get("app", ""))
         owner = self._stored[Deployment].get(app)
         if owner is None or owner.spec.strategy.type != "Recreate":

@@ -25,8 +25,8 @@ class DeploymentController(WorkloadController):
     """Keys are those of Deployments.
 
     With the strategy Recreate, a new version waits for all old pods, even on a lost node, as in Kubernetes.
-    A stack's only writer is the exception: its owner has not asked for that strategy, and Swarm does not wait
-    either. That needs an anti-affinity which keeps the new pod off the old pod's machine.
+    A stack's only writer is the exception, because its owner has not asked for that strategy. The exception
+    applies only if an anti-affinity keeps the new pod off the old pod's machine.
     """
 
     name: ClassVar[str] = "deployment"
