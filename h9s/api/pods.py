@@ -18,6 +18,9 @@ from h9s.syntax.quantity import ResourceList, parse_resource_list
 NODE_LOST = "NodeLost"
 #: The reason of a container that waits while the content of one of its volumes is replaced.
 RESTORING_VOLUME = "RestoringVolume"
+#: An eviction or a preemption is decided again if one of the healthy pods that its budget needs changes
+#: before it is committed. This many are checked at most, so that the transaction stays small.
+MAX_GUARDED_BY_DISRUPTION = 100
 
 _DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 #: A CronJob names its Jobs after the minute for which they are due.

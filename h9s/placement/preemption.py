@@ -46,6 +46,8 @@ class Nomination(NamedTuple):
 
     node: str
     victims: tuple[Victim, ...] = ()
+    #: The healthy pods that the victims' budgets need. If one of them changes, the decision is outdated.
+    staying: tuple[core_pb2.Pod, ...] = ()
 
 
 class _Harm(NamedTuple):
@@ -124,7 +126,7 @@ class Preemption:
             harm = _Harm(len(broken), max(lost, default=-math.inf), len(lost), sum(lost), *bound[-2:])
             if best is None or harm < best[0]:
                 best = harm, Nomination(bound.node, victims)
-        return None if best is None else best[1]
+        return None if best is None else best[1]._replace(staying=self._staying(best[1].victims))
 
     def spared(self, pod: core_pb2.Pod, node_name: str) -> int:
         """How many pods of the node are no victims of this one, although their priority is lower."""
@@ -202,14 +204,30 @@ class Preemption:
         """Those of the pods that a budget has no disruption left for, if they go in this order."""
         broken, spent = {}, Counter[Key]()
         for key in keys:
-            if key[0] in self._budgets and self._is_healthy(key):
-                labels = self._cluster.pods_on(self._cluster.node_of[key])[key].info.labels
-                for name, (selector, _) in self._budgets[key[0]].items():
-                    if selector.matches(labels):
-                        spent[key[0], name] += 1
-                        if spent[key[0], name] > allowed(key[0], name):
-                            broken[key] = name
+            for name in self._charged_budgets(key):
+                spent[key[0], name] += 1
+                if spent[key[0], name] > allowed(key[0], name):
+                    broken[key] = name
         return broken
+
+    def _charged_budgets(self, key: Key) -> Sequence[str]:
+        """The names of the budgets that lose a healthy pod if this one goes."""
+        if key[0] not in self._budgets or not self._is_healthy(key):
+            return ()
+        labels = self._cluster.pods_on(self._cluster.node_of[key])[key].info.labels
+        return [name for name, (selector, _) in self._budgets[key[0]].items() if selector.matches(labels)]
+
+    def _staying(self, victims: Sequence[Victim]) -> tuple[core_pb2.Pod, ...]:
+        leaving = {key_of(victim.pod) for victim in victims}
+        within_budget = (key_of(victim.pod) for victim in victims if not victim.broken_budget)
+        staying = set[Key]()
+        for namespace, name in {
+            (key[0], name) for key in within_budget for name in self._charged_budgets(key)
+        }:
+            selector, status = self._budgets[namespace][name]
+            healthy = filter(self._is_healthy, self._cluster.counts.selected(namespace, selector))
+            staying.update(sorted(set(healthy) - leaving)[: status.desired_healthy])
+        return tuple(self._assigned[key] for key in sorted(staying)[: pods.MAX_GUARDED_BY_DISRUPTION])
 
     def _allowed_disruptions(self, namespace: str, name: str) -> int:
         """Counted here, since the status does not know the latest victims."""

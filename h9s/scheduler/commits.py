@@ -42,12 +42,14 @@ def leave_pending(
     pod: core_pb2.Pod, why: Unschedulable, nomination: Nomination | None, now: Timestamp
 ) -> Commit:
     """Says why the pod waits and for which node, and deletes its victims; empty if all is said. It fails if
-    any of these pods has changed, so no victim goes for a pod that no longer needs the room."""
-    node, victims = nomination or Nomination("")
+    any of these pods has changed, so no victim goes for a pod that no longer needs the room. It also fails if
+    a pod has changed that a victim's disruption budget counts on."""
+    node, victims, staying = nomination or Nomination("")
     if not victims and (why.summary(), node) == (unscheduled_message(pod), pod.status.nominated_node_name):
         return ()
     deletions = (operation for victim in victims for operation in _preempt(victim, pod, node, now))
-    return (set_unscheduled(pod, why.summary(), now, nominated_node=node), *deletions)
+    checks = map(operations.unchanged, staying)
+    return (set_unscheduled(pod, why.summary(), now, nominated_node=node), *deletions, *checks)
 
 
 def preemption_message(victim: Victim, pod: core_pb2.Pod, node: str) -> str:

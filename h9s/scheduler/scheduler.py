@@ -98,7 +98,7 @@ class Scheduler:
             group.create_task(self._write_condition(pod, mark_gated(pod, now)))
 
     async def _preempt(self, pod: core_pb2.Pod, nomination: Nomination, commit: Commit) -> None:
-        node, victims = nomination
+        node, victims, _ = nomination
         try:
             await self._client.commit(commit)
         except (ConflictError, NotFoundError) as error:

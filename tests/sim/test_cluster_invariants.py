@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cluster.sim.whole.cluster import SimCluster, simulate
+from cluster.sim.whole.cluster import CONTROLLERS, SimCluster, simulate
 from cluster.sim.whole.nodes import NodeSpec
 from h9s._pb.core_pb2 import Pod
 from h9s.api.manifests.codec import from_dict
@@ -55,6 +55,18 @@ async def evict_all(cluster: SimCluster) -> None:
     for pod in cluster.objects(Pod):
         with suppress(TooManyDisruptionsError):
             await cluster.admin.commit([operations.evict(pod)])
+
+
+async def evict_without_controllers(cluster: SimCluster) -> None:
+    await deploy(cluster, workload("web", 2), budget("web", 1))
+    for machine in cluster.servers:
+        await cluster.kill(machine, CONTROLLERS)
+    one, two = cluster.objects(Pod)
+    await cluster.admin.commit([operations.delete(one)])
+    with suppress(TooManyDisruptionsError):
+        await cluster.admin.commit([operations.evict(two)])
+    for machine in cluster.servers:
+        await cluster.power_on(machine)
 
 
 async def roll_out(cluster: SimCluster) -> None:
@@ -104,6 +116,12 @@ def among_equals(self, name, priority, original=Preemption._occupants_of):
 
 FAULTS = [
     (evict_all, "apiserver.commit.disruption_budgets.charge", lambda *_: None, ["against its budget"]),
+    (
+        evict_without_controllers,
+        "apiserver.commit.disruption_budgets._other_healthy_pods",
+        lambda *_: ["/a/pod/that/is/gone"],
+        ["against its budget"],
+    ),
     (roll_out, "controllers.deployment.rollout.RolloutLimits.min_available", 0, ["against maxUnavailable"]),
     (roll_out, "controllers.deployment.rollout.available_of", lambda _: 0, ["does not finish its rollout"]),
     (overfill, "placement.node.ObservedNode.with_pods", lambda self, _: self, ["is bound to", "runs on"]),

@@ -112,7 +112,7 @@ class Invariants:
         for pod in pods:
             if _is_deleted(pod) or (_holds_room(pod) and not _is_healthy(pod)):
                 yield f"{pod.metadata.name} stays {_state(pod)}"
-            elif not pod.spec.node_name and not pod.spec.topology_spread_constraints:
+            elif not (pod.spec.node_name or _has_ended(pod) or pod.spec.topology_spread_constraints):
                 for node in nodes:
                     if not node.spec.unschedulable and not any(self._obstacles(pod, node)):
                         yield f"{pod.metadata.name} stays pending, but fits on {node.metadata.name}"
@@ -259,7 +259,11 @@ def _lacks(node: Node, pods: Sequence[Pod]) -> Iterator[str]:
 
 
 def _holds_room(pod: Pod) -> bool:
-    return bool(pod.spec.node_name) and pod.status.phase not in ("Succeeded", "Failed")
+    return bool(pod.spec.node_name) and not _has_ended(pod)
+
+
+def _has_ended(pod: Pod) -> bool:
+    return pod.status.phase in ("Succeeded", "Failed")
 
 
 def _is_deleted(obj: Pod | Node) -> bool:

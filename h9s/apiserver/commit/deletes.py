@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from h9s._pb import api_pb2, core_pb2, policy_pb2
+from h9s._pb import api_pb2, core_pb2
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s.api.custom_resources import definitions
-from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_by, kind_of
+from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_by
 from h9s.api.objects import encode
 from h9s.apiserver import errors
 from h9s.apiserver.admission import drains, replicated_volumes
@@ -17,7 +17,6 @@ from h9s.apiserver.commit.read_write_set import TrackedKey
 from h9s.errors import InvalidError
 
 _EVICT = api_pb2.Operation.EVICT
-_BUDGET = kind_of(policy_pb2.PodDisruptionBudget)
 
 
 def add_delete(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
@@ -37,7 +36,8 @@ def add_delete(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
             raise InvalidError("only pods can be evicted")
         if not operation.allow_last_copy:
             drains.check_eviction(target, draft.keys, context, index)
-        _charge_disruption_budget(draft, target, index)
+        disruption_budgets.charge(target, draft.keys, index)
+        disruption_budgets.mark(target, context.now)
     replicated_volumes.check_deletion(target, draft.keys, index)
     object_metadata.request_deletion(
         kind, target, operation, now=context.now, cluster_level=context.cluster_level
@@ -66,20 +66,6 @@ def add_check(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
     else:
         raise errors.not_found(kind, operation.key.namespace, operation.key.name)
     draft.results.append((kind, key))
-
-
-def _charge_disruption_budget(draft: Draft, target: core_pb2.Pod, index: int) -> None:
-    """Raises TooManyDisruptionsError."""
-    namespace = target.metadata.namespace
-    budgets = (
-        policy_pb2.PodDisruptionBudget.FromString(value)
-        for _, value in draft.keys.scan_unguarded(_BUDGET, namespace)
-    )
-    charged = disruption_budgets.charge(target, budgets)
-    disruption_budgets.mark(target, draft.context.now)
-    if charged is not None:
-        key = draft.keys.read_object(_BUDGET, namespace, charged.metadata.name, index)
-        key.value = encode(charged)
 
 
 def _read_target(

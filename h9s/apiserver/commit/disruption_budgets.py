@@ -1,21 +1,28 @@
 """Whether PodDisruptionBudgets allow an eviction. Pure. Semantics are Kubernetes'.
 
 An eviction lowers `disruptionsAllowed` of the pod's budget in the transaction that deletes the pod. So
-concurrent evictions never exceed the budget.
+concurrent evictions never exceed the budget. Unlike in Kubernetes, the transaction also counts the healthy
+pods that stay: the budget's status is outdated for seconds while the controller manager fails over, which is
+just when pods get lost.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import itertools
+from collections.abc import Iterator
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import core_pb2, meta_pb2, policy_pb2
 from h9s.api import conditions, pods
+from h9s.api.kinds import kind_of
 from h9s.api.labels import Selector
+from h9s.api.objects import encode
+from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.errors import RefusedError, TooManyDisruptionsError
 
 _TARGET = "DisruptionTarget"
+_BUDGET, _POD = kind_of(policy_pb2.PodDisruptionBudget), kind_of(core_pb2.Pod)
 
 
 def protects(budget: policy_pb2.PodDisruptionBudget, pod: core_pb2.Pod) -> bool:
@@ -25,27 +32,27 @@ def protects(budget: policy_pb2.PodDisruptionBudget, pod: core_pb2.Pod) -> bool:
     return Selector.from_label_selector(budget.spec.selector).matches(pod.metadata.labels)
 
 
-def charge(
-    pod: core_pb2.Pod, budgets: Iterable[policy_pb2.PodDisruptionBudget]
-) -> policy_pb2.PodDisruptionBudget | None:
-    """The budget that the eviction is charged to, with its new status; None if no budget is charged.
+def charge(pod: core_pb2.Pod, keys: ReadWriteSet, index: int) -> None:
+    """Charge the eviction to the pod's budget, if it has one.
 
     Raises TooManyDisruptionsError, or RefusedError if several budgets protect the pod.
     """
     if pod.status.phase != pods.RUNNING or pod.metadata.HasField("deletion_timestamp"):
-        return None
-    protectors = [budget for budget in budgets if protects(budget, pod)]
-    if not protectors:
-        return None
-    if len(protectors) > 1:
-        names = ", ".join(sorted(budget.metadata.name for budget in protectors))
-        raise RefusedError(
-            f"pod {pod.metadata.name!r} has several PodDisruptionBudgets, {names}: only one is supported"
-        )
-    (budget,) = protectors
-    if not pods.is_ready(pod) and _allows_unhealthy(budget):
-        return None
-    return _charged(budget, pod)
+        return
+    budget, is_ready = _budget_of(pod, keys), pods.is_ready(pod)
+    if budget is None or (not is_ready and budget.spec.unhealthy_pod_eviction_policy == "AlwaysAllow"):
+        return
+    status = budget.status
+    # A pod that is not ready costs no disruption as long as enough others are.
+    if is_ready or not 0 < status.desired_healthy <= status.current_healthy:
+        _require_allowed_disruption(budget, pod)
+        status.disruptions_allowed -= 1
+        keys.read_object(_BUDGET, pod.metadata.namespace, budget.metadata.name, index).value = encode(budget)
+    staying = list(itertools.islice(_other_healthy_pods(budget, pod, keys), status.desired_healthy))
+    if len(staying) < status.desired_healthy:
+        raise _too_few(budget, pod, len(staying) + is_ready)
+    for key in staying[: pods.MAX_GUARDED_BY_DISRUPTION]:
+        keys.read(key, index)
 
 
 def mark(pod: core_pb2.Pod, now: Timestamp) -> None:
@@ -56,27 +63,54 @@ def mark(pod: core_pb2.Pod, now: Timestamp) -> None:
     conditions.set_condition(pod.status.conditions, condition, now)
 
 
-def _allows_unhealthy(budget: policy_pb2.PodDisruptionBudget) -> bool:
-    """Whether pods that are not ready may be evicted although no disruption is allowed."""
-    if budget.spec.unhealthy_pod_eviction_policy == "AlwaysAllow":
-        return True
-    status = budget.status
-    return status.desired_healthy > 0 and status.current_healthy >= status.desired_healthy
+def _budget_of(pod: core_pb2.Pod, keys: ReadWriteSet) -> policy_pb2.PodDisruptionBudget | None:
+    budgets = (
+        policy_pb2.PodDisruptionBudget.FromString(value)
+        for _, value in keys.scan_unguarded(_BUDGET, pod.metadata.namespace)
+    )
+    protectors = [budget for budget in budgets if protects(budget, pod)]
+    if len(protectors) > 1:
+        names = ", ".join(sorted(budget.metadata.name for budget in protectors))
+        raise RefusedError(
+            f"pod {pod.metadata.name!r} has several PodDisruptionBudgets, {names}: only one is supported"
+        )
+    return protectors[0] if protectors else None
 
 
-def _charged(budget: policy_pb2.PodDisruptionBudget, pod: core_pb2.Pod) -> policy_pb2.PodDisruptionBudget:
-    name, status = budget.metadata.name, budget.status
-    if status.observed_generation < budget.metadata.generation:
+def _require_allowed_disruption(budget: policy_pb2.PodDisruptionBudget, pod: core_pb2.Pod) -> None:
+    if budget.status.observed_generation < budget.metadata.generation:
         raise TooManyDisruptionsError(
             f"cannot evict pod {pod.metadata.name!r}:"
-            f" PodDisruptionBudget {name!r} has no current status yet: try again"
+            f" PodDisruptionBudget {budget.metadata.name!r} has no current status yet: try again"
         )
-    if status.disruptions_allowed <= 0:
-        raise TooManyDisruptionsError(
-            f"cannot evict pod {pod.metadata.name!r}: PodDisruptionBudget {name!r} needs"
-            f" {status.desired_healthy} healthy pods and has {status.current_healthy}"
-        )
-    changed = policy_pb2.PodDisruptionBudget()
-    changed.CopyFrom(budget)
-    changed.status.disruptions_allowed -= 1
-    return changed
+    if budget.status.disruptions_allowed <= 0:
+        raise _too_few(budget, pod, budget.status.current_healthy)
+
+
+def _other_healthy_pods(
+    budget: policy_pb2.PodDisruptionBudget, pod: core_pb2.Pod, keys: ReadWriteSet
+) -> Iterator[str]:
+    """The keys of the budget's healthy pods, without this one."""
+    selector = Selector.from_label_selector(budget.spec.selector)
+    # Searching the bytes spares most pods of other workloads their decoding.
+    wanted = max(budget.spec.selector.match_labels.values(), key=len, default="").encode()
+    for key, value in keys.scan_unguarded(_POD, pod.metadata.namespace):
+        if wanted not in value:
+            continue
+        other = core_pb2.Pod.FromString(value)
+        if (
+            other.metadata.name != pod.metadata.name
+            and selector.matches(other.metadata.labels)
+            and pods.is_ready(other)
+            and not other.metadata.HasField("deletion_timestamp")
+        ):
+            yield key
+
+
+def _too_few(
+    budget: policy_pb2.PodDisruptionBudget, pod: core_pb2.Pod, healthy: int
+) -> TooManyDisruptionsError:
+    return TooManyDisruptionsError(
+        f"cannot evict pod {pod.metadata.name!r}: PodDisruptionBudget {budget.metadata.name!r} needs"
+        f" {budget.status.desired_healthy} healthy pods and has {healthy}"
+    )

@@ -135,6 +135,16 @@ def test_a_budget_is_spent_once_and_broken_last():
     assert "breaking PodDisruptionBudget budget" in world.objects["db-2"].status.conditions[-1].message
 
 
+@pytest.mark.parametrize(("allowed", "checked"), [(1, ["db-2", "db-3"]), (0, [])])
+def test_a_preemption_within_a_budget_depends_on_the_pods_that_the_budget_needs(allowed, checked):
+    staying = pod("db-2", 9, "n2"), pod("db-3", 9, "n3"), pod("db-4", 9, "n4"), pod("api", 9, "n5")
+    world = World(5, pod("db-1", 0, "n1"), *staying, budget("db", allowed=allowed, desired=2))
+    world.put(pod("high", 5))
+    (commit,) = commits_of(world.state.schedule(), Timestamp(seconds=1))
+    assert [each.key.name for each in commit if each.verb == api_pb2.Operation.DELETE] == ["db-1"]
+    assert [each.key.name for each in commit if each.verb == api_pb2.Operation.CHECK] == checked
+
+
 @pytest.mark.parametrize("policy", ["Never", ""])
 def test_only_the_policy_lets_a_pod_preempt(policy):
     high = pod("high", 5)

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from h9s._pb import core_pb2, meta_pb2, policy_pb2
 from h9s.api import conditions
-from h9s.client.operations import create, evict, update_status
+from h9s.client.operations import create, delete, evict, update_status
 from h9s.errors import ForbiddenError, InvalidError, RefusedError, TooManyDisruptionsError
 from tests.unit.apiserver.support import NODE_1, World, meta, node, pod
 
@@ -16,8 +16,8 @@ def world():
     return World()
 
 
-def running(world: World, name: str = "web", *, ready: bool = True) -> core_pb2.Pod:
-    created: core_pb2.Pod = world.commit_one(create(pod(name, node="n1", labels={"app": "web"})))
+def running(world: World, name: str = "web", *, ready: bool = True, app: str = "web") -> core_pb2.Pod:
+    created: core_pb2.Pod = world.commit_one(create(pod(name, node="n1", labels={"app": app})))
     created.status.phase = "Running"
     created.status.conditions.add(type="Ready", status="True" if ready else "False")
     world.commit(update_status(created))
@@ -73,6 +73,35 @@ def test_several_evictions_of_one_commit_pay_one_by_one(world):
     assert not world.get(one).metadata.HasField("deletion_timestamp")
 
 
+def lose(world: World, lost: core_pb2.Pod, way: str) -> None:
+    if way == "not ready":
+        lost = world.get(lost)
+        lost.status.conditions[-1].status = "False"
+        world.commit(update_status(lost))
+    else:
+        world.commit(delete(lost, grace_period_seconds=0 if way == "gone" else 30))
+
+
+@pytest.mark.parametrize("ready", [True, False])
+@pytest.mark.parametrize("way", ["not ready", "terminating", "gone"])
+def test_a_lost_pod_counts_before_the_status_says_so(world, way, ready):
+    budget, one, two = protect(world, allowed=1), running(world, "one"), running(world, "two", ready=ready)
+    running(world, "web-of-another-app", app="webmail")
+    lose(world, one, way)
+    with pytest.raises(TooManyDisruptionsError, match=f"needs 1 healthy pods and has {int(ready)}"):
+        world.commit(evict(two))
+    assert world.get(budget).status.disruptions_allowed == 1
+
+
+def test_a_pod_that_is_lost_between_the_decision_and_the_commit_counts(world):
+    protect(world, allowed=1)
+    one, two = running(world, "one"), running(world, "two")
+    decided = world.decided(evict(two))
+    lose(world, one, "terminating")
+    world.apply(decided)
+    assert not world.get(two).metadata.HasField("deletion_timestamp")
+
+
 def test_a_budget_that_is_not_worked_out_yet_allows_nothing(world):
     protect(world, allowed=5, worked_out=False)
     with pytest.raises(TooManyDisruptionsError, match="no current status"):
@@ -89,6 +118,7 @@ def test_a_pod_that_does_not_run_goes_for_nothing(world):
 
 def test_a_pod_that_is_not_ready_goes_while_enough_others_are(world):
     protect(world, allowed=0, healthy=1)
+    running(world, "healthy")
     sick = running(world, ready=False)
     world.commit(evict(sick))
     assert world.get(sick).metadata.HasField("deletion_timestamp")
