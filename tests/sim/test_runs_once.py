@@ -13,6 +13,7 @@ from cluster.sim.whole.cluster import HOWBELET, SimCluster, simulate
 from cluster.sim.whole.scenarios import renew
 from h9s._pb.apps_pb2 import Deployment, StatefulSet
 from h9s._pb.core_pb2 import Node, Pod
+from h9s.api.components import NODE_SHUTDOWN
 from h9s.client import operations
 from h9s.compose.conversion.placement import on_machine_of
 from h9s.controllers.node_evictions import STOPPED_SECONDS
@@ -276,6 +277,8 @@ def test_the_new_version_of_a_stacks_only_writer_waits_for_a_stopped_howbelet_li
         await cluster.kill(node.metadata.name, HOWBELET)
         await cluster.edit(cluster.objects(Deployment)[0], with_image("app:2"))
         await asyncio.sleep(STOPPED_SECONDS)
+        (verdict,) = await Reader(cluster.admin).diagnose(cluster.objects(Deployment))
+        assert verdict.next_step.endswith("they are replaced after 5 minutes")
         assert list(running(cluster)) == [old.metadata.uid]
         await asyncio.sleep(60)
         assert len(running(cluster)) == 2
@@ -302,6 +305,25 @@ def test_the_new_version_of_a_stacks_only_writer_waits_for_the_old_pod_on_its_ma
         await asyncio.sleep(20)
         assert list(running(cluster)) == [old.metadata.uid]
         await cluster.rest(40)
+        (uid,) = running(cluster)
+        assert uid != old.metadata.uid
+
+    simulate(story, NODES)
+
+
+def test_the_new_version_of_a_stacks_only_writer_waits_out_the_grace_period_during_a_shutdown() -> None:
+    async def story(cluster: SimCluster) -> None:
+        old, node = await start(cluster, only_writer())
+        await cluster.kill(node.metadata.name, HOWBELET)
+        stored = await cluster.admin.get(Node, node.metadata.name)
+        (ready,) = (each for each in stored.status.conditions if each.type == "Ready")
+        ready.status, ready.reason = "False", NODE_SHUTDOWN
+        await cluster.admin.commit([operations.update_status(stored)])
+        await cluster.edit(cluster.objects(Deployment)[0], with_image("app:2"))
+        await asyncio.sleep(old.spec.termination_grace_period_seconds)
+        assert list(running(cluster)) == [old.metadata.uid]
+        await cluster.power_off(node.metadata.name)
+        await asyncio.sleep(15)
         (uid,) = running(cluster)
         assert uid != old.metadata.uid
 
