@@ -23,18 +23,17 @@ def awaited_until(cluster: Cluster, pod: core_pb2.Pod) -> float:
     """Return until when a pod that `is_ending` is waited for, in seconds since 1970.
 
     A ready node is always waited for, and a lost node never. A node that shuts down is waited for only until
-    the pod's grace period is over, because it may lose its power meanwhile.
+    the pod's grace period is over, because it may lose its power meanwhile. A pod whose howbelet has stopped
+    is known to run, so it is waited for until it is evicted, but no longer than `STOPPED_SECONDS`.
     """
-    return pod.metadata.deletion_timestamp.seconds + _patience(cluster.nodes.get("", pod.spec.node_name))
-
-
-def awaited_by_rollout_until(cluster: Cluster, pod: core_pb2.Pod) -> float:
-    """Like `awaited_until`, but a pod whose howbelet has stopped is known to run, so a new version waits
-    for as long as an eviction would."""
     ready = _ready(cluster.nodes.get("", pod.spec.node_name))
-    if ready.reason == HOWBELET_STOPPED:
+    if ready.status == "True":
+        return math.inf
+    if ready.reason == NODE_SHUTDOWN:
+        return pod.metadata.deletion_timestamp.seconds + _KILL_SECONDS
+    if ready.reason == HOWBELET_STOPPED and pod.status.reason != pods.NODE_LOST:
         return ready.last_transition_time.seconds + STOPPED_SECONDS
-    return awaited_until(cluster, pod)
+    return -math.inf
 
 
 def affected_pods(
@@ -45,14 +44,6 @@ def affected_pods(
     if old is None or (before.status, before.reason) == (after.status, after.reason):
         return []
     return list(filter(is_ending, cluster.pods_by_node.get(old.metadata.name)))
-
-
-def _patience(node: core_pb2.Node | None) -> float:
-    """How many seconds past its grace period a pod of this node is waited for."""
-    ready = _ready(node)
-    if ready.status == "True":
-        return math.inf
-    return _KILL_SECONDS if ready.reason == NODE_SHUTDOWN else -math.inf
 
 
 def _ready(node: core_pb2.Node | None) -> meta_pb2.Condition:

@@ -240,7 +240,11 @@ class Preemption:
 
     def _is_healthy(self, key: Key) -> bool:
         pod = self._assigned.get(key)
-        return pod is not None and key not in self._condemned and pods.is_active(pod) and pods.is_ready(pod)
+        if pod is None or key in self._condemned or not (pods.is_active(pod) and pods.is_ready(pod)):
+            return False
+        # A pod of a lost node is still marked as ready until the controller manager has seen the loss.
+        node = self._cluster.empty_nodes.get(pod.spec.node_name)
+        return node is not None and not node.not_ready
 
 
 def may_preempt(pod: core_pb2.Pod) -> bool:

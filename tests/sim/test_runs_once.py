@@ -271,12 +271,16 @@ def test_the_new_version_of_a_stacks_only_writer_does_not_wait_for_a_lost_node(s
     simulate(story, NODES)
 
 
-def test_the_new_version_of_a_stacks_only_writer_waits_for_a_stopped_howbelet_like_an_eviction() -> None:
+@pytest.mark.parametrize("rolls_back", [False, True])
+def test_a_stacks_only_writer_waits_for_a_stopped_howbelet_like_an_eviction(rolls_back) -> None:
     async def story(cluster: SimCluster) -> None:
         old, node = await start(cluster, only_writer())
         await cluster.kill(node.metadata.name, HOWBELET)
         await cluster.edit(cluster.objects(Deployment)[0], with_image("app:2"))
-        await asyncio.sleep(STOPPED_SECONDS)
+        await asyncio.sleep(90)
+        if rolls_back:
+            await cluster.edit(cluster.objects(Deployment)[0], with_image("app:1"))
+        await asyncio.sleep(STOPPED_SECONDS - 90)
         (verdict,) = await Reader(cluster.admin).diagnose(cluster.objects(Deployment))
         assert verdict.next_step.endswith("they are replaced after 5 minutes")
         assert list(running(cluster)) == [old.metadata.uid]
@@ -326,5 +330,16 @@ def test_the_new_version_of_a_stacks_only_writer_waits_out_the_grace_period_duri
         await asyncio.sleep(15)
         (uid,) = running(cluster)
         assert uid != old.metadata.uid
+
+    simulate(story, NODES)
+
+
+def test_with_recreate_a_short_toleration_ends_the_wait_for_a_stopped_howbelet() -> None:
+    async def story(cluster: SimCluster) -> None:
+        impatient = [{"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 10}]
+        _, node = await start(cluster, only_writer(tolerations=impatient))
+        await cluster.kill(node.metadata.name, HOWBELET)
+        await asyncio.sleep(70)
+        assert len(running(cluster)) == 2
 
     simulate(story, NODES)

@@ -8,6 +8,7 @@ just when pods get lost.
 
 from __future__ import annotations
 
+import functools
 import itertools
 from collections.abc import Iterator
 
@@ -22,7 +23,7 @@ from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.errors import RefusedError, TooManyDisruptionsError
 
 _TARGET = "DisruptionTarget"
-_BUDGET, _POD = kind_of(policy_pb2.PodDisruptionBudget), kind_of(core_pb2.Pod)
+_BUDGET, _NODE, _POD = kind_of(policy_pb2.PodDisruptionBudget), kind_of(core_pb2.Node), kind_of(core_pb2.Pod)
 
 
 def protects(budget: policy_pb2.PodDisruptionBudget, pod: core_pb2.Pod) -> bool:
@@ -48,7 +49,7 @@ def charge(pod: core_pb2.Pod, keys: ReadWriteSet, index: int) -> None:
         _require_allowed_disruption(budget, pod)
         status.disruptions_allowed -= 1
         keys.read_object(_BUDGET, pod.metadata.namespace, budget.metadata.name, index).value = encode(budget)
-    staying = list(itertools.islice(_other_healthy_pods(budget, pod, keys), status.desired_healthy))
+    staying = list(itertools.islice(_other_healthy_pods(budget, pod, keys), max(0, status.desired_healthy)))
     if len(staying) < status.desired_healthy:
         raise _too_few(budget, pod, len(staying) + is_ready)
     for key in staying[: pods.MAX_GUARDED_BY_DISRUPTION]:
@@ -91,6 +92,8 @@ def _other_healthy_pods(
     budget: policy_pb2.PodDisruptionBudget, pod: core_pb2.Pod, keys: ReadWriteSet
 ) -> Iterator[str]:
     """The keys of the budget's healthy pods, without this one."""
+    # A pod of a lost node is still marked as ready until the controller manager has seen the loss.
+    is_lost = functools.cache(functools.partial(_is_lost, keys))
     selector = Selector.from_label_selector(budget.spec.selector)
     # Searching the bytes spares most pods of other workloads their decoding.
     wanted = max(budget.spec.selector.match_labels.values(), key=len, default="").encode()
@@ -103,8 +106,15 @@ def _other_healthy_pods(
             and selector.matches(other.metadata.labels)
             and pods.is_ready(other)
             and not other.metadata.HasField("deletion_timestamp")
+            and not is_lost(other.spec.node_name)
         ):
             yield key
+
+
+def _is_lost(keys: ReadWriteSet, node_name: str) -> bool:
+    node = core_pb2.Node.FromString(keys.peek(_NODE, "", node_name) or b"")
+    ready = conditions.get(node.status.conditions, "Ready")
+    return ready is not None and ready.status != "True"
 
 
 def _too_few(

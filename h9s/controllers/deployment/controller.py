@@ -16,7 +16,7 @@ from h9s.controllers.decision import NOTHING_TO_DO, Decision, earliest
 from h9s.controllers.deployment import revisions
 from h9s.controllers.deployment.decide import ObservedDeployment, decide
 from h9s.controllers.deployment.rollout import is_recreated
-from h9s.controllers.ending_pods import affected_pods, awaited_by_rollout_until, is_ending
+from h9s.controllers.ending_pods import affected_pods, awaited_until, is_ending
 from h9s.controllers.workloads import WorkloadController
 from h9s.conventions.single_pods import is_kept_apart
 
@@ -57,7 +57,7 @@ class DeploymentController(WorkloadController):
 
     def _awaited_until(self, deployment: apps_pb2.Deployment, pod: core_pb2.Pod) -> float:
         if is_ending(pod) and is_kept_apart(pod, deployment.spec.template.metadata.labels):
-            return awaited_by_rollout_until(self._cluster, pod)
+            return awaited_until(self._cluster, pod)
         return math.inf
 
     def _pods(self, replica_sets: Iterable[apps_pb2.ReplicaSet]) -> tuple[core_pb2.Pod, ...]:

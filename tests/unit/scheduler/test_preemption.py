@@ -138,11 +138,23 @@ def test_a_budget_is_spent_once_and_broken_last():
 @pytest.mark.parametrize(("allowed", "checked"), [(1, ["db-2", "db-3"]), (0, [])])
 def test_a_preemption_within_a_budget_depends_on_the_pods_that_the_budget_needs(allowed, checked):
     staying = pod("db-2", 9, "n2"), pod("db-3", 9, "n3"), pod("db-4", 9, "n4"), pod("api", 9, "n5")
+    for each in staying:
+        each.metadata.resource_version = "7"
     world = World(5, pod("db-1", 0, "n1"), *staying, budget("db", allowed=allowed, desired=2))
     world.put(pod("high", 5))
     (commit,) = commits_of(world.state.schedule(), Timestamp(seconds=1))
     assert [each.key.name for each in commit if each.verb == api_pb2.Operation.DELETE] == ["db-1"]
-    assert [each.key.name for each in commit if each.verb == api_pb2.Operation.CHECK] == checked
+    checks = [each for each in commit if each.verb == api_pb2.Operation.CHECK]
+    assert {each.key.name: each.preconditions.mod_revision for each in checks} == dict.fromkeys(checked, 7)
+
+
+def test_a_budget_does_not_count_on_a_pod_whose_node_is_lost():
+    running = pod("db-1", 0, "n1"), pod("db-2", 0, "n2"), pod("web", 1, "n3")
+    world = World(3, *running, budget("db", allowed=1, desired=1))
+    lost = copy.deepcopy(world.objects["n2"])
+    lost.status.conditions[0].status = "Unknown"
+    world.add(lost, pod("high", 5))
+    assert world.victims == ["web"]
 
 
 @pytest.mark.parametrize("policy", ["Never", ""])

@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 
 from h9s._pb import core_pb2, meta_pb2, policy_pb2
 from h9s.api import conditions
+from h9s.api.pods import MAX_GUARDED_BY_DISRUPTION
 from h9s.client.operations import create, delete, evict, update_status
 from h9s.errors import ForbiddenError, InvalidError, RefusedError, TooManyDisruptionsError
 from tests.unit.apiserver.support import NODE_1, World, meta, node, pod
@@ -16,8 +17,10 @@ def world():
     return World()
 
 
-def running(world: World, name: str = "web", *, ready: bool = True, app: str = "web") -> core_pb2.Pod:
-    created: core_pb2.Pod = world.commit_one(create(pod(name, node="n1", labels={"app": app})))
+def running(
+    world: World, name: str = "web", *, ready: bool = True, app: str = "web", on: str = "n1"
+) -> core_pb2.Pod:
+    created: core_pb2.Pod = world.commit_one(create(pod(name, node=on, labels={"app": app})))
     created.status.phase = "Running"
     created.status.conditions.add(type="Ready", status="True" if ready else "False")
     world.commit(update_status(created))
@@ -78,14 +81,19 @@ def lose(world: World, lost: core_pb2.Pod, way: str) -> None:
         lost = world.get(lost)
         lost.status.conditions[-1].status = "False"
         world.commit(update_status(lost))
+    elif way == "with its node":
+        silent = world.commit_one(create(node(lost.spec.node_name)))
+        silent.status.conditions.add(type="Ready", status="Unknown")
+        world.commit(update_status(silent))
     else:
         world.commit(delete(lost, grace_period_seconds=0 if way == "gone" else 30))
 
 
 @pytest.mark.parametrize("ready", [True, False])
-@pytest.mark.parametrize("way", ["not ready", "terminating", "gone"])
+@pytest.mark.parametrize("way", ["not ready", "terminating", "gone", "with its node"])
 def test_a_lost_pod_counts_before_the_status_says_so(world, way, ready):
-    budget, one, two = protect(world, allowed=1), running(world, "one"), running(world, "two", ready=ready)
+    budget = protect(world, allowed=1)
+    one, two = running(world, "one", on="n2"), running(world, "two", ready=ready)
     running(world, "web-of-another-app", app="webmail")
     lose(world, one, way)
     with pytest.raises(TooManyDisruptionsError, match=f"needs 1 healthy pods and has {int(ready)}"):
@@ -100,6 +108,17 @@ def test_a_pod_that_is_lost_between_the_decision_and_the_commit_counts(world):
     lose(world, one, "terminating")
     world.apply(decided)
     assert not world.get(two).metadata.HasField("deletion_timestamp")
+
+
+@pytest.mark.parametrize(("needed", "guarded"), [(-1, 0), (3, 3), (110, MAX_GUARDED_BY_DISRUPTION)])
+def test_the_transaction_guards_the_needed_pods_up_to_a_limit(world, needed, guarded):
+    budget = world.get(protect(world, allowed=1))
+    budget.status.desired_healthy = needed
+    world.commit(update_status(budget))
+    for number in range(max(needed, 0) + 2):
+        running(world, f"staying-{number}")
+    guards = world.decided(evict(running(world))).guards
+    assert sum("/staying-" in each.key for each in guards) == guarded
 
 
 def test_a_budget_that_is_not_worked_out_yet_allows_nothing(world):
