@@ -19,8 +19,8 @@ NODE_LOST = "NodeLost"
 #: The reason of a container that waits while the content of one of its volumes is replaced.
 RESTORING_VOLUME = "RestoringVolume"
 #: An eviction or a preemption is decided again if one of the healthy pods that its budget needs changes
-#: before it is committed. To keep the transaction small, only this many are checked. The loss of a further
-#: one goes unnoticed if it falls into those milliseconds.
+#: before it is committed. To keep the transaction small, only this many of them are checked. If a budget
+#: needs more, one of the others can be lost unnoticed between the decision and the commit.
 MAX_GUARDED_BY_DISRUPTION = 100
 
 _DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"

@@ -43,7 +43,7 @@ def leave_pending(
 ) -> Commit:
     """Says why the pod waits and for which node, and deletes its victims; empty if all is said. It fails if
     any of these pods has changed, so no victim goes for a pod that no longer needs the room. It also fails if
-    a pod has changed that a victim's disruption budget counts on."""
+    one of the healthy pods that a victim's disruption budget needs has changed."""
     node, victims, staying = nomination or Nomination("")
     if not victims and (why.summary(), node) == (unscheduled_message(pod), pod.status.nominated_node_name):
         return ()

@@ -1,9 +1,9 @@
-"""Whether PodDisruptionBudgets allow an eviction. Pure. Semantics are Kubernetes'.
+"""Whether PodDisruptionBudgets allow an eviction. Pure.
 
 An eviction lowers `disruptionsAllowed` of the pod's budget in the transaction that deletes the pod. So
 concurrent evictions never exceed the budget. Unlike in Kubernetes, the transaction also counts the healthy
-pods that stay: the budget's status is outdated for seconds while the controller manager fails over, which is
-just when pods get lost.
+pods that stay. A machine that fails can take both pods and the active controller manager with it, and the
+budget's status is then outdated until another controller manager has taken over.
 """
 
 from __future__ import annotations
@@ -95,7 +95,7 @@ def _other_healthy_pods(
     # A pod of a lost node is still marked as ready until the controller manager has seen the loss.
     is_lost = functools.cache(functools.partial(_is_lost, keys))
     selector = Selector.from_label_selector(budget.spec.selector)
-    # Searching the bytes spares most pods of other workloads their decoding.
+    # A pod whose bytes do not contain this label value cannot match, so it need not be decoded.
     wanted = max(budget.spec.selector.match_labels.values(), key=len, default="").encode()
     for key, value in keys.scan_unguarded(_POD, pod.metadata.namespace):
         if wanted not in value:

@@ -159,7 +159,7 @@ def _strategy(service: Service, *, is_global: bool) -> Model:
         )
         starts_first = False
     if service.writes_alone and not is_global:
-        # Only this waits until the old pod has ended, on whichever ready node it is.
+        # Only Recreate waits for the old pod to stop even if the new one would run on another node.
         return {"type": "Recreate"}
     limits = {"maxSurge": step if starts_first else 0, "maxUnavailable": 0 if starts_first else step}
     return {"type": "RollingUpdate", "rollingUpdate": limits}

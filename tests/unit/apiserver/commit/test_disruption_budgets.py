@@ -91,7 +91,7 @@ def lose(world: World, lost: core_pb2.Pod, way: str) -> None:
 
 @pytest.mark.parametrize("ready", [True, False])
 @pytest.mark.parametrize("way", ["not ready", "terminating", "gone", "with its node"])
-def test_a_lost_pod_counts_before_the_status_says_so(world, way, ready):
+def test_a_lost_pod_blocks_an_eviction_that_the_outdated_status_allows(world, way, ready):
     budget = protect(world, allowed=1)
     one, two = running(world, "one", on="n2"), running(world, "two", ready=ready)
     running(world, "web-of-another-app", app="webmail")
@@ -101,7 +101,7 @@ def test_a_lost_pod_counts_before_the_status_says_so(world, way, ready):
     assert world.get(budget).status.disruptions_allowed == 1
 
 
-def test_a_pod_that_is_lost_between_the_decision_and_the_commit_counts(world):
+def test_an_eviction_fails_if_a_needed_pod_is_lost_before_the_commit(world):
     protect(world, allowed=1)
     one, two = running(world, "one"), running(world, "two")
     decided = world.decided(evict(two))
