@@ -151,8 +151,11 @@ def _stack_name(name: str) -> str:
 def _variables(
     environment: Mapping[str, str], env_files: Sequence[str | Path], directory: Path, warnings: list[str]
 ) -> dict[str, str]:
+    default_file = directory / ".env"
+    if not env_files and disk().is_file(admitted(default_file)):
+        env_files = [default_file]
     found: dict[str, str] = {}
-    for path in env_files or [path for path in [directory / ".env"] if disk().is_file(admitted(path))]:
+    for path in env_files:
         found |= read_env_file(path, environment, warnings.append, earlier=found)
     return found | dict(environment)
 
