@@ -41,8 +41,10 @@ from h9s.api.kinds import ApiObject, M, is_unknown_kind, kind_of
 from h9s.api.loaded_images import size_text
 from h9s.api.objects import kind_of_any, object_name
 from h9s.backups import helm, objects, records
+from h9s.backups.deliveries import Delivery, queues_of
 from h9s.backups.inventory import node_problem, uses, would_use
-from h9s.backups.plan import Delivery, Plan, Present, queues_of
+from h9s.backups.plan import Plan
+from h9s.backups.present import Present
 from h9s.backups.target import Target
 from h9s.backups.trial import download, download_anywhere
 from h9s.client import operations

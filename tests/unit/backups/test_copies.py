@@ -21,7 +21,8 @@ from h9s.api.components import RUNTIME_READY, SERVICE_PROXY_READY
 from h9s.api.manifests.codec import load_manifests, to_dict
 from h9s.backups import isolation, objects
 from h9s.backups.inventory import Inventory
-from h9s.backups.plan import Plan, Present
+from h9s.backups.plan import Plan
+from h9s.backups.present import Present
 from h9s.cli.commands.backup import restore as command
 from h9s.cli.root import howbectl
 from h9s.controllers.storage.classes import local_path_class

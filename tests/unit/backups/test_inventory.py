@@ -14,7 +14,8 @@ from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api import backups, storage
 from h9s.api.kinds import ALL_KINDS_LEVEL
 from h9s.backups.inventory import Inventory
-from h9s.backups.plan import Plan, Present
+from h9s.backups.plan import Plan
+from h9s.backups.present import Present
 from h9s.backups.state import read_state
 from h9s.controllers.storage.classes import local_path_class, replicated_class
 from h9s.errors import RefusedError, UnsupportedError

@@ -1,0 +1,267 @@
+"""Chooses the nodes and storage classes that get the data of a restore. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+
+from h9s._pb.apps_pb2 import DaemonSet
+from h9s._pb.cluster_backups_pb2 import (
+    BackupPart,
+    BackupRestoreSpec,
+    RestoreStep,
+)
+from h9s._pb.core_pb2 import Node
+from h9s._pb.snapshots_pb2 import ClaimRestore
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
+from h9s.api import backups, host_folders, replication, restore_steps, storage
+from h9s.api.loaded_images import size_text
+from h9s.api.objects import controller_of
+from h9s.api.patch.undo import new_from_old
+from h9s.api.restore_steps import CREATE, FILL, REPLACE_DATA
+from h9s.backups.inventory import Group, node_problem
+from h9s.backups.present import Present
+from h9s.backups.state import SavedState
+from h9s.errors import RefusedError
+from h9s.placement import filters
+from h9s.placement.node import observed_node
+from h9s.placement.node_affinity import matches_any
+from h9s.placement.pod_requirements import requirements_of
+from h9s.placement.volume_matching import node_affinity_terms
+
+
+@dataclass
+class Delivery:
+    """A part, and the node that gets it. `order`: if it becomes a claim's new volume."""
+
+    part: BackupPart
+    node: str = ""
+    order: ClaimRestore | None = None
+    #: The claim that exists under the order's name, if there is one.
+    claim_uid: str = ""
+
+    @property
+    def is_host_path(self) -> bool:
+        """Whether it goes into a folder of the node that is not h9s' own."""
+        return self.order is None and not self.part.source.HasField("nfs")
+
+    @property
+    def path(self) -> PurePosixPath:
+        """Of a host path or an NFS export."""
+        source = self.part.source
+        return PurePosixPath(source.nfs.path or source.host_path.path or source.local.path)
+
+    def fills(self, claim: PersistentVolumeClaim) -> bool:
+        """Whether the claim's host folder gets files, so that its services must follow to this node."""
+        part, folder = self.part, host_folders.folder_of(claim)
+        if (
+            not (self.is_host_path and host_folders.is_tie(claim))
+            or claim.metadata.namespace != part.namespace
+        ):
+            return False
+        is_inside = self.path.is_relative_to(folder) and part.node_name == host_folders.node_of(claim)
+        return is_inside or part.name == claim.metadata.name
+
+
+def queues_of(deliveries: Iterable[Delivery]) -> list[list[Delivery]]:
+    """One for each node and NFS server. A folder comes before those inside it, which would make it look
+    filled."""
+    queues: dict[str, list[Delivery]] = {}
+    for each in sorted(deliveries, key=lambda each: len(each.path.parts)):
+        queues.setdefault(each.part.source.nfs.server or each.node, []).append(each)
+    return list(queues.values())
+
+
+def require_class(spec: BackupRestoreSpec, present: Present) -> None:
+    """Raise RefusedError if the restore asks for a storage class whose volumes h9s cannot fill."""
+    if spec.storage_class_name and not present.built_in_provisioner(spec.storage_class_name):
+        raise RefusedError(f"there is no class {spec.storage_class_name!r} of local or replicated volumes")
+
+
+class Placement:
+    """Gives nodes and classes to the deliveries of one restore, in place.
+
+    `deliveries` has them by the namespaces and names of their parts."""
+
+    def __init__(
+        self,
+        spec: BackupRestoreSpec,
+        state: SavedState,
+        present: Present,
+        deliveries: Mapping[tuple[str, str], Delivery],
+    ) -> None:
+        self._spec, self._state, self._present = spec, state, present
+        self._deliveries = deliveries
+        self._places = present.nodes_of_claims(spec)
+        #: The node that gets the data of each node of the backup.
+        self._homes: dict[str, str] = {}
+        before = {node.metadata.name for node in state.of(Node)}
+        gone, new = sorted(before - present.nodes.keys()), sorted(present.nodes.keys() - before)
+        #: Which node stands for which. Only if they pair up, so that no later attempt decides otherwise.
+        self._successors = dict(zip(gone, new, strict=True)) if len(gone) == len(new) else {}
+        #: A step for each delivery that has got a node.
+        self.steps: list[RestoreStep] = []
+        #: The parts that no node can take, and the reasons.
+        self.unplaced: list[BackupPart] = []
+        self.missing: list[str] = []
+
+    def place_all(self, groups: Iterable[Group]) -> list[list[Delivery]]:
+        """Place the groups, and return the deliveries of each one that has got a node."""
+        nodes = self._present.nodes
+        # Nodes that are still there keep their own volumes, before others are spread.
+        ordered = sorted(
+            groups, key=lambda it: (not self._settled_on(it), it.parts[0].node_name not in nodes)
+        )
+        return [placed for group in ordered if (placed := self._place(group))]
+
+    def _place(self, group: Group) -> list[Delivery]:
+        """What was on one node stays together, and what was apart stays apart, as far as the nodes allow. So
+        the pods' affinities hold again."""
+        keys = [(part.namespace, part.name) for part in group.parts]
+        deliveries = [self._deliveries[key] for key in keys if key in self._deliveries]
+        if not deliveries:
+            return []
+        if earlier := next((each.node for each in deliveries if each.node), ""):
+            # An earlier attempt has placed them. Their ClaimRestores know what a lost node means for them.
+            self._homes[group.parts[0].node_name] = earlier
+            for each in deliveries:
+                self._assign(each, each.node or earlier)
+            return deliveries
+        obstacles = {
+            name: self._obstacle(node, group) or self._rival_on(name, deliveries)
+            for name, node in self._present.nodes.items()
+        }
+        settled = self._settled_on(group)
+        if (wanted := self._spec.node_name) and (self._spec.namespace or not settled):
+            obstacles = {wanted: obstacles.get(wanted, "there is no such node")}
+        able = [name for name, why in obstacles.items() if not why]
+        if not able:
+            causes = "; ".join(f"{name}: {why}" for name, why in list(obstacles.items())[:3])
+            self.missing.append(
+                f"no node can take {backups.part_name(group.parts[0])} ({causes or 'there is none'})"
+            )
+            self.unplaced += group.parts
+            return []
+        old, load = group.parts[0].node_name, Counter(self._homes.values())
+        fixed = {*settled, *(self._places.get(key) for key in keys)}
+
+        def rank(name: str) -> tuple[object, ...]:
+            fallbacks = sum(
+                self._class_on(name, each.order) != each.order.spec.storage_class_name
+                for each in deliveries
+                if each.order
+            )
+            home = self._homes.get(old) or self._successors.get(old, old)
+            return name not in fixed, fallbacks, name != home, load[name], name
+
+        node = self._homes[old] = min(able, key=rank)
+        for each in deliveries:
+            self._assign(each, node)
+        return deliveries
+
+    def _settled_on(self, group: Group) -> set[str]:
+        """Where pods use its host paths now. A second run must not fill the folder of another node."""
+        paths = {(part.namespace, part.source.host_path.path) for part in group.parts}
+        if not any(path for _, path in paths):
+            return set()
+        uids = {pod.metadata.uid for pod in group.pods}
+        users = [pod for pod in self._present.pods if pod.metadata.uid in uids]
+        if not (users or self._spec.namespace):
+            # They have been replaced.
+            users = [
+                pod
+                for pod in self._present.pods
+                for each in pod.spec.volumes
+                if each.HasField("host_path") and (pod.metadata.namespace, each.host_path.path) in paths
+            ]
+        return {pod.spec.node_name for pod in users} - {""}
+
+    def _rival_on(self, node: str, deliveries: Sequence[Delivery]) -> str:
+        """Two nodes had different files at the same path, and one node cannot have both."""
+        folders = [each for each in deliveries if each.is_host_path]
+        for other in self._deliveries.values() if folders and self._spec.existing != backups.KEEP else ():
+            if (
+                other.node == node
+                and other.is_host_path
+                and other.part.node_name != folders[0].part.node_name
+            ):
+                for each in folders:
+                    if each.path.is_relative_to(other.path) or other.path.is_relative_to(each.path):
+                        return (
+                            f"it gets the {other.path} of {other.part.node_name}, so another node must join"
+                        )
+        return ""
+
+    def _obstacle(self, node: Node, group: Group) -> str:
+        name = node.metadata.name
+        if problem := node_problem(node, name):
+            return problem
+        if self._spec.node_name:
+            return ""
+        for part in () if self._spec.copy_to else group.parts:
+            tied = self._places.get((part.namespace, part.name)) if part.type == backups.FOLDER else None
+            if part.volume_name and tied in self._present.nodes and tied != name:
+                return f"the folder is on node {tied}; --node chooses another"
+            terms = node_affinity_terms(PersistentVolume(spec=part.source))
+            if terms is not None and not matches_any(terms, name, node.metadata.labels):
+                return "the volume's nodeAffinity excludes it"
+        for pod in group.pods:
+            new, owner, old = new_from_old(pod, existing_owners=()), controller_of(pod), pod.spec.node_name
+            if owner is not None and owner.kind == "DaemonSet":
+                is_local = not all(part.source.HasField("nfs") for part in group.parts)
+                if is_local and name != self._successors.get(old, old):
+                    return f"a DaemonSet's files need a node named {old}, or as many nodes as before"
+                # The pod's own affinity names the old node.
+                saved = self._state.find(DaemonSet, pod.metadata.namespace, owner.name) or DaemonSet()
+                new.spec.affinity.CopyFrom(saved.spec.template.spec.affinity)
+            wishes = requirements_of(new)
+            for reason in (
+                each for check in filters.STATIC_FILTERS for each in check(wishes, observed_node(node))
+            ):
+                return reason.detail
+        return "it is cordoned" if node.spec.unschedulable else ""
+
+    def _assign(self, delivery: Delivery, node: str) -> None:
+        delivery.node, order, size = node, delivery.order, size_text(delivery.part.size_bytes)
+        if order is None:
+            text = f"fill {backups.part_name(delivery.part)} if it is empty: {size} on {node}"
+            if delivery.is_host_path:
+                text += ", where its pods have to run"
+            self.steps.append(restore_steps.step(FILL, text))
+            return
+        spec, wanted = order.spec, order.spec.storage_class_name
+        if not spec.node_name:
+            spec.node_name, spec.storage_class_name = node, self._class_on(node, order)
+        namespace = order.metadata.namespace
+        text = f"claim {namespace}/{spec.claim_name}: {size} on {node}, class {spec.storage_class_name}"
+        if wanted != spec.storage_class_name:
+            text += f", because {node} cannot give it class {wanted!r}"
+        if spec.create_only:
+            self.steps.append(restore_steps.step(CREATE, f"create {text}"))
+            return
+        self.steps.append(
+            RestoreStep(
+                type=REPLACE_DATA,
+                # A coordinator of 0.4.0 that takes the restore over looks for these words.
+                text=f"replace the data of {text}",
+                kind="PersistentVolumeClaim",
+                namespace=namespace,
+                name=spec.claim_name,
+                uid=delivery.claim_uid,
+            )
+        )
+
+    def _class_on(self, node: str, order: ClaimRestore) -> str:
+        """The one that is asked for, or else the default, or else a local one."""
+        default = storage.default_class(self._present.classes.values()) or StorageClass()
+        offer, saved = replication.offer_of(self._present.nodes.get(node, Node())), order.status.backup
+        lacks_drbd = offer.refusal or replication.refusal(saved.claim, size_bytes=saved.needed_bytes)
+        for name in (order.spec.storage_class_name, default.metadata.name):
+            provisioner = self._present.built_in_provisioner(name)
+            if self._spec.storage_class_name or (
+                provisioner and not (provisioner == replication.PROVISIONER and lacks_drbd)
+            ):
+                return name
+        return storage.LOCAL_PATH_CLASS
