@@ -16,8 +16,8 @@ from benchmarks.report import Result, at_most
 from benchmarks.scale import CONTROL_LOOPS, deployment, read_line, simulated_nodes
 from benchmarks.simulated_nodes import NodesPlan
 from h9s.errors import UsageError
-from h9s.local.bring_up import open_client
-from h9s.local.temporary import temporary_cluster, temporary_control_plane
+from h9s.local_cluster.bring_up import open_client
+from h9s.local_cluster.temporary import temporary_cluster, temporary_control_plane
 
 #: Installed beside this interpreter.
 _HOWBECTL = str(Path(sys.executable).with_name("howbectl"))

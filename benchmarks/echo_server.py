@@ -14,7 +14,7 @@ import grpc
 import uvloop
 
 from benchmarks.targets import ECHO_METHOD
-from h9s.client.grpc_transport import SERVER_OPTIONS
+from h9s.client.connection.grpc_transport import SERVER_OPTIONS
 
 
 class _Echo(grpc.GenericRpcHandler):

@@ -26,10 +26,10 @@ from h9s.client.client import Client
 from h9s.clock import SystemClock, system_random
 from h9s.concurrency.waiting import wait_until
 from h9s.errors import H9sError
-from h9s.local.bring_up import open_client
-from h9s.local.layout import REPLICA_IDS
-from h9s.local.manager import LocalCluster
-from h9s.local.temporary import await_control_plane, leader_id, temporary_control_plane
+from h9s.local_cluster.bring_up import open_client
+from h9s.local_cluster.layout import REPLICA_IDS
+from h9s.local_cluster.manager import LocalCluster
+from h9s.local_cluster.temporary import await_control_plane, leader_id, temporary_control_plane
 
 _CLOCK = SystemClock()
 _RECOVERY_TIMEOUT = 60.0

@@ -28,10 +28,10 @@ from h9s._pb import api_pb2, config_pb2, core_pb2, meta_pb2
 from h9s.client import Client, operations
 from h9s.clock import SystemClock
 from h9s.concurrency.waiting import wait_until
-from h9s.local.bring_up import open_client
-from h9s.local.layout import REPLICA_IDS
-from h9s.local.manager import LocalCluster
-from h9s.local.temporary import temporary_cluster
+from h9s.local_cluster.bring_up import open_client
+from h9s.local_cluster.layout import REPLICA_IDS
+from h9s.local_cluster.manager import LocalCluster
+from h9s.local_cluster.temporary import temporary_cluster
 
 _CLOCK = SystemClock()
 _GATEWAY = "g1"

@@ -13,13 +13,13 @@ from benchmarks.targets import fill, lease_key
 from benchmarks.usage import usage_of
 from h9s._pb import api_pb2
 from h9s.client.batching import BatchingClient
-from h9s.client.grpc_transport import GrpcTransport
-from h9s.client.transport import LIST
+from h9s.client.connection.grpc_transport import GrpcTransport
+from h9s.client.connection.transport import LIST
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
-from h9s.local.layout import REPLICA_IDS
-from h9s.local.manager import LocalCluster
-from h9s.local.temporary import await_control_plane, leader_id, temporary_control_plane
+from h9s.local_cluster.layout import REPLICA_IDS
+from h9s.local_cluster.manager import LocalCluster
+from h9s.local_cluster.temporary import await_control_plane, leader_id, temporary_control_plane
 from h9s.programs.runner import ProcessError
 
 _CLOCK = SystemClock()

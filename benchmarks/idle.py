@@ -36,8 +36,8 @@ from cluster.slowness import scaled
 from h9s._pb.core_pb2 import Namespace
 from h9s.clock import SystemClock
 from h9s.errors import UsageError
-from h9s.host.layout import CONTROLLER_MANAGER, MACHINE_CONTROLLER
 from h9s.machine.systemd import SERVICE
+from h9s.machine_parts.layout import CONTROLLER_MANAGER, MACHINE_CONTROLLER
 
 _CLOCK = SystemClock()
 _HOSTS, _PODS = 3, 10

@@ -13,7 +13,7 @@ from h9s.api.kinds import RBAC_GROUP
 from h9s.client import Client, operations
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
-from h9s.local.layout import Layout
+from h9s.local_cluster.layout import Layout
 
 _WARM_UP_ROUNDS = 25
 

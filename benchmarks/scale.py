@@ -29,12 +29,12 @@ from h9s.client.client import Client
 from h9s.clock import SystemClock
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import TimeoutExpiredError, UsageError
-from h9s.host.layout import CONTROLLER_MANAGER, SCHEDULER
-from h9s.host.probes import await_leader
-from h9s.local.bring_up import open_client
-from h9s.local.layout import HOST, REPLICA_IDS, Layout
-from h9s.local.manager import LocalCluster
-from h9s.local.temporary import temporary_control_plane
+from h9s.local_cluster.bring_up import open_client
+from h9s.local_cluster.layout import HOST, REPLICA_IDS, Layout
+from h9s.local_cluster.manager import LocalCluster
+from h9s.local_cluster.temporary import temporary_control_plane
+from h9s.machine_parts.layout import CONTROLLER_MANAGER, SCHEDULER
+from h9s.machine_parts.probes import await_leader
 from h9s.programs.runner import ProcessError
 
 _CLOCK = SystemClock()

@@ -12,7 +12,7 @@ import sys
 
 from benchmarks.report import median, percentile
 from h9s._pb import core_pb2, meta_pb2, network_pb2, services_pb2
-from h9s.api.services import SERVICE_NAME_LABEL
+from h9s.api.network.services import SERVICE_NAME_LABEL
 from h9s.clock import SystemClock
 from h9s.proxy.nftables.backend import NftablesBackend
 from h9s.proxy.state import ProxyState

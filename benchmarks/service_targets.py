@@ -18,7 +18,7 @@ from benchmarks.wrk import run_wrk, wrk_command
 from cluster.lab.laboratory import Laboratory
 from h9s._pb import core_pb2, services_pb2
 from h9s.api.manifests.codec import load_manifests
-from h9s.api.pods import is_ready
+from h9s.api.workloads.pods import is_ready
 from h9s.client import operations
 from h9s.client.client import Client
 from h9s.concurrency.waiting import wait_until

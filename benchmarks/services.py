@@ -33,15 +33,15 @@ from benchmarks.wrk import Load, compare, run_wrk, wrk_command
 from cluster.lab.laboratory import Laboratory
 from cluster.lab.lifecycle import LabOptions, open_lab_client, temporary_laboratory
 from h9s._pb import core_pb2, network_pb2, services_pb2
-from h9s.api import cluster_network
-from h9s.api.cluster_network import DIRECT, VXLAN, WIREGUARD
-from h9s.api.pods import is_ready
+from h9s.api.network import cluster_network
+from h9s.api.network.cluster_network import DIRECT, VXLAN, WIREGUARD
+from h9s.api.workloads.pods import is_ready
 from h9s.client.client import Client
 from h9s.clock import SystemClock
 from h9s.concurrency.time_limit import time_limit
 from h9s.concurrency.waiting import wait_until
 from h9s.errors import UnavailableError
-from h9s.host.layout import PROXY
+from h9s.machine_parts.layout import PROXY
 from h9s.network import netlink
 from h9s.programs.progress import Progress
 

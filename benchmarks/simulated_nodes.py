@@ -21,7 +21,7 @@ from h9s.api import conditions
 from h9s.client import operations
 from h9s.client.batching import BatchingClient
 from h9s.client.client import Client
-from h9s.client.grpc_transport import PATIENT_OPTIONS, GrpcTransport
+from h9s.client.connection.grpc_transport import PATIENT_OPTIONS, GrpcTransport
 from h9s.client.results import EventType
 from h9s.clock import SystemClock, system_random
 from h9s.concurrency.waiting import wait_until

@@ -13,9 +13,9 @@ from h9s.client.batching import BatchingClient
 from h9s.client.client import Client
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
-from h9s.host.probes import leader_of
-from h9s.local.bring_up import open_client
-from h9s.local.manager import LocalCluster
+from h9s.local_cluster.bring_up import open_client
+from h9s.local_cluster.manager import LocalCluster
+from h9s.machine_parts.probes import leader_of
 
 _CLOCK = SystemClock()
 _PAYLOAD_BYTES = 1024

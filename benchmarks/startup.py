@@ -34,18 +34,18 @@ from cluster.lab.lifecycle import (
 )
 from h9s._pb import apps_pb2, core_pb2
 from h9s.api.manifests.codec import from_dict
-from h9s.api.pods import is_ready
+from h9s.api.workloads.pods import is_ready
 from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.clock import SystemClock
 from h9s.concurrency.time_limit import time_limit
 from h9s.concurrency.waiting import wait_until
 from h9s.errors import NotFoundError, UnavailableError
-from h9s.host.images.engine import ensure_images
 from h9s.kubelet.docker import labels
-from h9s.local.bring_up import open_client
-from h9s.local.manager import LocalCluster
-from h9s.local.temporary import temporary_cluster
+from h9s.local_cluster.bring_up import open_client
+from h9s.local_cluster.manager import LocalCluster
+from h9s.local_cluster.temporary import temporary_cluster
+from h9s.machine_parts.images.engine import ensure_images
 
 _PUBLIC_IMAGE = "busybox:1.28"
 IMAGE = own_name(_PUBLIC_IMAGE)

@@ -25,15 +25,15 @@ from benchmarks.load import LoadOutcome, LoadPlan, measure
 from benchmarks.report import Result, at_least_times, at_most_times, median, percentile
 from benchmarks.roles import measure_roles
 from benchmarks.targets import ECHO_METHOD, Writer, close_all, open_writer
-from h9s.client.grpc_transport import open_channel
+from h9s.client.connection.grpc_transport import open_channel
 from h9s.clock import system_random
 from h9s.concurrency.waiting import wait_until
 from h9s.config import ClientConfig
 from h9s.errors import UnavailableError
-from h9s.local.layout import HOST, REPLICA_IDS, Layout
-from h9s.local.manager import LocalCluster
-from h9s.local.ports import find_base_port
-from h9s.local.temporary import leader_id, temporary_control_plane
+from h9s.local_cluster.layout import HOST, REPLICA_IDS, Layout
+from h9s.local_cluster.manager import LocalCluster
+from h9s.local_cluster.ports import find_base_port
+from h9s.local_cluster.temporary import leader_id, temporary_control_plane
 from h9s.programs.processes import start_detached, tail
 
 _H9S, _ECHO, _ETCD = "h9s", "echo", "etcd"

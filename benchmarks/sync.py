@@ -13,12 +13,12 @@ from benchmarks.report import Result, at_most, median
 from cluster.git_server import GitServer, serving_on_loopback
 from h9s._pb.api_pb2 import ObjectKey
 from h9s._pb.apps_pb2 import Deployment
-from h9s.api.syncs import ORIGIN
+from h9s.api.stacks.syncs import ORIGIN
 from h9s.cli.resources.read import watch_object
 from h9s.cli.resources.waiting import first
 from h9s.client.client import Client
-from h9s.local.bring_up import open_client
-from h9s.local.temporary import temporary_cluster
+from h9s.local_cluster.bring_up import open_client
+from h9s.local_cluster.temporary import temporary_cluster
 from h9s.programs.runner import ProcessError, run_program
 
 _STACK = """services:

@@ -18,9 +18,9 @@ from benchmarks.etcd.members import open_etcd_channel
 from h9s._pb import api_pb2, coordination_pb2
 from h9s.api.objects import to_any
 from h9s.client.batching import BatchingClient
-from h9s.client.grpc_transport import GrpcTransport, open_channel
+from h9s.client.connection.grpc_transport import GrpcTransport, open_channel
+from h9s.client.connection.transport import COMMIT, GET, WATCH
 from h9s.client.retry import RequestIds
-from h9s.client.transport import COMMIT, GET, WATCH
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 

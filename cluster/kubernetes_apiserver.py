@@ -24,7 +24,7 @@ from h9s.clock import system_random
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import UnavailableError, UsageError
 from h9s.files.yaml_files import read_yaml
-from h9s.local.ports import find_base_port
+from h9s.local_cluster.ports import find_base_port
 
 _START_SECONDS = scaled(180)
 _START_SCRIPT = "start-apiserver-1.34"

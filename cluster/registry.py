@@ -35,7 +35,7 @@ from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.machines import MachineError
 from cluster.slowness import scaled
 from h9s.concurrency.waiting import becomes_true
-from h9s.host.images.engine import open_engine
+from h9s.machine_parts.images.engine import open_engine
 
 PROGRAM = "docker-registry"
 USER, PASSWORD = "bob", "hush"

@@ -18,8 +18,8 @@ from hypothesis import HealthCheck, settings
 
 from cluster.shared import shared_folder
 from cluster.slowness import scaled, slowness
-from h9s.host.images.engine import EngineError, engine_version
-from h9s.local.ports import PORTS, PORTS_VARIABLE
+from h9s.local_cluster.ports import PORTS, PORTS_VARIABLE
+from h9s.machine_parts.images.engine import EngineError, engine_version
 
 ROOT = Path(__file__).resolve().parents[1]
 

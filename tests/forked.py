@@ -24,7 +24,13 @@ from typing import IO
 #: What each program's launcher imports. The first module has its `main`.
 _MODULES = {
     "howbectl": (
-        *("h9s.cli.__main__", "h9s.cli.root", "h9s.client.client", "h9s.client.grpc_transport", "yaml"),
+        *(
+            "h9s.cli.__main__",
+            "h9s.cli.root",
+            "h9s.client.client",
+            "h9s.client.connection.grpc_transport",
+            "yaml",
+        ),
         *("h9s.cli.commands.apply", "h9s.cli.commands.get", "h9s.cli.commands.stack"),
     ),
     "howbe-apiserver": ("h9s.apiserver.__main__", "h9s.apiserver.server"),

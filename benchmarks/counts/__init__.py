@@ -23,7 +23,7 @@ from benchmarks.report import Result
 from benchmarks.usage import usage_of
 from h9s.concurrency.waiting import wait_until
 from h9s.errors import UnavailableError
-from h9s.local.manager import LocalCluster
+from h9s.local_cluster.manager import LocalCluster
 
 #: Makes new objects each time, and returns how many.
 Load = Callable[[], Awaitable[int]]

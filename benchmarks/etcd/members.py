@@ -14,13 +14,13 @@ import grpc
 
 from benchmarks.etcd.messages import STATUS, etcd_pb2
 from h9s import pki
-from h9s.client.grpc_transport import CHANNEL_OPTIONS
+from h9s.client.connection.grpc_transport import CHANNEL_OPTIONS
 from h9s.clock import system_random
 from h9s.concurrency.waiting import wait_until
 from h9s.config import ClientConfig
 from h9s.errors import UnavailableError, UsageError
-from h9s.local.layout import HOST
-from h9s.local.ports import find_base_port
+from h9s.local_cluster.layout import HOST
+from h9s.local_cluster.ports import find_base_port
 from h9s.programs.processes import ProcessRecord, start_detached, tail
 from h9s.programs.runner import ProcessError
 

@@ -16,7 +16,7 @@ from cluster.lab.bare.volume_cluster import TIMEOUT, VolumeCluster, make_leader
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import conditions
-from h9s.api.components import READY
+from h9s.api.cluster.components import READY
 from h9s.client.client import Client
 from h9s.clock import SystemClock
 

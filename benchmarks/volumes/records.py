@@ -9,7 +9,7 @@ from cluster.lab.bare.volume_cluster import TIMEOUT, VolumeCluster
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import M
-from h9s.api.replication import PROVISIONER, REPLICATED
+from h9s.api.volumes.replication import PROVISIONER, REPLICATED
 from h9s.client.client import Client
 from h9s.concurrency.waiting import wait_until
 

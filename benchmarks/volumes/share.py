@@ -19,22 +19,22 @@ from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.core_pb2 import Node
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim, StorageClass
-from h9s.api import replication
+from h9s.api.volumes import replication
 from h9s.client import operations
 from h9s.client.batching import BatchingClient
 from h9s.client.client import Client
-from h9s.client.grpc_transport import PATIENT_OPTIONS, GrpcTransport
+from h9s.client.connection.grpc_transport import PATIENT_OPTIONS, GrpcTransport
 from h9s.client.informer import Informer
 from h9s.clock import SystemClock, system_random
 from h9s.concurrency.waiting import wait_until
 from h9s.config import ClientConfig
 from h9s.controllers.manager import COMPONENT
-from h9s.controllers.storage import replicated
-from h9s.host.layout import HOWBELET
-from h9s.host.probes import await_leader, missing_from_control_plane, missing_nodes
+from h9s.controllers.volumes import new_replicated_volumes
 from h9s.kubelet.replication import handler
 from h9s.kubelet.replication.fencing import Arbiter
 from h9s.kubelet.replication.observed import Device
+from h9s.machine_parts.layout import HOWBELET
+from h9s.machine_parts.probes import await_leader, missing_from_control_plane, missing_nodes
 from h9s.programs.progress import NoProgress
 
 _CLOCK = SystemClock()
@@ -109,14 +109,14 @@ async def _plant(client: Client, port: int, primary: str, peer: str) -> Replicat
     claim.spec.access_modes.append("ReadWriteOnce")
     claim.spec.resources.requests["storage"] = "32Mi"
     claim, storage_class = await client.create(claim), await client.get(StorageClass, replication.CLASS)
-    record = replicated.new_record(name, claim, storage_class, "")
+    record = new_replicated_volumes.new_record(name, claim, storage_class, "")
     record.spec.port, status = port, record.status
     status.epoch, status.primary, status.link, status.formatted = 1, primary, replication.OPEN, True
     for node in (primary, peer):
         status.copies.add(
             node_name=node, id=node, state=replication.CURRENT, attachment=node
         ).report.attachment = node
-    volume = replicated.new_volume(name, claim, storage_class, await client.get(Node, primary))
+    volume = new_replicated_volumes.new_volume(name, claim, storage_class, await client.get(Node, primary))
     await client.commit([operations.create(record), operations.create(volume)])
     return await client.update_status(record)
 

@@ -17,7 +17,7 @@ from benchmarks.web.replay import PAGES, Replay, replaying, show
 from cluster.browser import chromium, new_context
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
-from h9s.local.temporary import temporary_cluster
+from h9s.local_cluster.temporary import temporary_cluster
 
 _CLOCK = SystemClock()
 _CHANGES_PER_SECOND = 100

@@ -20,7 +20,7 @@ from cluster.comparison.differences import Difference, compare, load_known, repo
 from cluster.comparison.generated import generate_cases
 from cluster.comparison.servers import answers_of, openapi_of
 from h9s.errors import H9sError
-from h9s.local.temporary import temporary_cluster
+from h9s.local_cluster.temporary import temporary_cluster
 
 
 def main() -> int:

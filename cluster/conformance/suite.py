@@ -20,7 +20,7 @@ from cluster.lab.lifecycle import require_root
 from cluster.lab.machines import kill_marked_processes
 from h9s import pki
 from h9s.errors import H9sError, UsageError
-from h9s.host.images.busybox import is_static_elf
+from h9s.machine_parts.images.busybox import is_static_elf
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 _ARCHIVE = "kubernetes-1.20.*.tar.xz"

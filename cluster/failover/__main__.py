@@ -11,9 +11,9 @@ import click
 
 from cluster.failover.demonstration import Plan, demonstrate
 from h9s.errors import UsageError
-from h9s.local.layout import Layout, default_state_dir
-from h9s.local.manager import LocalCluster
-from h9s.local.settings import load_settings
+from h9s.local_cluster.layout import Layout, default_state_dir
+from h9s.local_cluster.manager import LocalCluster
+from h9s.local_cluster.settings import load_settings
 from h9s.programs.command_line import run_command
 
 

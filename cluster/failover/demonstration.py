@@ -18,10 +18,10 @@ from h9s._pb import coordination_pb2, core_pb2, meta_pb2
 from h9s.client.client import Client
 from h9s.clock import Clock, SystemClock, system_random
 from h9s.concurrency.waiting import wait_until
-from h9s.host.probes import await_leader, leader_of, missing_from_control_plane, replica_statuses
-from h9s.local.bring_up import open_client
-from h9s.local.layout import REPLICA_IDS
-from h9s.local.manager import LocalCluster
+from h9s.local_cluster.bring_up import open_client
+from h9s.local_cluster.layout import REPLICA_IDS
+from h9s.local_cluster.manager import LocalCluster
+from h9s.machine_parts.probes import await_leader, leader_of, missing_from_control_plane, replica_statuses
 
 _RECOVERY_TIMEOUT = scaled(60)
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from cluster.failover.writer import Writer
 from h9s.client.client import Client
 from h9s.clock import Clock
-from h9s.host.probes import leader_of
+from h9s.machine_parts.probes import leader_of
 
 _LINE_SECONDS = 0.5
 _BAR_WIDTH = 30

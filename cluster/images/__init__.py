@@ -1,1 +1,1 @@
-"""The images that examples, published manifests and tests run, as recipes for `h9s.host.images`."""
+"""The images that examples, published manifests and tests run, as recipes for `h9s.machine_parts.images`."""

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from cluster.images.published import PUBLISHED_IMAGES, TEST_IMAGES
 from cluster.images.self_hosted import SELF_HOSTED_IMAGES
 from h9s.errors import H9sError
-from h9s.host.images.engine import ensure_images
+from h9s.machine_parts.images.engine import ensure_images
 
 
 def main(arguments: Sequence[str]) -> int:

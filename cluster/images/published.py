@@ -23,7 +23,7 @@ from cluster.images.stand_ins import (
     SERVE_HELLO,
     WORDPRESS,
 )
-from h9s.host.images.recipes import HELLO, HELLO_IMAGE, Recipe
+from h9s.machine_parts.images.recipes import HELLO, HELLO_IMAGE, Recipe
 
 _NGINX_CONF = """\
 user root;

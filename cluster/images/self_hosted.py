@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from cluster.images.published import BUSYBOX, REDIS, own_name
-from h9s.host.images.recipes import Recipe
+from h9s.machine_parts.images.recipes import Recipe
 
 _START_POSTGRES = """\
 #!/bin/sh

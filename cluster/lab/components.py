@@ -6,9 +6,9 @@ from dataclasses import replace
 
 from cluster.lab.layout import PORTS, LabLayout
 from cluster.lab.topology import Host, Topology
-from h9s.host.layout import APISERVER, CONTROLLER_MANAGER, GATEWAY, HOWBELET, PROXY, SCHEDULER
-from h9s.host.plan import Component, MachineSpec, plan
-from h9s.host.settings import MachineSettings
+from h9s.machine_parts.inventory import Component, MachineSpec, plan
+from h9s.machine_parts.layout import APISERVER, CONTROLLER_MANAGER, GATEWAY, HOWBELET, PROXY, SCHEDULER
+from h9s.machine_parts.settings import MachineSettings
 
 
 def machines(layout: LabLayout, topology: Topology, *, cluster_id: str) -> dict[str, MachineSpec]:

@@ -10,12 +10,12 @@ from cluster.lab.settings import LabSettings
 from cluster.lab.topology import Topology
 from h9s import pki
 from h9s.apiserver.secret_encryption import format_keys, new_key
-from h9s.client.kubeconfig import CONTEXT, kubeconfig_text
+from h9s.client.access.kubeconfig import CONTEXT, kubeconfig_text
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.files.durable import write_private
-from h9s.host.certificates import write_gateway_client
 from h9s.machine.joining.server_files import Cluster, ServerFiles
+from h9s.machine_parts.certificates import write_gateway_client
 
 
 def write_lab_configuration(layout: LabLayout, settings: LabSettings) -> None:

@@ -22,8 +22,8 @@ from cluster.lab.layout import LabLayout
 from cluster.lab.machines import Machine, remove_control_groups, run_here
 from cluster.slowness import scaled
 from h9s.concurrency.waiting import becomes_true
-from h9s.host.images.engine import EngineError, ensure_images, open_engine
-from h9s.host.images.recipes import Recipe
+from h9s.machine_parts.images.engine import EngineError, ensure_images, open_engine
+from h9s.machine_parts.images.recipes import Recipe
 from h9s.programs.processes import ProcessRecord, tail
 
 _TIMEOUT_SECONDS = scaled(60)

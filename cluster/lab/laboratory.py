@@ -16,7 +16,7 @@ from cluster.lab.layout import LabLayout
 from cluster.lab.machines import MachineError
 from cluster.lab.settings import LabSettings
 from cluster.slowness import scaled
-from h9s.host.layout import APISERVER, PROXY
+from h9s.machine_parts.layout import APISERVER, PROXY
 from h9s.programs.processes import ProcessRecord, running_process, save_record, tail
 
 ENGINE = "dockerd"

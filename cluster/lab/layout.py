@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.lab.topology import Topology
-from h9s.host.layout import Layout, Ports
+from h9s.machine_parts.layout import Layout, Ports
 
 ROOT = Path("/var/lib/h9s-lab")
 #: The same on all hosts.

@@ -34,12 +34,8 @@ from h9s.clock import SystemClock, system_random
 from h9s.concurrency.waiting import wait_until
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
-from h9s.host.images.recipes import HELLO_IMAGE, Recipe
-from h9s.host.probes import (
-    await_replicas,
-    missing_gateways,
-    missing_nodes,
-)
+from h9s.machine_parts.images.recipes import HELLO_IMAGE, Recipe
+from h9s.machine_parts.probes import await_replicas, missing_gateways, missing_nodes
 from h9s.programs.processes import ProcessRecord, record_of
 from h9s.programs.progress import Progress
 

@@ -14,7 +14,7 @@ from functools import lru_cache
 from google.protobuf.descriptor import Descriptor
 
 from h9s._pb import core_pb2, extensions_pb2, meta_pb2
-from h9s.api.custom_kinds import content_of
+from h9s.api.custom_resources.custom_kinds import content_of
 from h9s.api.custom_resources.json_values import field_names, value_at
 from h9s.api.facts.table import manifest_fields
 from h9s.api.kinds import ApiObject, Kind

@@ -7,8 +7,8 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import core_pb2, network_pb2, services_pb2
 from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.network.services import has_cluster_ip, uses_builtin_load_balancer
 from h9s.api.objects import object_reference
-from h9s.api.services import has_cluster_ip, uses_builtin_load_balancer
 
 ALLOCATION = kind_of(network_pb2.Allocation)
 #: The beginnings of their names.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
-from h9s.api.custom_kinds import CustomKinds
+from h9s.api.custom_resources.custom_kinds import CustomKinds
 from h9s.api.kinds import Kind, is_custom_group, kind_by
 from h9s.apiserver.applied_state import AppliedState
 from h9s.apiserver.stored_objects import DecodedObjects

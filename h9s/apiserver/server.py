@@ -104,8 +104,8 @@ from h9s.apiserver.system_objects.services import SystemServices
 from h9s.apiserver.system_objects.signer import Signer
 from h9s.apiserver.webhooks.client import WebhookClient
 from h9s.apiserver.webhooks.conversion import Converter
-from h9s.client.grpc_transport import SERVER_OPTIONS, GrpcTransport
-from h9s.client.transport import Transport
+from h9s.client.connection.grpc_transport import SERVER_OPTIONS, GrpcTransport
+from h9s.client.connection.transport import Transport
 from h9s.clock import Clock
 from h9s.programs.worker_processes import WorkerProcesses
 

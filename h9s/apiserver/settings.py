@@ -14,9 +14,9 @@ from google.protobuf.message import Message
 
 from h9s._pb import apiserver_pb2, network_pb2
 from h9s.api import validation
-from h9s.api.cluster_network import DIRECT, NAME
 from h9s.api.defaults import set_defaults
 from h9s.api.manifests import json_mapping
+from h9s.api.network.cluster_network import DIRECT, NAME
 from h9s.apiserver.data.data_dir import AUDIT
 from h9s.errors import UsageError
 from h9s.files.yaml_files import read_yaml

@@ -1,4 +1,4 @@
-"""Keeps a restored cluster and the one that it replaces apart; see `conventions.generations`.
+"""Keeps a restored cluster and the one that it replaces apart; see `api.backups.generations`.
 
 A replica refuses the daemons of other generations. It also looks now and then at the certificates of the
 machines that it knows, and serves nobody while they show that its cluster was replaced. It stores nothing of
@@ -19,18 +19,18 @@ import grpc.aio
 
 from h9s import pki
 from h9s._pb import coordination_pb2, core_pb2
+from h9s.api.backups import generations
 from h9s.api.kinds import kind_of
+from h9s.api.network.virtual_ips import address_lease
+from h9s.api.nodes.node_addresses import addresses_of
 from h9s.apiserver.auth.authentication import certificate_of
 from h9s.apiserver.auth.component_permissions import permissions_of
 from h9s.apiserver.peer_certificates import certificate_at, client_context
 from h9s.apiserver.settings import Settings
 from h9s.apiserver.stored_objects import find, require
+from h9s.client.connection.grpc_transport import DAEMON_AGENT
 from h9s.client.election import NAMESPACE
-from h9s.client.grpc_transport import DAEMON_AGENT
 from h9s.concurrency.time_limit import time_limit
-from h9s.conventions import generations
-from h9s.conventions.node_addresses import addresses_of
-from h9s.conventions.virtual_ips import address_lease
 from h9s.errors import H9sError, UnavailableError
 from h9s.store.protocol import Store
 

@@ -13,9 +13,9 @@ import click
 from h9s import __version__
 from h9s.backups.coordinator import Coordinator
 from h9s.client import Client
-from h9s.client.certificate_renewal import CertificateRenewal
-from h9s.client.configuration import load_checked
-from h9s.client.control_loops import config_option, metrics_option, nice_option
+from h9s.client.access.certificate_renewal import CertificateRenewal
+from h9s.client.daemons.configuration import load_checked
+from h9s.client.daemons.control_loops import config_option, metrics_option, nice_option
 from h9s.client.events import EventRecorder
 from h9s.clock import SystemClock, system_random
 from h9s.monitoring.metrics import try_to_serve_metrics

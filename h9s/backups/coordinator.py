@@ -12,9 +12,13 @@ from typing import TYPE_CHECKING, Any
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
 from h9s._pb.core_pb2 import Namespace, Node, Pod
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
-from h9s.api import backups, pods, storage
-from h9s.api.backups import LEASE
+from h9s.api.backups import backups
+from h9s.api.backups.backups import LEASE
+from h9s.api.nodes.heartbeats import give_up_time
 from h9s.api.revisions import REVISION_GAP
+from h9s.api.volumes import storage
+from h9s.api.volumes.last_copies import ready_names
+from h9s.api.workloads import pods
 from h9s.backups import records
 from h9s.client import operations
 from h9s.client.client import Client
@@ -24,8 +28,6 @@ from h9s.client.informer import Informer, follow_new_kind
 from h9s.concurrency.imports import load_modules
 from h9s.concurrency.named_tasks import Tasks
 from h9s.concurrency.time_limit import is_set_within
-from h9s.conventions.heartbeats import give_up_time
-from h9s.conventions.last_copies import ready_names
 from h9s.syntax.durations import DAY
 
 if TYPE_CHECKING:

@@ -16,9 +16,9 @@ from h9s._pb.cluster_backups_pb2 import (
     BackupPart,
     ClusterBackup,
 )
-from h9s.api import backups
+from h9s.api.backups import backups
+from h9s.api.images.loaded_images import size_text
 from h9s.api.kinds import ALL_KINDS_LEVEL
-from h9s.api.loaded_images import size_text
 from h9s.backups import records
 from h9s.backups.inventory import Group, Inventory, has_hooks
 from h9s.backups.state import (
@@ -33,7 +33,7 @@ from h9s.backups.state import (
 )
 from h9s.backups.target import Target
 from h9s.backups.trial import give_up_repository
-from h9s.client.updates import change_status
+from h9s.client.objects.updates import change_status
 from h9s.clock import now_timestamp
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import DamagedError, H9sError, RefusedError

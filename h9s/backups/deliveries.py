@@ -16,11 +16,12 @@ from h9s._pb.cluster_backups_pb2 import (
 from h9s._pb.core_pb2 import Node
 from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
-from h9s.api import backups, host_folders, replication, restore_steps, storage
-from h9s.api.loaded_images import size_text
+from h9s.api.backups import backups, restore_steps
+from h9s.api.backups.restore_steps import CREATE, FILL, REPLACE_DATA
+from h9s.api.images.loaded_images import size_text
 from h9s.api.objects import controller_of
 from h9s.api.patch.undo import new_from_old
-from h9s.api.restore_steps import CREATE, FILL, REPLACE_DATA
+from h9s.api.volumes import host_folders, replication, storage
 from h9s.backups.inventory import Group, node_problem
 from h9s.backups.present import Present
 from h9s.backups.state import SavedState

@@ -13,11 +13,15 @@ from h9s._pb.core_pb2 import Namespace, Node, Pod, PodSpec
 from h9s._pb.images_pb2 import LoadedImage
 from h9s._pb.snapshots_pb2 import ClaimSnapshot
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, Volume
-from h9s.api import backups, conditions, host_folders, loaded_images, pods, replication, smb, storage
+from h9s.api import conditions
+from h9s.api.backups import backups
+from h9s.api.images import loaded_images
 from h9s.api.objects import controller_of
-from h9s.api.stacks import STACK_LABEL
+from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.api.stacks.stack_volumes import is_helper, may_hold_data
+from h9s.api.volumes import host_folders, replication, smb, storage
+from h9s.api.workloads import pods
 from h9s.backups.state import SavedState
-from h9s.conventions.stack_volumes import is_helper, may_hold_data
 from h9s.placement.node_affinity import matches_any
 from h9s.placement.volume_matching import node_affinity_terms
 

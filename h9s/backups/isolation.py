@@ -19,14 +19,17 @@ from h9s._pb.core_pb2 import Node, Pod, PodSpec
 from h9s._pb.networking_pb2 import NetworkPolicy, NetworkPolicyPeer
 from h9s._pb.services_pb2 import Endpoints
 from h9s._pb.volumes_pb2 import Volume
-from h9s.api import backups, conditions, pods, restore_steps, smb, storage
-from h9s.api.components import RUNTIME_READY, SERVICE_PROXY_READY
+from h9s.api import conditions
+from h9s.api.backups import backups, restore_steps
+from h9s.api.cluster.components import RUNTIME_READY, SERVICE_PROXY_READY
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.manifests.codec import to_dict
 from h9s.api.objects import object_name
-from h9s.api.stacks import STACK_LABEL
+from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.api.stacks.stack_volumes import may_hold_data
+from h9s.api.volumes import smb, storage
+from h9s.api.workloads import pods
 from h9s.backups.records import at_most
-from h9s.conventions.stack_volumes import may_hold_data
 from h9s.errors import RefusedError
 from h9s.stacks.members import plain_name, stack_of
 

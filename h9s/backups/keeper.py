@@ -13,7 +13,7 @@ from pathlib import Path
 
 from h9s._pb.cluster_backups_pb2 import BackupJobRequest, BackupTarget, ClusterBackup
 from h9s._pb.core_pb2 import Node
-from h9s.api import backups
+from h9s.api.backups import backups
 from h9s.backups import append_only, records, schedule
 from h9s.backups.create import Creation
 from h9s.backups.inventory import node_problem
@@ -21,7 +21,7 @@ from h9s.backups.state import DAMAGED_TAG, NAME_TAG, UID_TAG, damage_of, garbage
 from h9s.backups.target import Target
 from h9s.backups.trial import give_up_repository, try_backup
 from h9s.client import operations
-from h9s.client.updates import change_status
+from h9s.client.objects.updates import change_status
 from h9s.clock import now_timestamp
 from h9s.concurrency.bounded import gather_bounded
 from h9s.concurrency.named_tasks import Tasks

@@ -25,9 +25,11 @@ from h9s._pb.services_pb2 import EndpointSlice
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s._pb.sync_pb2 import Sync
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
-from h9s.api import backups, pods
+from h9s.api.backups import backups
+from h9s.api.cluster.gateways import API_NAMESPACE, SLICE_PREFIX
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import controller_of, encode, object_key
+from h9s.api.workloads import pods
 from h9s.apiserver.commit.object_metadata import new_uid
 from h9s.apiserver.secret_encryption import SecretEncryption
 from h9s.backups.inventory import is_awaited, is_provisioned, uses, would_use
@@ -41,7 +43,6 @@ from h9s.backups.state import (
     damage_of,
     read_description,
 )
-from h9s.conventions.gateways import API_NAMESPACE, SLICE_PREFIX
 from h9s.errors import H9sError, RefusedError
 from h9s.restic.credentials import CLUSTER
 from h9s.restic.repository import Repository, Snapshot

@@ -13,18 +13,22 @@ from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec, RestoreStep
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.images_pb2 import LoadedImage
-from h9s.api import backups, conditions, host_folders, loaded_images, pods, smb, storage
+from h9s.api import conditions
+from h9s.api.backups import backups
+from h9s.api.backups.restore_steps import ADAPT, LEAVE_OUT, step, warning
+from h9s.api.images import loaded_images
 from h9s.api.kinds import ADMISSION_GROUP, ApiObject, M, is_custom_group, kind_of
 from h9s.api.objects import controller_of, object_name
 from h9s.api.patch.undo import new_from_old
-from h9s.api.restore_steps import ADAPT, LEAVE_OUT, step, warning
 from h9s.api.rules.jobs import JOB_UID_LABELS
-from h9s.api.stacks import ROUTING_LABEL
+from h9s.api.stacks import docker_view, shared_networks
+from h9s.api.stacks.stack_labels import ROUTING_LABEL
+from h9s.api.stacks.stack_volumes import is_helper, may_hold_data
+from h9s.api.volumes import host_folders, smb, storage
+from h9s.api.workloads import pods
 from h9s.backups import helm, isolation
 from h9s.backups.inventory import is_provisioned
 from h9s.client.operations import creation_order
-from h9s.conventions import docker_view, shared_networks
-from h9s.conventions.stack_volumes import is_helper, may_hold_data
 from h9s.errors import RefusedError
 from h9s.stacks.members import service_of, stack_of
 from h9s.stacks.ports import published_ports

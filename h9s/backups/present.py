@@ -13,8 +13,8 @@ from h9s._pb.networking_pb2 import NetworkPolicy
 from h9s._pb.services_pb2 import Endpoints
 from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s._pb.volumes_pb2 import PersistentVolume, StorageClass
-from h9s.api import replication, storage
 from h9s.api.kinds import ApiObject
+from h9s.api.volumes import replication, storage
 
 
 @dataclass(frozen=True)

@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from h9s._pb.cluster_backups_pb2 import BackupTargetSpec, ClusterBackup
-from h9s.api import backups
+from h9s.api.backups import backups
 from h9s.backups import schedule
 from h9s.backups.state import DAMAGED_TAG, NAME_TAG, UID_TAG, damage_of, garbage_among, read_description
 from h9s.errors import DamagedError, NotFoundError, UsageError

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
 from h9s.client.client import Client
-from h9s.client.updates import change_status
+from h9s.client.objects.updates import change_status
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.errors import H9sError
 

@@ -35,26 +35,27 @@ from h9s._pb.services_pb2 import Endpoints, Service
 from h9s._pb.snapshots_pb2 import BackedUpClaim, ClaimRestore
 from h9s._pb.sync_pb2 import Sync
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
-from h9s.api import backups, host_folders, restore_steps, snapshots, storage
-from h9s.api.backups import GATE
+from h9s.api.backups import backups, restore_steps
+from h9s.api.backups.backups import GATE
+from h9s.api.cluster.gateways import API_NAMESPACE, API_SERVICE
+from h9s.api.images.loaded_images import size_text
 from h9s.api.kinds import ApiObject, M, is_unknown_kind, kind_of
-from h9s.api.loaded_images import size_text
 from h9s.api.objects import kind_of_any, object_name
+from h9s.api.volumes import host_folders, snapshots, storage
 from h9s.backups import helm, objects, records
 from h9s.backups.deliveries import Delivery, queues_of
 from h9s.backups.inventory import node_problem, uses, would_use
-from h9s.backups.plan import Plan
 from h9s.backups.present import Present
+from h9s.backups.restore_plan import Plan
 from h9s.backups.target import Target
 from h9s.backups.trial import download, download_anywhere
 from h9s.client import operations
 from h9s.client.client import Client
 from h9s.client.images import name_images
-from h9s.client.served_objects import list_if_known
-from h9s.client.updates import read_merge_write
+from h9s.client.objects.served_objects import list_if_known
+from h9s.client.objects.updates import read_merge_write
 from h9s.concurrency.bounded import gather_bounded
 from h9s.concurrency.time_limit import time_limit
-from h9s.conventions.gateways import API_NAMESPACE, API_SERVICE
 from h9s.errors import (
     AdmissionError,
     DamagedError,

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from h9s._pb.cluster_backups_pb2 import BackupTarget, BackupTargetSpec, ClusterBackup
-from h9s.api import backups
+from h9s.api.backups import backups
 from h9s.syntax import cron_schedules
 from h9s.syntax.durations import DAY, HOUR, MINUTE
 

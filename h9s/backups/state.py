@@ -19,7 +19,7 @@ from typing import cast
 from google.protobuf import json_format
 
 from h9s._pb.cluster_backups_pb2 import ClusterBackup
-from h9s.api import backups
+from h9s.api.backups import backups
 from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject, M, kind_of
 from h9s.api.objects import decode, object_key, parse_key
 from h9s.apiserver.secret_encryption import SecretEncryption, load_keys

@@ -21,7 +21,7 @@ from h9s._pb.cluster_backups_pb2 import BackupJobRequest, BackupJobResponse, Bac
 from h9s._pb.cluster_backups_pb2_grpc import BackupJobsStub
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Node
-from h9s.api import backups
+from h9s.api.backups import backups
 from h9s.backups import records
 from h9s.backups.inventory import node_problem
 from h9s.backups.state import SavedState, read_state

@@ -17,12 +17,12 @@ from h9s._pb.cluster_backups_pb2 import (
     ClusterBackup,
 )
 from h9s._pb.core_pb2 import Node
-from h9s.api import backups
+from h9s.api.backups import backups
 from h9s.backups import records
 from h9s.backups.inventory import node_problem
 from h9s.backups.state import DAMAGED_TAG, UID_TAG, read_description, read_state
 from h9s.backups.target import Target
-from h9s.client.updates import change_status
+from h9s.client.objects.updates import change_status
 from h9s.clock import now_timestamp
 from h9s.errors import DamagedError, H9sError, RefusedError
 

@@ -26,7 +26,7 @@ from h9s.errors import H9sError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
-    from h9s.client.transport import Duplex
+    from h9s.client.connection.transport import Duplex
 
     Call = Duplex[api_pb2.ExecRequest, api_pb2.ExecResponse]
     Feed = Callable[[Call], Awaitable[None]]

@@ -13,14 +13,14 @@ from google.protobuf.json_format import MessageToDict
 
 from h9s._pb import cluster_pb2, coordination_pb2, core_pb2
 from h9s.api import conditions
-from h9s.api.components import (
+from h9s.api.cluster.components import (
     COMPONENT_LABEL,
     HOWBELET_RESTARTING,
     INGRESS_CONTROLLER_READY,
     READY,
     SERVICE_PROXY_READY,
 )
-from h9s.conventions.gateways import ApiEndpoint
+from h9s.api.cluster.gateways import ApiEndpoint
 
 UNREACHABLE = "unreachable"
 _REPLICA_HEADER = ["REPLICA", "ROLE", "ADDRESS", "TERM", "COMMIT", "APPLIED", "REVISION", "LAG", "VERSION"]

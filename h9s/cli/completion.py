@@ -94,8 +94,8 @@ def complete_files(_ctx: click.Context, _param: click.Parameter, incomplete: str
 
 def complete_containers(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     """Complete the value of -c, once a pod is named."""
+    from h9s.cli.resources.object_arguments import parse_pod_target
     from h9s.cli.resources.pods import find_pods
-    from h9s.cli.resources.targets import parse_pod_target
 
     # While -c has no value, click does not parse the arguments before it.
     target = next(iter(ctx.args), "")

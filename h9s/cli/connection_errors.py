@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import shlex
 
-from h9s.client.transport import RefusedCertificateError
-from h9s.conventions.oidc import BEARER_NAME
+from h9s.api.access.oidc import BEARER_NAME
+from h9s.client.connection.transport import RefusedCertificateError
 from h9s.errors import H9sError, InvalidError
 from h9s.monitoring.certificates import date_of
 from h9s.pki import ROLE_ADMIN, ROLE_USER, Identity

@@ -111,7 +111,7 @@ def _too_new_resource(message: str) -> str:
 
 def _resource_version_hint(message: str) -> str:
     """Name the revision that a number stands for if it can be a resourceVersion of the REST API."""
-    from h9s.conventions.resource_versions import is_plain_revision, revision_of
+    from h9s.api.resource_versions import is_plain_revision, revision_of
 
     found = re.search(r"revision (\d+) does not exist yet: the latest is (\d+)", message)
     if found is None or is_plain_revision(int(found[1]), latest=int(found[2])):

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.networking_pb2 import Ingress
+from h9s.api.access.sessions import CA_NOTE
+from h9s.api.ingress import page_name
+from h9s.api.ingress.page_name import NAMESPACE, PAGE_INGRESS, PAGE_SECRET
 from h9s.client import Client
-from h9s.client.settings import save_settings
-from h9s.conventions import page_name
-from h9s.conventions.page_name import NAMESPACE, PAGE_INGRESS, PAGE_SECRET
-from h9s.conventions.sessions import CA_NOTE
+from h9s.client.cluster.settings import save_settings
 from h9s.errors import ForbiddenError, InvalidError, UsageError
 from h9s.monitoring.certificates import CertificateInfo, date_of
 from h9s.settings.table import Page

@@ -13,13 +13,13 @@ from h9s._pb.plans_pb2 import PlanResponse
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.objects import object_name
+from h9s.api.workloads.pod_templates import REVISION_ANNOTATION
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.printers.tables import printable
 from h9s.client import operations
-from h9s.client.served_objects import is_undefined
-from h9s.client.updates import write_operation
+from h9s.client.objects.served_objects import is_undefined
+from h9s.client.objects.updates import write_operation
 from h9s.concurrency.bounded import gather_bounded
-from h9s.conventions.pod_templates import REVISION_ANNOTATION
 from h9s.errors import CompactedError, ForbiddenError, InvalidError, NotFoundError
 from h9s.presentation import plans
 

@@ -59,8 +59,8 @@ def open_client(
     # howbectl prints its own one-line errors. gRPC must not print others beside them.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     from h9s.client.client import Client
+    from h9s.client.connection.transport import CallObserver
     from h9s.client.retry import DEFAULT_POLICY
-    from h9s.client.transport import CallObserver
 
     policy = replace(DEFAULT_POLICY, deadline=deadline, waits_despite_refusal=False)
     return Client(config, clock=clock, rng=rng, retry=policy, name="howbectl", observer=CallObserver())

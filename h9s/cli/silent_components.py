@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.services_pb2 import EndpointSlice
-from h9s.api.services import SERVICE_NAME_LABEL
+from h9s.api.cluster.gateways import API_NAMESPACE, API_SERVICE, gateways_in
+from h9s.api.network.services import SERVICE_NAME_LABEL
 from h9s.cli.cluster_status import components_of
-from h9s.conventions.gateways import API_NAMESPACE, API_SERVICE, gateways_in
 from h9s.diagnosis.verdict import Subject, Verdict
 from h9s.errors import ForbiddenError
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import click
 
 from h9s._pb import api_pb2, core_pb2
-from h9s.api.pods import all_containers, is_terminal
+from h9s.api.workloads.pods import all_containers, is_terminal
 from h9s.cli.errors import CommandError
 from h9s.cli.resources.read import watch_object
 from h9s.cli.resources.waiting import first, waiting_for
@@ -22,7 +22,7 @@ from h9s.errors import H9sError, UnavailableError
 from h9s.presentation.columns.pods import pod_status
 
 if TYPE_CHECKING:
-    from h9s.client.transport import Duplex
+    from h9s.client.connection.transport import Duplex
 
     Call = Duplex[api_pb2.ExecRequest, api_pb2.ExecResponse]
     from h9s.client.client import Client

@@ -15,12 +15,12 @@ from types import TracebackType
 from typing import NoReturn, Self, TypeAlias
 
 from h9s._pb import api_pb2
-from h9s.client import metrics
-from h9s.client.calls import Calls, WriteAttempts
 from h9s.client.client import Client
-from h9s.client.grpc_errors import to_error
+from h9s.client.connection import metrics
+from h9s.client.connection.calls import Calls, WriteAttempts
+from h9s.client.connection.grpc_errors import to_error
+from h9s.client.connection.transport import COMMIT_STREAM, Duplex, Transport
 from h9s.client.retry import DEFAULT_POLICY, Backoff, RequestIds, RetryPolicy, is_retriable, run_group
-from h9s.client.transport import COMMIT_STREAM, Duplex, Transport
 from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.errors import (

@@ -23,22 +23,22 @@ from h9s._pb import (
 )
 from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject, ClassOrKind, M, class_of, kind_of
 from h9s.client import operations as ops
-from h9s.client import transport as methods
-from h9s.client.access import Access
-from h9s.client.calls import Calls, WriteAttempts, watch
-from h9s.client.control_plane import Certificates, MemberDiscovery, Members
-from h9s.client.delegation import DelegatingTransport
-from h9s.client.grpc_transport import GrpcTransport
-from h9s.client.hangs import PINNED, TRANSFER
-from h9s.client.heartbeats import HeartbeatStreams
-from h9s.client.history import History
-from h9s.client.proxies import Proxies
+from h9s.client.access.access_calls import Access
+from h9s.client.access.sessions import Sessions
+from h9s.client.cluster.control_plane import Certificates, MemberDiscovery, Members
+from h9s.client.connection import transport as methods
+from h9s.client.connection.calls import Calls, WriteAttempts, watch
+from h9s.client.connection.delegation import DelegatingTransport
+from h9s.client.connection.grpc_transport import GrpcTransport
+from h9s.client.connection.hangs import PINNED, TRANSFER
+from h9s.client.connection.servers import Servers
+from h9s.client.connection.transport import CallObserver, Duplex, Q, R, Transport
+from h9s.client.nodes.heartbeats import HeartbeatStreams
+from h9s.client.nodes.proxies import Proxies
+from h9s.client.objects.history import History
+from h9s.client.objects.stored_objects import StoredObjects
 from h9s.client.results import Listing, WatchBatch, decode_batch, decode_mixed_batch, decode_object
 from h9s.client.retry import DEFAULT_POLICY, RequestIds, RetryPolicy
-from h9s.client.servers import Servers
-from h9s.client.sessions import Sessions
-from h9s.client.stored_objects import StoredObjects
-from h9s.client.transport import CallObserver, Duplex, Q, R, Transport
 from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.errors import InvalidError, NotFoundError, RequestExpiredError, UnsupportedError

@@ -23,9 +23,9 @@ from typing import NoReturn
 
 from h9s._pb import coordination_pb2, core_pb2, meta_pb2
 from h9s.api import conditions
-from h9s.api.components import HOWBELET_UNRESPONSIVE, NODE_SILENT, READY
-from h9s.client import metrics
+from h9s.api.cluster.components import HOWBELET_UNRESPONSIVE, NODE_SILENT, READY
 from h9s.client.client import Client
+from h9s.client.connection import metrics
 from h9s.client.informer import Collection
 from h9s.client.results import EventType
 from h9s.client.retry import DEFAULT_POLICY, Backoff, RetryPolicy, is_retriable, run_group

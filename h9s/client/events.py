@@ -16,9 +16,9 @@ from h9s._pb import core_pb2, meta_pb2
 from h9s.api.details import NO_DETAILS, PREFIX, Details
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import object_reference
-from h9s.client import metrics
 from h9s.client import operations as ops
 from h9s.client.client import Client
+from h9s.client.connection import metrics
 from h9s.client.retry import DEFAULT_POLICY, Backoff, is_retriable
 from h9s.clock import now_timestamp
 from h9s.errors import AlreadyExistsError, H9sError, NotFoundError

@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 
 from h9s._pb import api_pb2, core_pb2
 from h9s._pb.images_pb2 import LoadedImage, LoadedImageSpec, UploadImageRequest, UploadImageResponse
-from h9s.api import loaded_images
-from h9s.api.loaded_images import CHUNK_BYTES, FAILED, KEPT, LOADED
+from h9s.api.images import loaded_images
+from h9s.api.images.loaded_images import CHUNK_BYTES, FAILED, KEPT, LOADED
 from h9s.client import operations as ops
 from h9s.client.client import Client
-from h9s.client.updates import read_merge_write
+from h9s.client.objects.updates import read_merge_write
 from h9s.clock import wall_ms
 from h9s.errors import ConflictError, UnavailableError
 

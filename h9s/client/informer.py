@@ -20,8 +20,8 @@ from typing import Any, Generic, NoReturn, TypeVar
 from h9s.api.kinds import M, is_unknown_kind, kind_of
 from h9s.api.objects import Key as Key
 from h9s.api.objects import key_of as key_of
-from h9s.client import metrics
 from h9s.client.client import Client
+from h9s.client.connection import metrics
 from h9s.client.results import EventType
 from h9s.client.retry import DEFAULT_POLICY, Backoff, RetryPolicy, is_retriable
 from h9s.errors import CompactedError, FutureRevisionError, H9sError, InvalidError

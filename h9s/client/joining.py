@@ -14,13 +14,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from h9s._pb import cluster_pb2
-from h9s.client import join_tokens
-from h9s.client.calls import Calls
-from h9s.client.grpc_transport import UNHURRIED_OPTIONS, GrpcTransport, Metadata
-from h9s.client.join_tokens import SERVER, WORKER
-from h9s.client.retry import DEFAULT_POLICY, RetryPolicy
-from h9s.client.servers import Servers
-from h9s.client.transport import (
+from h9s.client.connection.calls import Calls
+from h9s.client.connection.grpc_transport import UNHURRIED_OPTIONS, GrpcTransport, Metadata
+from h9s.client.connection.servers import Servers
+from h9s.client.connection.transport import (
     INTRODUCE,
     JOIN,
     JOIN_SERVER,
@@ -30,7 +27,10 @@ from h9s.client.transport import (
     R,
     UntrustedServerError,
 )
-from h9s.client.worker_token import JoinToken
+from h9s.client.machines import join_tokens
+from h9s.client.machines.join_tokens import SERVER, WORKER
+from h9s.client.machines.worker_join_token import JoinToken
+from h9s.client.retry import DEFAULT_POLICY, RetryPolicy
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import time_limit
 from h9s.config import ClientConfig, is_address

@@ -12,7 +12,7 @@ import random
 from collections.abc import Awaitable, Callable, Hashable
 from typing import Generic, NoReturn, TypeVar
 
-from h9s.client import metrics
+from h9s.client.connection import metrics
 from h9s.client.retry import Backoff, RetryPolicy
 from h9s.clock import Clock
 from h9s.errors import H9sError

@@ -18,13 +18,14 @@ from h9s._pb import (
     services_pb2,
     volumes_pb2,
 )
-from h9s.api import pods, storage
-from h9s.api.custom_kinds import CustomKinds
+from h9s.api.custom_resources.custom_kinds import CustomKinds
 from h9s.api.kinds import KINDS, ApiObject, Kind, M, is_custom_group, kind_of
+from h9s.api.network.services import ServicesByPod, selects_pod, service_keys
 from h9s.api.objects import controller_of
-from h9s.api.services import ServicesByPod, selects_pod, service_keys
+from h9s.api.volumes import storage
+from h9s.api.workloads import pods
 from h9s.client import Client
-from h9s.client.cache import Cache
+from h9s.client.caches.cache import Cache
 from h9s.client.informer import Collection, Index
 from h9s.controllers.secret_metadata import SecretMetadata
 

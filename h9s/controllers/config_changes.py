@@ -17,9 +17,9 @@ from dataclasses import replace
 from typing import Any, ClassVar, NamedTuple, TypeAlias
 
 from h9s._pb.config_pb2 import ConfigMap, Secret
-from h9s.api.config_changes import CONFIG_CHANGE, CONFIG_VERSIONS, Workload, follows_changes
 from h9s.api.objects import key_of
-from h9s.api.pods import references_in
+from h9s.api.workloads.config_changes import CONFIG_CHANGE, CONFIG_VERSIONS, Workload, follows_changes
+from h9s.api.workloads.pods import references_in
 from h9s.client import operations
 from h9s.client.informer import Index, Informer
 from h9s.controllers.cluster import Cluster

@@ -20,7 +20,7 @@ from h9s.api.details import Details
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import from_object
 from h9s.client import Client, EventRecorder, WorkQueue
-from h9s.client.cache import Cache
+from h9s.client.caches.cache import Cache
 from h9s.client.informer import Collection, Key, call_handler, key_of
 from h9s.client.retry import is_retriable
 from h9s.controllers.cluster import Cluster

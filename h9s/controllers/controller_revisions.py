@@ -13,8 +13,7 @@ from typing import TypeAlias
 
 from h9s._pb import api_pb2, apps_pb2, core_pb2, meta_pb2
 from h9s.api.objects import is_controlled_by, new_controller_ref
-from h9s.client import operations
-from h9s.conventions.pod_templates import (
+from h9s.api.workloads.pod_templates import (
     HASH_LABEL,
     REVISION_LABEL,
     revision_data,
@@ -22,6 +21,7 @@ from h9s.conventions.pod_templates import (
     template_hash,
     template_of_revision,
 )
+from h9s.client import operations
 from h9s.errors import InvalidError
 from h9s.syntax import names
 

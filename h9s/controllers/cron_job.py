@@ -16,7 +16,8 @@ from typing import ClassVar
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, batch_pb2
-from h9s.api import backups, conditions
+from h9s.api import conditions
+from h9s.api.backups import backups
 from h9s.api.objects import controller_of, is_controlled_by, object_reference
 from h9s.client import operations
 from h9s.client.events import EventSeverity

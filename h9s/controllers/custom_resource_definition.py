@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition
-from h9s.api.custom_kinds import CLEANUP_FINALIZER, kind_of_definition
+from h9s.api.custom_resources.custom_kinds import CLEANUP_FINALIZER, kind_of_definition
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.client import operations
 from h9s.controllers.controller import Controller, Watch

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from itertools import accumulate
 
 from h9s._pb import api_pb2
-from h9s.api.backups import GATE
+from h9s.api.backups.backups import GATE
 from h9s.api.details import NO_DETAILS, Details
 from h9s.api.kinds import ApiObject, M
 from h9s.client.events import EventSeverity

@@ -12,9 +12,11 @@ from dataclasses import dataclass
 from typing import ClassVar, TypeAlias
 
 from h9s._pb import apps_pb2, batch_pb2, core_pb2
-from h9s.api import conditions, pods, stacks
+from h9s.api import conditions
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import eventual_controller_of
+from h9s.api.stacks import stack_labels
+from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.client.informer import Index
 from h9s.controllers.cluster import Cluster
@@ -24,7 +26,11 @@ from h9s.controllers.decision import Decision, EventNote, first_batch
 #: Namespace and name of a stack.
 StackKey: TypeAlias = tuple[str, str]
 
-_WORDS = {stacks.STARTED: "has started", stacks.HEALTHY: "is healthy", stacks.COMPLETED: "has completed"}
+_WORDS = {
+    stack_labels.STARTED: "has started",
+    stack_labels.HEALTHY: "is healthy",
+    stack_labels.COMPLETED: "has completed",
+}
 
 
 @dataclass(frozen=True)
@@ -39,11 +45,11 @@ class ObservedStack:
 
 def decide(observed: ObservedStack) -> Decision:
     """Remove the gate of pods that need not wait; tell the others what they wait for, once."""
-    begun = {revision_of(pod) for pod in observed.pods if not stacks.dependencies(pod)}
+    begun = {revision_of(pod) for pod in observed.pods if not stack_labels.dependencies(pod)}
     reasons: dict[tuple[str, str], str] = {}
     free, notes = [], []
     for pod in observed.pods:
-        wanted = stacks.dependencies(pod).items()
+        wanted = stack_labels.dependencies(pod).items()
         if not wanted or not pods.is_active(pod):
             continue
         reasons |= {each: _unmet(observed, *each) for each in wanted if each not in reasons}
@@ -72,23 +78,23 @@ def _unmet(observed: ObservedStack, service: str, condition: str) -> str:
             return ""
         if conditions.is_true(job.status.conditions, "Failed"):
             failed = f"{waiting}, but its Job {job.metadata.name} has failed"
-            return "" if condition == stacks.STARTED else failed
+            return "" if condition == stack_labels.STARTED else failed
     for deployment in observed.deployments:
         is_current = deployment.status.observed_generation >= deployment.metadata.generation
         # Its old pods may be about to go.
         if _is_of(deployment, service) and not (is_current and deployment.status.updated_replicas):
             return waiting
-        if _is_of(deployment, service) and stacks.ended_pods(deployment.status.conditions):
+        if _is_of(deployment, service) and stack_labels.ended_pods(deployment.status.conditions):
             return ""
     own = [pod for pod in observed.pods if _is_of(pod, service)]
-    if condition == stacks.HEALTHY and any(map(pods.is_ready, own)):
+    if condition == stack_labels.HEALTHY and any(map(pods.is_ready, own)):
         return ""
-    return "" if condition == stacks.STARTED and any(map(_has_started, own)) else waiting
+    return "" if condition == stack_labels.STARTED and any(map(_has_started, own)) else waiting
 
 
 def _is_of(obj: ApiObject, service: str) -> bool:
     metadata = obj.metadata
-    return metadata.labels.get(stacks.SERVICE_LABEL) == service and not metadata.HasField(
+    return metadata.labels.get(stack_labels.SERVICE_LABEL) == service and not metadata.HasField(
         "deletion_timestamp"
     )
 
@@ -103,12 +109,14 @@ def _has_started(pod: core_pb2.Pod) -> bool:
 def _without_gate(pod: core_pb2.Pod) -> core_pb2.Pod:
     changed = copy.deepcopy(pod)
     del changed.spec.scheduling_gates[:]
-    changed.spec.scheduling_gates.extend(g for g in pod.spec.scheduling_gates if g.name != stacks.DEPENDS_ON)
+    changed.spec.scheduling_gates.extend(
+        g for g in pod.spec.scheduling_gates if g.name != stack_labels.DEPENDS_ON
+    )
     return changed
 
 
 def _stack_of(obj: ApiObject) -> Iterable[StackKey]:
-    name = obj.metadata.labels.get(stacks.STACK_LABEL)
+    name = obj.metadata.labels.get(stack_labels.STACK_LABEL)
     return ((obj.metadata.namespace, name),) if name else ()
 
 
@@ -130,7 +138,7 @@ class DependsOnController(Controller[StackKey]):
 
     async def decide(self, key: StackKey) -> Decision:
         found = list(self._pods.get(key))
-        waiting = {pod.metadata.uid for pod in found if stacks.dependencies(pod)}
+        waiting = {pod.metadata.uid for pod in found if stack_labels.dependencies(pod)}
         reported = {uid: text for uid, text in self._reported.pop(key, {}).items() if uid in waiting}
         decision = decide(
             ObservedStack(found, list(self._deployments.get(key)), list(self._jobs.get(key)), reported)

@@ -14,9 +14,10 @@ from typing import Any, ClassVar, NamedTuple
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import core_pb2, meta_pb2, policy_pb2
-from h9s.api import conditions, pods
+from h9s.api import conditions
 from h9s.api.labels import Selector
 from h9s.api.objects import eventual_controller_of
+from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.client.informer import Key, key_of
 from h9s.controllers.cluster import Cluster

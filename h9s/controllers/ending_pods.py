@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import conditions, pods
-from h9s.api.components import HOWBELET_STOPPED, NODE_SHUTDOWN, READY
+from h9s.api import conditions
+from h9s.api.cluster.components import HOWBELET_STOPPED, NODE_SHUTDOWN, READY
+from h9s.api.workloads import pods
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.node_evictions import STOPPED_SECONDS
 

@@ -17,11 +17,14 @@ from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.image_pins_pb2 import ImagePin, StandbyImageSet, StandbyImageSetSpec
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import conditions, image_pins, pods, replication, storage
-from h9s.api.image_pins import Workload
+from h9s.api import conditions
+from h9s.api.images import image_pins
+from h9s.api.images.image_pins import Workload
+from h9s.api.images.loaded_images import platform_of
 from h9s.api.kinds import ApiObject
-from h9s.api.loaded_images import platform_of
 from h9s.api.objects import Key, eventual_controller_of, key_of, new_owner_ref
+from h9s.api.volumes import replication, storage
+from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.client.informer import Index
 from h9s.clock import now_timestamp

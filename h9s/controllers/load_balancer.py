@@ -9,14 +9,15 @@ from ipaddress import ip_address
 from typing import ClassVar
 
 from h9s._pb import core_pb2, network_pb2, services_pb2
-from h9s.api import cluster_network, conditions
-from h9s.api.services import load_balancer_address, uses_builtin_load_balancer
+from h9s.api import conditions
+from h9s.api.network import cluster_network
+from h9s.api.network.services import load_balancer_address, uses_builtin_load_balancer
+from h9s.api.network.virtual_ips import EXCLUDED_LABEL
 from h9s.client import operations
 from h9s.client.informer import Index, Key, key_of
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch, watch_own
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
-from h9s.conventions.virtual_ips import EXCLUDED_LABEL
 from h9s.syntax.addresses import is_ip
 
 

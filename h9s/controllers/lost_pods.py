@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import host_folders, pods
 from h9s.api.details import Details
 from h9s.api.objects import controller_of
-from h9s.api.stacks import SERVICE_LABEL
+from h9s.api.stacks.stack_labels import SERVICE_LABEL
+from h9s.api.volumes import host_folders
+from h9s.api.workloads import pods
 from h9s.client.informer import Collection
 from h9s.placement.filters import passes_static_filters
 from h9s.placement.node import observed_node

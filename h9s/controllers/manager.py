@@ -19,7 +19,7 @@ from h9s.controllers.daemon_set.controller import DaemonSetController
 from h9s.controllers.depends_on import DependsOnController
 from h9s.controllers.deployment.controller import DeploymentController
 from h9s.controllers.disruption import DisruptionController
-from h9s.controllers.drain_guard import DrainGuardController
+from h9s.controllers.drain_guards import DrainGuardController
 from h9s.controllers.endpoint_slice.controller import (
     EndpointsController,
     EndpointSliceController,
@@ -45,16 +45,16 @@ from h9s.controllers.root_ca import RootCaPublisher
 from h9s.controllers.service_account import ServiceAccountController
 from h9s.controllers.state_metrics.exporter import StateExporter
 from h9s.controllers.stateful_set.controller import StatefulSetController
-from h9s.controllers.storage.claims import ClaimController
-from h9s.controllers.storage.classes import StorageClassController
-from h9s.controllers.storage.ephemeral import EphemeralVolumeController
-from h9s.controllers.storage.host_folders import HostFolderController
-from h9s.controllers.storage.image_volumes import ImageVolumeController
-from h9s.controllers.storage.moved_claims import MovedClaimController
-from h9s.controllers.storage.restore_leftovers import RestoreLeftoverController
-from h9s.controllers.storage.restores import RestoreController
-from h9s.controllers.storage.snapshots import SnapshotController
-from h9s.controllers.storage.volumes import VolumeController
+from h9s.controllers.volumes.claims import ClaimController
+from h9s.controllers.volumes.classes import StorageClassController
+from h9s.controllers.volumes.ephemeral import EphemeralVolumeController
+from h9s.controllers.volumes.host_folders import HostFolderController
+from h9s.controllers.volumes.image_volumes import ImageVolumeController
+from h9s.controllers.volumes.moved_claims import MovedClaimController
+from h9s.controllers.volumes.restore_leftovers import RestoreLeftoverController
+from h9s.controllers.volumes.restores import RestoreController
+from h9s.controllers.volumes.snapshots import SnapshotController
+from h9s.controllers.volumes.volumes import VolumeController
 
 COMPONENT = "howbe-controller-manager"
 

@@ -14,10 +14,17 @@ from typing import NamedTuple, TypeAlias
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, core_pb2, meta_pb2, placement_pb2, volumes_pb2
-from h9s.api import conditions, pods
-from h9s.api.components import HOWBELET_STOPPED, NODE_SHUTDOWN, READY, RUNTIME_READY, RUNTIME_UNAVAILABLE
+from h9s.api import conditions
+from h9s.api.cluster.components import (
+    HOWBELET_STOPPED,
+    NODE_SHUTDOWN,
+    READY,
+    RUNTIME_READY,
+    RUNTIME_UNAVAILABLE,
+)
 from h9s.api.details import NO_DETAILS, Details
 from h9s.api.objects import controller_of, key_of
+from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.controllers import lost_pods
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote, first_batch

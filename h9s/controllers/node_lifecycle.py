@@ -12,8 +12,12 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import conditions, pods, replication, storage
-from h9s.api.components import RUNTIME_UNAVAILABLE
+from h9s.api import conditions
+from h9s.api.cluster.components import RUNTIME_UNAVAILABLE
+from h9s.api.volumes import replication, storage
+from h9s.api.volumes.last_copies import can_do_without
+from h9s.api.workloads import pods
+from h9s.api.workloads.single_pods import may_be_replaced
 from h9s.clock import now_timestamp
 from h9s.controllers import lost_pods
 from h9s.controllers.cluster import Cluster
@@ -30,8 +34,6 @@ from h9s.controllers.node_evictions import (
     no_execute_taints,
     why_not_ready,
 )
-from h9s.conventions.last_copies import can_do_without
-from h9s.conventions.single_pods import may_be_replaced
 from h9s.placement.volume_matching import is_only_on
 
 

@@ -9,7 +9,7 @@ from typing import ClassVar
 
 from h9s._pb import core_pb2, placement_pb2
 from h9s.api import conditions
-from h9s.api.components import PRESSURE_FEATURE
+from h9s.api.cluster.components import PRESSURE_FEATURE
 from h9s.client import operations
 from h9s.controllers.controller import Controller, Watch
 from h9s.controllers.decision import NOTHING_TO_DO, Decision

@@ -9,8 +9,9 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from h9s._pb import core_pb2
-from h9s.api import conditions, pods
-from h9s.api.components import READY
+from h9s.api import conditions
+from h9s.api.cluster.components import READY
+from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch

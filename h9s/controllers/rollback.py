@@ -10,14 +10,16 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from h9s._pb import apps_pb2, core_pb2
-from h9s.api import conditions, pods, stacks
+from h9s.api import conditions
 from h9s.api.objects import controller_of, is_controlled_by
+from h9s.api.stacks import stack_labels
+from h9s.api.workloads import pods
+from h9s.api.workloads.pod_templates import TEMPLATE_HASH_LABEL
 from h9s.client import operations
 from h9s.client.informer import Key, key_of
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
 from h9s.controllers.deployment import revisions, status
-from h9s.conventions.pod_templates import TEMPLATE_HASH_LABEL
 
 #: Reasons of containers that cannot start.
 _STUCK = ("ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateContainerError")
@@ -42,10 +44,10 @@ def decide(
     changed = copy.deepcopy(deployment)
     changed.spec.template.CopyFrom(max(old, key=revisions.revision_of).spec.template)
     changed.spec.template.metadata.labels.pop(TEMPLATE_HASH_LABEL, None)
-    changed.metadata.annotations[stacks.ROLLBACK] = stacks.ROLLED_BACK + cause
-    changed.metadata.annotations.pop(stacks.ROLLBACK_LOG, None)
+    changed.metadata.annotations[stack_labels.ROLLBACK] = stack_labels.ROLLED_BACK + cause
+    changed.metadata.annotations.pop(stack_labels.ROLLBACK_LOG, None)
     if crashed:
-        changed.metadata.annotations[stacks.ROLLBACK_LOG] = crashed
+        changed.metadata.annotations[stack_labels.ROLLBACK_LOG] = crashed
     return Decision((operations.update(changed),), (EventNote(deployment, "Warning", "RolledBack", cause),))
 
 
@@ -60,7 +62,10 @@ def _problems(pod: core_pb2.Pod) -> Iterable[tuple[str, str]]:
 
 
 def _keys(deployment: apps_pb2.Deployment | None) -> Iterable[Key]:
-    if deployment is None or deployment.metadata.annotations.get(stacks.ROLLBACK) != stacks.ON_FAILURE:
+    if (
+        deployment is None
+        or deployment.metadata.annotations.get(stack_labels.ROLLBACK) != stack_labels.ON_FAILURE
+    ):
         return ()
     return (key_of(deployment),)
 

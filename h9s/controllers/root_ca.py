@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from h9s._pb import config_pb2, meta_pb2
-from h9s.api.token_volume import ROOT_CA_CONFIG_MAP, ROOT_CA_KEY
+from h9s.api.access.token_volume import ROOT_CA_CONFIG_MAP, ROOT_CA_KEY
 from h9s.client import operations
 from h9s.controllers.controller import Controller, Watch
 from h9s.controllers.decision import NOTHING_TO_DO, Decision

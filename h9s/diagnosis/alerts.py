@@ -13,8 +13,9 @@ from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.maintenance_pb2 import Maintenance
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import pods, replication
 from h9s.api.kinds import ApiObject
+from h9s.api.volumes import replication
+from h9s.api.workloads import pods
 from h9s.diagnosis.ingresses import ingress_problem
 from h9s.diagnosis.maintenance import of_maintenance
 from h9s.diagnosis.network import of_secret
@@ -22,9 +23,9 @@ from h9s.diagnosis.nodes import FAULTS, of_node
 from h9s.diagnosis.pods import of_pod, stale_ready_count, trouble_of
 from h9s.diagnosis.rules import state_of
 from h9s.diagnosis.snapshot import Snapshot, UnreadError
-from h9s.diagnosis.storage import of_claim
 from h9s.diagnosis.syncs import origin_of
 from h9s.diagnosis.verdict import State, Verdict, condition, is_deleted, look_closer, warning
+from h9s.diagnosis.volumes import of_claim
 from h9s.diagnosis.workloads import Replicated, counts_of, of_job, pods_of, readiness_text, telling_jobs
 
 

@@ -7,10 +7,10 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from h9s._pb.core_pb2 import Node
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
-from h9s.api import host_folders, replication, storage
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import controller_of, key_of
-from h9s.conventions.last_copies import can_do_without, has_data, ready_names
+from h9s.api.volumes import host_folders, replication, storage
+from h9s.api.volumes.last_copies import can_do_without, has_data, ready_names
 from h9s.diagnosis.verdict import Verdict
 from h9s.placement.node_affinity import matches_any
 from h9s.placement.volume_matching import node_affinity_terms

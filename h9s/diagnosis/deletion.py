@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from h9s._pb.core_pb2 import Namespace, Node, Pod
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.kinds import ApiObject, find_kind, kind_of
-from h9s.api.storage import claim_names
+from h9s.api.volumes.storage import claim_names
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.verdict import State, Verdict, command, condition, listed
 from h9s.syntax.durations import human_duration

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from h9s._pb.core_pb2 import Event, Pod
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import replication, storage
-from h9s.api.stacks import STACK_LABEL
+from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.api.volumes import replication, storage
 from h9s.diagnosis.snapshot import Snapshot
 from h9s.diagnosis.verdict import Verdict
 

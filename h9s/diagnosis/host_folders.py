@@ -7,11 +7,11 @@ from collections.abc import Iterable
 from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import host_folders
 from h9s.api.kinds import ApiObject
-from h9s.api.stacks import SERVICE_LABEL
-from h9s.conventions.stack_volumes import CONTENT, PARTIAL
-from h9s.conventions.untied_paths import has_one_pod, names_its_node, untied_paths
+from h9s.api.stacks.stack_labels import SERVICE_LABEL
+from h9s.api.stacks.stack_volumes import CONTENT, PARTIAL
+from h9s.api.volumes import host_folders
+from h9s.api.volumes.untied_host_folders import has_one_pod, names_its_node, untied_paths
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.verdict import Verdict, listed
 

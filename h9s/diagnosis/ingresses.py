@@ -13,20 +13,20 @@ from h9s._pb.core_pb2 import Namespace, Node
 from h9s._pb.network_pb2 import ClusterNetwork
 from h9s._pb.networking_pb2 import Ingress, IngressClass
 from h9s._pb.services_pb2 import Service
-from h9s.api.cluster_network import DEFAULT_DOMAIN
-from h9s.api.components import INGRESS_CONTROLLER_READY
+from h9s.api.cluster.components import INGRESS_CONTROLLER_READY
 from h9s.api.fields import FieldRequirement
+from h9s.api.ingress import ingress_classes
+from h9s.api.ingress.ingress_backends import service_keys_of
+from h9s.api.ingress.ingress_ports import has_given_up_ports
+from h9s.api.ingress.ingress_secrets import CLOSED_BECAUSE
+from h9s.api.network.cluster_network import DEFAULT_DOMAIN
 from h9s.api.objects import key_of
-from h9s.api.stacks import STACK_LABEL
-from h9s.conventions import ingress_classes
-from h9s.conventions.ingress_backends import service_keys_of
-from h9s.conventions.ingress_ports import has_given_up_ports
-from h9s.conventions.ingresses import CLOSED_BECAUSE
+from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.verdict import Level, State, Verdict, command, condition, listed, worst
 
 if TYPE_CHECKING:
-    from h9s.conventions.routing.annotations import BackendOptions, BasicAuth
+    from h9s.api.ingress.routing.annotations import BackendOptions, BasicAuth
 
 PARTLY_SERVED = "Partly served"
 START_CONTROLLER = "start one with the --ingress option of `h9s up`, `h9s server` or `h9s agent`"
@@ -111,7 +111,7 @@ def _without_controller(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdic
 
 def _closed(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdict]:
     # Not at the top: most commands end sooner without.
-    from h9s.conventions.routing.annotations import annotations_of
+    from h9s.api.ingress.routing.annotations import annotations_of
 
     services = filter(None, (snapshot.get(Service, *key) for key in service_keys_of(ingress)))
     asked, is_router = annotations_of(ingress, services), STACK_LABEL in ingress.metadata.labels
@@ -163,8 +163,8 @@ def _without_users(ingress: Ingress, auth: BasicAuth, snapshot: Snapshot) -> Ite
 
 def _lost_routes(ingress: Ingress, snapshot: Snapshot, *, signs_in: bool) -> list[str]:
     """Run the controller's own rules on the Ingresses that share a host with this one."""
-    from h9s.conventions.routing.guards import UNAPPLIED
-    from h9s.conventions.routing.rules import rules_of
+    from h9s.api.ingress.routing.protections import UNAPPLIED
+    from h9s.api.ingress.routing.rules import rules_of
 
     namespace, name = key_of(ingress)[0], ingress_classes.class_of(ingress)
     names, classes = {name}, list[IngressClass]()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from h9s._pb.maintenance_pb2 import Maintenance
-from h9s.api import maintenance
+from h9s.api.machines import maintenance
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.verdict import Verdict
 

@@ -10,13 +10,15 @@ from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.networking_pb2 import Ingress, IngressBackend, IngressClass, NetworkPolicy, NetworkPolicyPort
 from h9s._pb.services_pb2 import Endpoint, EndpointSlice, EndpointSlicePort, Service
-from h9s.api import pods, services, stacks
 from h9s.api.fields import FieldRequirement
+from h9s.api.ingress import ingress_classes
+from h9s.api.ingress.ingress_backends import NOT_FOLLOWED, backends_of, find_port
 from h9s.api.labels import Selector
+from h9s.api.network import services
 from h9s.api.objects import controller_of
-from h9s.conventions import ingress_classes
-from h9s.conventions.ingress_backends import NOT_FOLLOWED, backends_of, find_port
-from h9s.conventions.stopped_services import is_stopped
+from h9s.api.stacks import stack_labels
+from h9s.api.stacks.stopped_services import is_stopped
+from h9s.api.workloads import pods
 from h9s.diagnosis.ingresses import ingress_problem
 from h9s.diagnosis.pending import PATIENCE_SECONDS
 from h9s.diagnosis.pods import trouble_of
@@ -105,7 +107,7 @@ def _without_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
         return Verdict("warning", label, f"{because} it has no ready endpoint")
     # Every service of a stack has a Service, also one that is stopped or is a job that has finished.
     members: list[Replicated | Job] = []
-    if stacks.STACK_LABEL in service.spec.selector:
+    if stack_labels.STACK_LABEL in service.spec.selector:
         members += (each for cls in REPLICATED for each in snapshot.find(cls, namespace))
         members += snapshot.find(Job, namespace)
     for each in members:
@@ -148,7 +150,7 @@ def _behind_policies(service: Service, ports: Sequence[EndpointSlicePort], snaps
     ]
     selected = _selected(service, snapshot) if policies else ()
     guards: dict[str, NetworkPolicy] = {}
-    closed = [] if stacks.has_all_ports(service) else ports
+    closed = [] if stack_labels.has_all_ports(service) else ports
     for pod in {tuple(sorted(pod.metadata.labels.items())): pod for pod in selected}.values():
         own = [each for selector, each in policies if selector.matches(pod.metadata.labels)]
         if not own or pod.spec.host_network:

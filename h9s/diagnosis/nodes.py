@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from h9s._pb.core_pb2 import Node
 from h9s._pb.meta_pb2 import Condition
-from h9s.api import components
-from h9s.conventions.path_probe import POD_NETWORK_READY
+from h9s.api.cluster import components
+from h9s.api.network.path_probe import POD_NETWORK_READY
 from h9s.diagnosis.hangs import of_hangs
 from h9s.diagnosis.maintenance import planned_absence
 from h9s.diagnosis.snapshot import Snapshot
-from h9s.diagnosis.storage import of_waiting_volumes
 from h9s.diagnosis.verdict import Verdict, condition
+from h9s.diagnosis.volumes import of_waiting_volumes
 from h9s.programs.hangs.standstill import Trouble
 from h9s.syntax.durations import human_duration
 

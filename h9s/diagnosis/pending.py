@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import pods, stacks
 from h9s.api.details import Details, Fault
 from h9s.api.objects import controller_of
-from h9s.api.storage import claim_names
+from h9s.api.stacks import stack_labels
+from h9s.api.volumes.storage import claim_names
+from h9s.api.workloads import pods
 from h9s.diagnosis import messages, writers
 from h9s.diagnosis.snapshot import Query, Snapshot
-from h9s.diagnosis.storage import claim_in_the_way
 from h9s.diagnosis.verdict import State, Verdict, command, condition, listed
+from h9s.diagnosis.volumes import claim_in_the_way
 
 #: A scheduler or a controller answers much sooner.
 PATIENCE_SECONDS = 60
@@ -21,8 +22,8 @@ _CHECK_SCHEDULER = "check that a scheduler is running: `howbectl cluster status`
 
 def of_pending(pod: Pod, snapshot: Snapshot) -> Verdict:
     """Try the pod as the scheduler does. If the user sees too little for that, quote the scheduler."""
-    if needed := stacks.dependencies(pod):
-        why = command("why", pod, f"stack/{pod.metadata.labels.get(stacks.STACK_LABEL, 'NAME')}")
+    if needed := stack_labels.dependencies(pod):
+        why = command("why", pod, f"stack/{pod.metadata.labels.get(stack_labels.STACK_LABEL, 'NAME')}")
         return Verdict(
             "idle",
             "Gated",

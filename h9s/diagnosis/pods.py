@@ -7,15 +7,17 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from h9s._pb.core_pb2 import Container, ContainerStateTerminated, ContainerStatus, Event, Node, Pod
-from h9s.api import components, conditions, pods, stacks
+from h9s.api import conditions
+from h9s.api.cluster import components
 from h9s.api.details import CHECK_NAMES, NO_DETAILS, Check, Details, Fault
+from h9s.api.stacks import stack_labels
+from h9s.api.workloads import pods
 from h9s.diagnosis import messages
 from h9s.diagnosis.deletion import of_deleted
 from h9s.diagnosis.nodes import of_node
 from h9s.diagnosis.pending import of_pending
 from h9s.diagnosis.readiness import last_failure, why_not_ready
 from h9s.diagnosis.snapshot import Query, Snapshot, identity_of
-from h9s.diagnosis.storage import claim_in_the_way, last_resort
 from h9s.diagnosis.verdict import (
     LEVELS,
     Log,
@@ -28,6 +30,7 @@ from h9s.diagnosis.verdict import (
     one_line,
     quoted,
 )
+from h9s.diagnosis.volumes import claim_in_the_way, last_resort
 from h9s.presentation.columns.events import event_time
 
 _RUNNING, _COMPLETED = Verdict("ok", State.RUNNING), Verdict("idle", State.COMPLETED)
@@ -282,7 +285,7 @@ def _obstacle(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict | 
     may_end = (
         container.is_init
         or pod.spec.restart_policy in ("Never", "OnFailure")
-        or stacks.may_end(pod, container.status.name)
+        or stack_labels.may_end(pod, container.status.name)
     )
     if waiting.reason == pods.RESTORING_VOLUME:
         step = "wait until the restore or the transfer of files has ended"
@@ -348,7 +351,9 @@ def _crash(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict:
         spec.HasField("liveness_probe") or spec.HasField("startup_probe") or spec.HasField("lifecycle")
     )
     for event in (
-        snapshot.events(pod, "reason=Killing") if has_checks or stacks.health_check(pod, spec.name) else ()
+        snapshot.events(pod, "reason=Killing")
+        if has_checks or stack_labels.health_check(pod, spec.name)
+        else ()
     ):
         stop, is_last_run = Details.of_event(event), event_time(event).seconds >= end.started_at.seconds
         if is_last_run and stop.container == spec.name and (check := CHECK_NAMES.get(stop.check)):

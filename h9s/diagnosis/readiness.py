@@ -6,8 +6,9 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
 from h9s._pb import core_pb2, probes_pb2, services_pb2
-from h9s.api import conditions, pods
+from h9s.api import conditions
 from h9s.api.details import CHECK_NAMES, Check, Details
+from h9s.api.workloads import pods
 from h9s.presentation.columns.column import UNKNOWN
 from h9s.presentation.columns.events import event_order
 from h9s.syntax import int_or_string

@@ -11,7 +11,7 @@ from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.core_pb2 import Pod
 from h9s.api.kinds import ApiObject, is_too_new, kind_of
 from h9s.api.labels import MAX_REQUIREMENTS
-from h9s.client.replicas import ask_replicas
+from h9s.client.cluster.replicas import ask_replicas
 from h9s.concurrency.bounded import gather_bounded
 from h9s.diagnosis.rules import diagnose, surveyed
 from h9s.diagnosis.servers import RECENT_SECONDS, of_servers

@@ -8,10 +8,10 @@ from typing import Any
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.extensions_pb2 import CustomObject
-from h9s.api.custom_kinds import content_of
+from h9s.api.custom_resources.custom_kinds import content_of
 from h9s.api.kinds import ApiObject, find_kind
 from h9s.api.objects import controller_of
-from h9s.diagnosis import limits, network, storage, workloads
+from h9s.diagnosis import limits, network, volumes, workloads
 from h9s.diagnosis.deletion import of_deleted
 from h9s.diagnosis.full_volumes import with_full_claims
 from h9s.diagnosis.host_folders import folder_problem, missing_folder, partial_push
@@ -31,14 +31,14 @@ _RULES: dict[str, Callable[[Any, Snapshot], Verdict]] = {
     "Ingress": network.of_ingress,
     "Secret": network.of_secret,
     "Node": of_node,
-    "PersistentVolumeClaim": storage.of_claim,
-    "PersistentVolume": storage.of_volume,
-    "ReplicatedVolume": storage.of_replicated,
-    "ClaimSnapshot": storage.by_phase,
-    "ClaimRestore": storage.by_phase,
-    "BackupTarget": storage.of_target,
-    "ClusterBackup": storage.of_backup,
-    "BackupRestore": storage.of_restore,
+    "PersistentVolumeClaim": volumes.of_claim,
+    "PersistentVolume": volumes.of_volume,
+    "ReplicatedVolume": volumes.of_replicated,
+    "ClaimSnapshot": volumes.by_phase,
+    "ClaimRestore": volumes.by_phase,
+    "BackupTarget": volumes.of_target,
+    "ClusterBackup": volumes.of_backup,
+    "BackupRestore": volumes.of_restore,
     "Sync": of_sync,
     "Maintenance": of_maintenance,
     "HorizontalPodAutoscaler": limits.of_autoscaler,

@@ -12,9 +12,9 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 
 from h9s._pb.core_pb2 import Node, Pod, PodSpec
-from h9s.api import pods
 from h9s.api.objects import controller_of
-from h9s.api.priorities import NEVER
+from h9s.api.scheduling.priorities import NEVER
+from h9s.api.workloads import pods
 from h9s.diagnosis import writers
 from h9s.diagnosis.verdict import count, listed
 from h9s.placement import taints

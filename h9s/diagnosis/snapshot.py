@@ -18,7 +18,7 @@ from h9s._pb.core_pb2 import Event, Node, Pod
 from h9s._pb.networking_pb2 import Ingress
 from h9s.api.details import NO_DETAILS, Details
 from h9s.api.kinds import ApiObject, M, kind_of
-from h9s.api.stacks import PROXY, is_proxy
+from h9s.api.stacks.stack_labels import PROXY, is_proxy
 from h9s.diagnosis.verdict import Verdict, condition
 from h9s.presentation.columns.events import event_order
 

@@ -9,10 +9,11 @@ from typing import TypeAlias
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.core_pb2 import Pod
-from h9s.api import conditions, pods
+from h9s.api import conditions
 from h9s.api.kinds import ApiObject
-from h9s.api.stacks import MODE, SERVICE_LABEL, STACK_LABEL, ended_pods
-from h9s.conventions.stopped_services import is_stopped
+from h9s.api.stacks.stack_labels import MODE, SERVICE_LABEL, STACK_LABEL, ended_pods
+from h9s.api.stacks.stopped_services import is_stopped
+from h9s.api.workloads import pods
 from h9s.diagnosis import rollouts
 from h9s.diagnosis.pods import delay_of, stale_ready_count
 from h9s.diagnosis.rules import diagnose, listed_objects

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from h9s._pb.sync_pb2 import Sync
-from h9s.api import syncs
 from h9s.api.kinds import ApiObject
+from h9s.api.stacks import syncs
 from h9s.diagnosis.snapshot import Snapshot
 from h9s.diagnosis.verdict import Verdict, worst
 

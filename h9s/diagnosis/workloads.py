@@ -9,13 +9,12 @@ from typing import NamedTuple, TypeAlias
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, ReplicaSet, ReplicationController, StatefulSet
 from h9s._pb.batch_pb2 import CronJob, Job
 from h9s._pb.core_pb2 import Node, Pod
-from h9s.api import pods
-from h9s.api.components import CONTROL_PLANE_LABEL
+from h9s.api.cluster.components import CONTROL_PLANE_LABEL
 from h9s.api.details import Details
 from h9s.api.kinds import ApiObject
 from h9s.api.labels import Selector
 from h9s.api.objects import is_controlled_by
-from h9s.api.stacks import (
+from h9s.api.stacks.stack_labels import (
     PROXIED,
     PROXY,
     ROLLBACK,
@@ -25,13 +24,13 @@ from h9s.api.stacks import (
     SERVER_LABEL,
     STACK_LABEL,
 )
-from h9s.conventions.single_pods import is_kept_apart
-from h9s.conventions.stopped_services import is_stopped
+from h9s.api.stacks.stopped_services import is_stopped
+from h9s.api.workloads import pods
+from h9s.api.workloads.single_pods import is_kept_apart
 from h9s.diagnosis import messages
 from h9s.diagnosis.pending import PATIENCE_SECONDS
 from h9s.diagnosis.pods import delay_of, of_pod, trouble_of
 from h9s.diagnosis.snapshot import Query, Snapshot
-from h9s.diagnosis.storage import volumes_on_its_node
 from h9s.diagnosis.verdict import (
     Log,
     State,
@@ -43,6 +42,7 @@ from h9s.diagnosis.verdict import (
     look_closer,
     worst,
 )
+from h9s.diagnosis.volumes import volumes_on_its_node
 from h9s.diagnosis.writers import of_scaled_writer
 from h9s.presentation.columns.events import event_time
 from h9s.syntax.durations import human_duration
@@ -159,7 +159,7 @@ def _counts_with_pods(workload: Replicated, own: Sequence[Pod]) -> Counts:
     if not (isinstance(workload, StatefulSet) and counts.old):
         return counts
     # Not at the top: most commands end sooner without.
-    from h9s.conventions.pod_templates import REVISION_LABEL
+    from h9s.api.workloads.pod_templates import REVISION_LABEL
 
     revisions = [pod.metadata.labels.get(REVISION_LABEL) for pod in own if not pods.is_active(pod)]
     return counts._replace(old=max(counts.old - revisions.count(workload.status.update_revision), 0))
@@ -197,7 +197,7 @@ def _updated_pods(workload: Replicated, active: Sequence[Pod], snapshot: Snapsho
     if not isinstance(workload, Deployment):
         return active[: counts_of(workload).updated]
     # Not at the top: most commands end sooner without.
-    from h9s.conventions.pod_templates import REVISION_ANNOTATION
+    from h9s.api.workloads.pod_templates import REVISION_ANNOTATION
 
     revision = workload.metadata.annotations.get(REVISION_ANNOTATION)
     return [

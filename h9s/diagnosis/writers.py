@@ -10,12 +10,12 @@ from collections.abc import Iterable
 
 from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Pod
-from h9s.api import pods
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import controller_of
-from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
-from h9s.conventions.single_pods import has_writer_label, is_kept_apart
-from h9s.conventions.stack_volumes import IMAGE_VOLUMES, volume_of_claim
+from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
+from h9s.api.stacks.stack_volumes import IMAGE_VOLUMES, volume_of_claim
+from h9s.api.workloads import pods
+from h9s.api.workloads.single_pods import has_writer_label, is_kept_apart
 from h9s.diagnosis.verdict import State, Verdict, command
 
 #: The step for a writer that only an earlier pod keeps from its machine.

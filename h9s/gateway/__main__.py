@@ -14,14 +14,14 @@ from typing import Any, NoReturn
 import click
 
 from h9s import __version__
+from h9s.api.cluster.gateways import ANNOUNCE_SECONDS
 from h9s.client import Client
-from h9s.client.certificate_renewal import CertificateRenewal
-from h9s.client.configuration import load_checked
-from h9s.client.grpc_transport import CHANNEL_OPTIONS, GrpcTransport
+from h9s.client.access.certificate_renewal import CertificateRenewal
+from h9s.client.connection.grpc_transport import CHANNEL_OPTIONS, GrpcTransport
+from h9s.client.daemons.configuration import load_checked
 from h9s.clock import SystemClock, system_random
 from h9s.concurrency.periods import until_beat
 from h9s.config import ClientConfig
-from h9s.conventions.gateways import ANNOUNCE_SECONDS
 from h9s.errors import H9sError, UnavailableError, UsageError
 from h9s.gateway.health import has_leader
 from h9s.gateway.objects.endpoint_watchers import EndpointWatchers

@@ -10,7 +10,7 @@ import orjson
 from aiohttp import web
 
 from h9s._pb.access_pb2 import Delegation, RequestInfo, UserInfo
-from h9s.api.tokens import ISSUER, MAX_TOKEN_BYTES
+from h9s.api.access.tokens import ISSUER, MAX_TOKEN_BYTES
 from h9s.client import Client
 from h9s.errors import UnsupportedError
 from h9s.gateway.negotiation import JSON

@@ -9,8 +9,8 @@ import logging
 from aiohttp import web
 from prometheus_client import generate_latest
 
+from h9s.api.backups.generations import REPLACED
 from h9s.client import Client
-from h9s.conventions.generations import REPLACED
 from h9s.errors import H9sError
 from h9s.gateway import authentication
 from h9s.gateway.status import StatusError, unknown_path

@@ -11,13 +11,13 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import NoReturn
 
+from h9s.api.ingress.page_name import is_valid_for
 from h9s.client.http.https_redirect import redirect_to_https
 from h9s.client.http.tls import load_credential
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import time_limit
 from h9s.concurrency.waiting import until_readable
 from h9s.config import ClientConfig
-from h9s.conventions.page_name import is_valid_for
 from h9s.errors import InvalidError, UsageError
 from h9s.gateway.connection import LINGER_SECONDS, refusal
 from h9s.gateway.passthrough import Passthrough, is_for_apiserver

@@ -18,14 +18,14 @@ import click
 
 from h9s import __version__, pki
 from h9s._pb import core_pb2, meta_pb2
+from h9s.api.ingress.ingress_classes import DEFAULT_CLASS, NODE_CLASSES_PREFIX
+from h9s.api.ingress.ingress_ports import FREE_THE_PORTS, NO_PORTS, PORTS_ANNOTATION, taken_by_proxy
 from h9s.client import Client
-from h9s.client.certificate_renewal import CertificateRenewal
-from h9s.client.configuration import default_client_config, default_data_dir, load_checked
+from h9s.client.access.certificate_renewal import CertificateRenewal
+from h9s.client.daemons.configuration import default_client_config, default_data_dir, load_checked
 from h9s.client.events import EventRecorder
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
-from h9s.conventions.ingress_classes import DEFAULT_CLASS, NODE_CLASSES_PREFIX
-from h9s.conventions.ingress_ports import FREE_THE_PORTS, NO_PORTS, PORTS_ANNOTATION, taken_by_proxy
 from h9s.errors import H9sError, UsageError
 from h9s.files.durable import write_private
 from h9s.ingress.access_log import PIPE_VARIABLE, AccessLog

@@ -9,9 +9,9 @@ import hashlib
 import re
 from collections.abc import Mapping, Sequence
 
-from h9s.conventions.routing.annotations import VARIABLE, BackendOptions, Cookie
-from h9s.conventions.routing.path_patterns import MATCH_LIMIT, pattern_of
-from h9s.conventions.routing.rules import Match
+from h9s.api.ingress.routing.annotations import VARIABLE, BackendOptions, Cookie
+from h9s.api.ingress.routing.path_patterns import MATCH_LIMIT, pattern_of
+from h9s.api.ingress.routing.rules import Match
 from h9s.ingress.htpasswd import PasswordSource, Users
 from h9s.ingress.lua_data import source_name
 

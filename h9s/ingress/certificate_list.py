@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from h9s.conventions.routing.rules import Key, Rules
+from h9s.api.ingress.routing.rules import Key, Rules
 from h9s.ingress.certificates import names_of
 
 #: HAProxy rejects a configuration with a line that is too long.

@@ -15,8 +15,8 @@ from functools import lru_cache
 from cryptography import x509
 
 from h9s._pb import config_pb2
-from h9s.client.object_watches import ObjectReader
-from h9s.conventions.routing.rules import Key
+from h9s.api.ingress.routing.rules import Key
+from h9s.client.caches.object_watches import ObjectReader
 from h9s.errors import H9sError, InvalidError
 from h9s.ingress import metrics
 from h9s.pki import UNREADABLE, is_pair

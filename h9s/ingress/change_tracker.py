@@ -10,12 +10,12 @@ from collections.abc import Callable
 from typing import Any, NamedTuple, NoReturn
 
 from h9s._pb import core_pb2, network_pb2, networking_pb2, services_pb2
-from h9s.api import cluster_network
-from h9s.api.services import service_keys
+from h9s.api.ingress.routing.rules import Key
+from h9s.api.network import cluster_network
+from h9s.api.network.services import service_keys
 from h9s.client import Client
+from h9s.client.caches.shared_informers import SharedInformers
 from h9s.client.informer import Index
-from h9s.client.shared_informers import SharedInformers
-from h9s.conventions.routing.rules import Key
 
 _CLASSES = (
     networking_pb2.Ingress,

@@ -11,13 +11,13 @@ import logging
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import NoReturn, Protocol
 
+from h9s.api.ingress.acme import opt_out_of
+from h9s.api.ingress.ingress_classes import announced_classes, why_unserved
+from h9s.api.ingress.routing.rules import VERIFIED, Problem, Rules, Target, rules_of
 from h9s.client import Client
+from h9s.client.caches.object_watches import ObjectWatches
 from h9s.client.events import EventRecorder
-from h9s.client.object_watches import ObjectWatches
 from h9s.concurrency.time_limit import is_set_within
-from h9s.conventions.acme import opt_out_of
-from h9s.conventions.ingress_classes import announced_classes, why_unserved
-from h9s.conventions.routing.rules import VERIFIED, Problem, Rules, Target, rules_of
 from h9s.ingress import metrics
 from h9s.ingress.acme.challenges import ChallengeResponder
 from h9s.ingress.backends import Address, Backend, ServerSlots, backend_of, slot_commands

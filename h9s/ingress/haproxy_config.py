@@ -13,8 +13,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib.resources import files
 
-from h9s.conventions.routing.annotations import BackendOptions
-from h9s.conventions.routing.rules import VERIFIED, Key, Match, Rules, Target
+from h9s.api.ingress.routing.annotations import BackendOptions
+from h9s.api.ingress.routing.rules import VERIFIED, Key, Match, Rules, Target
 from h9s.ingress import access_log, forwarding
 from h9s.ingress.annotation_config import annotation_lines, answer, route_id, with_lua
 from h9s.ingress.backends import Backend, ServerSlots, server_name

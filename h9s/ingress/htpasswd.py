@@ -17,7 +17,7 @@ from typing import NamedTuple, TypeAlias
 from passlib.handlers.md5_crypt import apr_md5_crypt
 
 from h9s._pb import config_pb2
-from h9s.client.object_watches import ObjectReader
+from h9s.client.caches.object_watches import ObjectReader
 from h9s.errors import H9sError
 
 #: Hashes by user name.

@@ -11,10 +11,10 @@ from collections.abc import Callable, Mapping
 from typing import Any
 from urllib.parse import quote, unquote_to_bytes
 
-from h9s.conventions.auth_urls import REQUEST_HOST
-from h9s.conventions.routing.annotations import BackendOptions
-from h9s.conventions.routing.path_patterns import MATCH_LIMIT, pattern_of
-from h9s.conventions.routing.rules import Match, Rules, Target
+from h9s.api.ingress.auth_urls import REQUEST_HOST
+from h9s.api.ingress.routing.annotations import BackendOptions
+from h9s.api.ingress.routing.path_patterns import MATCH_LIMIT, pattern_of
+from h9s.api.ingress.routing.rules import Match, Rules, Target
 from h9s.ingress.htpasswd import PasswordSource, Users
 
 #: In the maps and the scripts: all hosts without a rule.

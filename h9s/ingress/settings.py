@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 import click
 
+from h9s.api.ingress.ingress_classes import DEFAULT_CLASS
 from h9s.api.rules.check import subdomain
-from h9s.conventions.ingress_classes import DEFAULT_CLASS
 from h9s.errors import UsageError
 from h9s.programs.command_line import combined
 from h9s.syntax.ingress_options import parse_header_size, parse_ranges

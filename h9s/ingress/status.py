@@ -14,10 +14,10 @@ from typing import NoReturn
 
 from h9s._pb import core_pb2, networking_pb2
 from h9s.api import conditions
-from h9s.api.components import INGRESS_CONTROLLER_READY, READY
+from h9s.api.cluster.components import INGRESS_CONTROLLER_READY, READY
+from h9s.api.ingress.ingress_ports import has_given_up_ports
+from h9s.api.ingress.routing.rules import Key
 from h9s.client import Client
-from h9s.conventions.ingress_ports import has_given_up_ports
-from h9s.conventions.routing.rules import Key
 from h9s.errors import ConflictError, H9sError, NotFoundError
 from h9s.ingress.change_tracker import ChangeTracker
 from h9s.ingress.controller import Controller

@@ -23,11 +23,11 @@ import click
 import grpc.aio
 
 from h9s import __version__
-from h9s.api.stacks import SERVER_LABEL
+from h9s.api.stacks.stack_labels import SERVER_LABEL
+from h9s.client.access.certificate_renewal import CertificateRenewal
 from h9s.client.batching import BatchingClient
-from h9s.client.certificate_renewal import CertificateRenewal
-from h9s.client.configuration import cluster_label, load_checked
-from h9s.client.grpc_transport import PATIENT_OPTIONS, GrpcTransport
+from h9s.client.connection.grpc_transport import PATIENT_OPTIONS, GrpcTransport
+from h9s.client.daemons.configuration import cluster_label, load_checked
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.errors import UsageError, usage_error_from_os

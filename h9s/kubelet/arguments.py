@@ -14,8 +14,8 @@ from typing import Any
 
 import click
 
-from h9s.api.stacks import SERVER_LABEL
-from h9s.client.configuration import default_data_dir
+from h9s.api.stacks.stack_labels import SERVER_LABEL
+from h9s.client.daemons.configuration import default_data_dir
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
 from h9s.kubelet.devices.patterns import parse_devices

@@ -16,13 +16,14 @@ from pathlib import Path
 from typing import NoReturn
 
 from h9s._pb import core_pb2
-from h9s.api import pods, replication
-from h9s.api.loaded_images import uses_image
-from h9s.api.stacks import PULL_SUFFIX, STILL_PULLING
+from h9s.api.images.loaded_images import uses_image
+from h9s.api.stacks.stack_labels import PULL_SUFFIX, STILL_PULLING
+from h9s.api.volumes import replication
+from h9s.api.workloads import pods
+from h9s.client.caches.object_watches import ObjectWatches
 from h9s.client.client import Client
 from h9s.client.events import EventRecorder
 from h9s.client.informer import Informer
-from h9s.client.object_watches import ObjectWatches
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import is_set_within, time_limit
 from h9s.errors import H9sError, NotFoundError

@@ -11,10 +11,10 @@ from contextlib import asynccontextmanager
 import grpc.aio
 
 from h9s._pb import core_pb2
-from h9s.client.grpc_errors import howbelet_error
-from h9s.client.grpc_transport import BULK_OPTIONS, open_channel
+from h9s.api.nodes.node_addresses import address_of
+from h9s.client.connection.grpc_errors import howbelet_error
+from h9s.client.connection.grpc_transport import BULK_OPTIONS, open_channel
 from h9s.config import ClientConfig
-from h9s.conventions.node_addresses import address_of
 from h9s.server_names import HOWBELET_NAME
 
 

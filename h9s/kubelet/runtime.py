@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from h9s.api.details import Details
-from h9s.conventions.container_extras import Extras
+from h9s.api.workloads.container_extras import Extras
 from h9s.errors import H9sError
 from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.containers.security_context import Security

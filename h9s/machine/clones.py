@@ -12,16 +12,14 @@ import sys
 from collections.abc import Callable
 
 from h9s._pb import machine_pb2
+from h9s.api.machines.machine_names import OWN, Claimant
 from h9s.apiserver.data.replica_repair import timestamp
 from h9s.apiserver.rpc.join_token_file import load_tokens
 from h9s.clock import Clock, SystemClock, system_random
 from h9s.config import ClientConfig
-from h9s.conventions.machine_names import OWN, Claimant
 from h9s.diagnosis.verdict import Verdict, fault
 from h9s.errors import RefusedError, UsageError, usage_error_from_os
 from h9s.files.durable import replace_file, sync_paths, write_private
-from h9s.host.layout import HOWBELET, PROXY, Layout
-from h9s.host.settings import load_settings
 from h9s.machine import systemd
 from h9s.machine.checks.servers import (
     ANSWER_SECONDS,
@@ -36,6 +34,8 @@ from h9s.machine.joining.tokens import read_token, require_token
 from h9s.machine.own_address import address_file
 from h9s.machine.pace import slowness
 from h9s.machine.supervisor.state import load_supervisor
+from h9s.machine_parts.layout import HOWBELET, PROXY, Layout
+from h9s.machine_parts.settings import load_settings
 from h9s.network.local_address import is_local
 from h9s.programs.runner import run_to_end
 from h9s.raft.transport.connections import split_address

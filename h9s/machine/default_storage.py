@@ -11,18 +11,18 @@ import logging
 from functools import partial
 
 from h9s._pb.volumes_pb2 import StorageClass
-from h9s.api import replication, storage
 from h9s.api.kinds import REPLICATION_LEVEL
+from h9s.api.volumes import replication, storage
 from h9s.client import Client, operations
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.errors import H9sError, RefusedError
 from h9s.files.durable import replace_file
-from h9s.host.layout import Layout
-from h9s.host.settings import MachineSettings
 from h9s.kubelet.replication import support
 from h9s.machine.checks.servers import open_client
 from h9s.machine.pace import await_on_this_machine
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 
 logger = logging.getLogger(__name__)
 

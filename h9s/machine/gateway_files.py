@@ -10,15 +10,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from h9s._pb import network_pb2
-from h9s.client.kubeconfig import CONTEXT
+from h9s.client.access.kubeconfig import CONTEXT
 from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
-from h9s.host.certificates import write_gateway_client
-from h9s.host.kubeconfigs.user_context import UserContext
-from h9s.host.layout import Layout
-from h9s.host.plan import MachineSpec
-from h9s.host.settings import MachineSettings
+from h9s.machine_parts.certificates import write_gateway_client
+from h9s.machine_parts.inventory import MachineSpec
+from h9s.machine_parts.kubeconfigs.user_context import UserContext
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 
 
 @dataclass(frozen=True)

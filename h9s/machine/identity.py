@@ -13,7 +13,7 @@ from h9s.apiserver.commit.object_metadata import NODE
 from h9s.errors import UsageError
 from h9s.files.durable import replace_file
 from h9s.files.yaml_files import read_yaml
-from h9s.host.plan import LONGEST_NAME
+from h9s.machine_parts.inventory import LONGEST_NAME
 
 Role = Literal["server", "worker"]
 SERVER: Final = "server"

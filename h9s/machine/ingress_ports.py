@@ -8,9 +8,7 @@ import logging
 from h9s._pb.core_pb2 import Node
 from h9s._pb.network_pb2 import ClusterNetwork
 from h9s._pb.services_pb2 import Service
-from h9s.api import cluster_network
-from h9s.client.client import Client
-from h9s.conventions.ingress_ports import (
+from h9s.api.ingress.ingress_ports import (
     FREE_THE_PORTS,
     NO_PORTS,
     PORTS_ANNOTATION,
@@ -18,9 +16,11 @@ from h9s.conventions.ingress_ports import (
     has_given_up_ports,
     taken_by_proxy,
 )
+from h9s.api.network import cluster_network
+from h9s.client.client import Client
 from h9s.diagnosis.verdict import Verdict, fault
 from h9s.errors import H9sError
-from h9s.host.layout import INGRESS, Layout
+from h9s.machine_parts.layout import INGRESS, Layout
 
 logger = logging.getLogger(__name__)
 

@@ -5,21 +5,21 @@ from __future__ import annotations
 import asyncio
 from shlex import quote
 
-from h9s.api.cluster_network import WIREGUARD
+from h9s.api.machines.machine_defaults import as_options
+from h9s.api.network.cluster_network import WIREGUARD
 from h9s.apiserver.rpc.join_token_file import load_tokens
 from h9s.apiserver.settings import Settings
-from h9s.client.cluster_settings import read_cluster_settings
+from h9s.client.cluster.cluster_settings import read_cluster_settings
 from h9s.client.retry import RetryPolicy
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
-from h9s.conventions.machine_defaults import as_options
 from h9s.errors import H9sError, UsageError
-from h9s.host.layout import DEFAULT_BASE_PORT, Layout, Ports
-from h9s.host.settings import MachineSettings
 from h9s.machine.checks.servers import open_client
 from h9s.machine.identity import WORKER, MachineIdentity
 from h9s.machine.joining.addresses import find_address
 from h9s.machine.own_settings import shared_settings
+from h9s.machine_parts.layout import DEFAULT_BASE_PORT, Layout, Ports
+from h9s.machine_parts.settings import MachineSettings
 from h9s.network import wireguard
 
 _ANSWER_SECONDS = 5.0

@@ -14,9 +14,9 @@ from h9s.clock import Clock
 from h9s.concurrency.waiting import becomes_true
 from h9s.errors import UsageError
 from h9s.files.checkpoint import Checkpoint, json_checkpoint
-from h9s.host.layout import Layout
-from h9s.host.settings import MachineSettings
 from h9s.machine.joining.addresses import HostAddress, find_address, host_addresses, is_usable
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 from h9s.network.links import LinkError, Links
 from h9s.network.local_address import is_local
 

@@ -8,12 +8,12 @@ from pathlib import Path
 
 from h9s._pb.apiserver_pb2 import ApiserverConfiguration, TimingsConfiguration
 from h9s._pb.cluster_settings_pb2 import MachineDefaults, MachineReport
-from h9s.api.cluster_settings import certificates_in
+from h9s.api.cluster.cluster_settings import certificates_in
 from h9s.api.manifests.text_encoding import decode
 from h9s.apiserver.settings import Settings
 from h9s.errors import InvalidError
-from h9s.host.layout import Layout
-from h9s.host.settings import MachineSettings
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 
 logger = logging.getLogger(__name__)
 

@@ -5,17 +5,14 @@ from __future__ import annotations
 from functools import partial
 
 from h9s._pb import core_pb2
+from h9s.api.backups.generations import REPLACED
 from h9s.apiserver.settings import Settings
+from h9s.client.access.kubeconfig import LOCAL_API_HOST
 from h9s.client.client import Client
-from h9s.client.kubeconfig import LOCAL_API_HOST
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
-from h9s.conventions.generations import REPLACED
 from h9s.diagnosis.verdict import Verdict
 from h9s.errors import H9sError, RefusedError
-from h9s.host.layout import HOWBELET, INGRESS, Layout
-from h9s.host.probes import missing_gateway
-from h9s.host.settings import MachineSettings
 from h9s.machine import clones
 from h9s.machine.checks.cluster_network import ignored_settings, read_network
 from h9s.machine.checks.node_conditions import missing_from_node, node_findings
@@ -24,6 +21,9 @@ from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.own_address import address_file
 from h9s.machine.pace import await_on_this_machine
 from h9s.machine.supervisor.state import load_supervisor
+from h9s.machine_parts.layout import HOWBELET, INGRESS, Layout
+from h9s.machine_parts.probes import missing_gateway
+from h9s.machine_parts.settings import MachineSettings
 
 #: For a program of this machine; one that is absent refuses at once.
 _ANSWER_SECONDS = 30.0

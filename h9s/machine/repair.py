@@ -20,13 +20,13 @@ from typing import NoReturn
 from h9s.clock import SystemClock
 from h9s.concurrency.waiting import becomes_true
 from h9s.errors import H9sError, UsageError
-from h9s.host.layout import Layout
 from h9s.machine import environment
 from h9s.machine.installation import NEWEST_PYTHON, Installation, InstallationError, missing_packages
 from h9s.machine.launchers import SYSTEM_PYTHON, is_for_this_python, kept_wheel, repair_arguments
 from h9s.machine.supervisor.state import load_supervisor
 from h9s.machine.supervisor.stop_pods import stop_pods
 from h9s.machine.upgrade.installed import InstalledVersions
+from h9s.machine_parts.layout import Layout
 from h9s.programs.runner import run_program, run_to_end
 
 logger = logging.getLogger(__name__)

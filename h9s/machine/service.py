@@ -20,14 +20,7 @@ from pathlib import Path
 from h9s._pb import machine_pb2
 from h9s.clock import SystemClock, system_random
 from h9s.errors import UsageError
-from h9s.host.forking import fork, preload
-from h9s.host.layout import HOWBELET, Layout
-from h9s.host.plan import MachineSpec, plan
-from h9s.host.settings import MachineSettings, load_settings
 from h9s.machine import clones, systemd
-from h9s.machine.adoption.adoption import Adoption
-from h9s.machine.adoption.local_cluster import LocalClusterAdoption
-from h9s.machine.adoption.machine import stop_old_processes
 from h9s.machine.backups.from_target import TargetBackup
 from h9s.machine.backups.restore import require_new, restore
 from h9s.machine.checks.finding import refuse
@@ -48,6 +41,13 @@ from h9s.machine.supervisor.orphans import end_orphans
 from h9s.machine.supervisor.state import load_supervisor
 from h9s.machine.supervisor.supervisor import Ending, Supervisor, stop_with
 from h9s.machine.supervisor.watchdog import Watchdog, take_watchdog
+from h9s.machine.takeover.local_cluster import LocalClusterAdoption
+from h9s.machine.takeover.machine import stop_old_processes
+from h9s.machine.takeover.takeover import Adoption
+from h9s.machine_parts.forking import fork, preload
+from h9s.machine_parts.inventory import MachineSpec, plan
+from h9s.machine_parts.layout import HOWBELET, Layout
+from h9s.machine_parts.settings import MachineSettings, load_settings
 from h9s.network.local_address import is_local
 from h9s.programs.daemon import configure_logging
 from h9s.programs.hangs.records import HangRecords

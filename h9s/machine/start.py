@@ -15,12 +15,7 @@ from h9s.concurrency.time_limit import time_limit
 from h9s.diagnosis.verdict import Verdict
 from h9s.errors import H9sError, UsageError
 from h9s.files.durable import write_private
-from h9s.host.kubeconfigs.user_context import UserContext
-from h9s.host.layout import Layout
-from h9s.host.settings import MachineSettings, load_settings
 from h9s.machine import clones, default_storage, environment, systemd
-from h9s.machine.adoption.adoption import Adoption, add_options, find_adoption
-from h9s.machine.adoption.replacement import await_replacement
 from h9s.machine.backups.from_target import TargetBackup
 from h9s.machine.checks.engine import ask_engine, engine_address, without_live_restore
 from h9s.machine.checks.finding import refuse
@@ -37,6 +32,11 @@ from h9s.machine.pace import await_on_this_machine, slowness
 from h9s.machine.readiness import await_gateway, await_ready
 from h9s.machine.service import StartRequest, run
 from h9s.machine.supervisor.state import load_supervisor
+from h9s.machine.takeover.replacement import await_replacement
+from h9s.machine.takeover.takeover import Adoption, add_options, find_adoption
+from h9s.machine_parts.kubeconfigs.user_context import UserContext
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings, load_settings
 
 #: How long `--install` waits for a server that answers. After that, the service goes on waiting.
 _ANSWER_SECONDS = 60.0

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from h9s.errors import UsageError
 from h9s.files.durable import ORDINARY, replacing
-from h9s.host.layout import Layout
+from h9s.machine_parts.layout import Layout
 from h9s.programs.hangs.signals import STACKS_SIGNAL
 from h9s.programs.runner import run_to_end
 

@@ -12,14 +12,14 @@ from functools import partial
 from pathlib import Path
 
 from h9s._pb import core_pb2
+from h9s.api.volumes.last_copies import ALLOW_LAST_COPY
 from h9s.client.client import Client
-from h9s.client.configuration import with_generation
+from h9s.client.daemons.configuration import with_generation
+from h9s.client.objects.updates import read_merge_write
 from h9s.client.retry import RetryPolicy
-from h9s.client.updates import read_merge_write
 from h9s.clock import Clock, system_random
 from h9s.concurrency.waiting import becomes_true, wait_until
 from h9s.config import ClientConfig
-from h9s.conventions.last_copies import ALLOW_LAST_COPY
 from h9s.errors import (
     H9sError,
     NotFoundError,
@@ -27,8 +27,6 @@ from h9s.errors import (
     TimeoutExpiredError,
     UsageError,
 )
-from h9s.host.kubeconfigs.user_context import UserContext
-from h9s.host.layout import HOWBELET, Layout
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.pause_image import IMAGE as PAUSE_IMAGE
 from h9s.kubelet.docker.slices import remove_drop_ins
@@ -44,6 +42,8 @@ from h9s.machine.installation import Installation
 from h9s.machine.pace import slowness
 from h9s.machine.supervisor.state import load_supervisor
 from h9s.machine.supervisor.stop_pods import stop_pods
+from h9s.machine_parts.kubeconfigs.user_context import UserContext
+from h9s.machine_parts.layout import HOWBELET, Layout
 from h9s.programs.progress import Progress
 
 #: How long the cluster may take to answer, and the supervisor to stop, in seconds.

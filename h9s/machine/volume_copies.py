@@ -9,14 +9,14 @@ from typing import NamedTuple, TypeAlias
 
 from h9s._pb import core_pb2
 from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
-from h9s.api import replication
+from h9s.api.volumes import replication
+from h9s.api.volumes.last_copies import can_do_without, claims_of, has_data, ready_names
 from h9s.client.client import Client
-from h9s.conventions.last_copies import can_do_without, claims_of, has_data, ready_names
 from h9s.errors import H9sError, RefusedError
-from h9s.host.layout import HOWBELET, Layout
 from h9s.kubelet.replication import drbd
 from h9s.kubelet.replication.files import CopyFiles
 from h9s.kubelet.volumes.linux_mounts import mounts_below
+from h9s.machine_parts.layout import HOWBELET, Layout
 
 #: By the folders of the copies; None: the note cannot be read.
 Notes: TypeAlias = Mapping[Path, CopyNote | None]

@@ -9,13 +9,13 @@ from pathlib import Path
 import click
 
 from h9s import __version__
+from h9s.api.cluster.notifications import NOTIFIER
 from h9s.client import Client
-from h9s.client.certificate_renewal import CertificateRenewal
-from h9s.client.configuration import load_checked
-from h9s.client.control_loops import config_option, metrics_option, nice_option
+from h9s.client.access.certificate_renewal import CertificateRenewal
+from h9s.client.daemons.configuration import load_checked
+from h9s.client.daemons.control_loops import config_option, metrics_option, nice_option
 from h9s.client.retry import DEFAULT_POLICY
 from h9s.clock import SystemClock, system_random
-from h9s.conventions.notifications import NOTIFIER
 from h9s.monitoring.metrics import try_to_serve_metrics
 from h9s.notifier.follower import Follower
 from h9s.programs.daemon import Daemon, DaemonCommand

@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import NoReturn
 
 from h9s._pb.config_pb2 import Secret
+from h9s.api.cluster.notifications import NAME, NAMESPACE, NOTIFIER
 from h9s.client.client import Client
-from h9s.client.identity_lease import IdentityLease
+from h9s.client.daemons.identity_lease import IdentityLease
 from h9s.client.informer import Informer
 from h9s.concurrency.imports import load_modules
 from h9s.concurrency.tasks import cancel_and_wait
-from h9s.conventions.notifications import NAME, NAMESPACE, NOTIFIER
 from h9s.errors import H9sError
 from h9s.files.checkpoint import Checkpoint
 

@@ -15,11 +15,11 @@ from typing import NoReturn
 
 from h9s._pb import config_pb2, meta_pb2
 from h9s._pb.coordination_pb2 import Lease
-from h9s.api.components import COMPONENT_LABEL
+from h9s.api.cluster.components import COMPONENT_LABEL
+from h9s.api.cluster.notifications import NOTIFIER, STATE_PREFIX
 from h9s.client.client import Client
 from h9s.client.election import NAMESPACE
 from h9s.client.retry import is_retriable
-from h9s.conventions.notifications import NOTIFIER, STATE_PREFIX
 from h9s.diagnosis.verdict import Subject, fault
 from h9s.errors import AlreadyExistsError, ConflictError, DiskFullError, H9sError, NotFoundError
 from h9s.notifier import reported

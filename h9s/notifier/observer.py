@@ -9,19 +9,19 @@ from functools import cache, partial
 from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s._pb.core_pb2 import Node
 from h9s._pb.sync_pb2 import Sync
-from h9s.api import backups
+from h9s.api.backups import backups
 from h9s.api.kinds import kind_of
-from h9s.client.certificate_expiry import Certificates, read_certificates
+from h9s.api.nodes.heartbeats import give_up_time
+from h9s.client.access.certificate_expiry import Certificates, read_certificates
 from h9s.client.client import Client
-from h9s.conventions.heartbeats import give_up_time
 from h9s.diagnosis.alerts import problem_of
 from h9s.diagnosis.ingresses import PARTLY_SERVED
 from h9s.diagnosis.nodes import of_hung_processes
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.rules import WORKLOAD_KINDS, listed_objects, top_level
-from h9s.diagnosis.storage import BACK_UP, of_waiting_volumes
 from h9s.diagnosis.syncs import problems_of
 from h9s.diagnosis.verdict import Subject, Verdict, subject_of, warning
+from h9s.diagnosis.volumes import BACK_UP, of_waiting_volumes
 from h9s.errors import ForbiddenError
 from h9s.notifier.alerts import CERTIFICATE, Observation
 from h9s.notifier.kept_lists import KeptLists

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import aiohttp
 
-from h9s.conventions.notifications import url_problem
+from h9s.api.cluster.notifications import url_problem
 from h9s.errors import H9sError, UsageError
 from h9s.notifier.alerts import CERTIFICATE, CLUSTER, Alert
 

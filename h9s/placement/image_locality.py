@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.image_pins_pb2 import StandbyImageSet
-from h9s.api import image_pins
+from h9s.api.images import image_pins
 from h9s.api.objects import Key
 
 #: What it costs that a node has to pull the images: more than any difference in load, and less than an unmet

@@ -6,9 +6,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from h9s._pb import core_pb2
-from h9s.api import conditions, replication, smb, storage
-from h9s.api.components import RUNTIME_READY
-from h9s.api.pods import Resources, ignores_own_limits
+from h9s.api import conditions
+from h9s.api.cluster.components import RUNTIME_READY
+from h9s.api.volumes import replication, smb, storage
+from h9s.api.workloads.pods import Resources, ignores_own_limits
 from h9s.errors import InvalidError
 from h9s.placement.pod_requirements import NO_RESOURCES, HostPort, PodRequirements
 from h9s.placement.taints import (

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from h9s._pb import core_pb2, meta_pb2, placement_pb2
-from h9s.api.label_keys import merged_values
 from h9s.api.labels import Operator, Requirement, Selector
+from h9s.api.scheduling.label_keys import merged_values
 from h9s.errors import InvalidError
 from h9s.syntax.caches import bounded_cache
 

@@ -10,9 +10,10 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from h9s._pb import core_pb2
-from h9s.api import pods, resize, smb
-from h9s.api.components import MEMORY_PRESSURE
-from h9s.api.pods import Resources
+from h9s.api.cluster.components import MEMORY_PRESSURE
+from h9s.api.volumes import smb
+from h9s.api.workloads import pods, resize
+from h9s.api.workloads.pods import Resources
 from h9s.errors import InvalidError
 from h9s.placement.node_affinity import Term, Terms, read_term, required_terms
 from h9s.placement.taints import NO_SCHEDULE, PRESSURE_TAINTS, Toleration, read_toleration

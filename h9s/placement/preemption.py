@@ -16,10 +16,10 @@ from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import NamedTuple, TypeAlias
 
 from h9s._pb import core_pb2, policy_pb2
-from h9s.api import pods
 from h9s.api.labels import Selector
 from h9s.api.objects import Key, key_of
-from h9s.api.priorities import PREEMPT_LOWER
+from h9s.api.scheduling.priorities import PREEMPT_LOWER
+from h9s.api.workloads import pods
 from h9s.placement.cluster import Cluster, ObservedPod
 from h9s.placement.node import ObservedNode
 from h9s.placement.plugin import CycleState

@@ -13,11 +13,12 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from h9s._pb import apps_pb2, core_pb2, policy_pb2, volumes_pb2
-from h9s.api import conditions, pods
-from h9s.api.components import READY
+from h9s.api import conditions
+from h9s.api.cluster.components import READY
 from h9s.api.labels import Selector
 from h9s.api.objects import Key, controller_of, key_of
-from h9s.conventions.rebalancing import MOVED_FROM, last_failure
+from h9s.api.scheduling.rebalancing import MOVED_FROM, last_failure
+from h9s.api.workloads import pods
 from h9s.placement import state
 from h9s.placement.filters import tolerates_taints
 from h9s.placement.node import observed_node

@@ -18,9 +18,9 @@ from typing import Any, NamedTuple
 
 from h9s._pb import core_pb2, policy_pb2
 from h9s._pb.image_pins_pb2 import StandbyImageSet
-from h9s.api import pods
 from h9s.api.conditions import GATED_MESSAGE
 from h9s.api.objects import Key, key_of
+from h9s.api.workloads import pods
 from h9s.placement.cluster import Cluster, ObservedPod, observed_pod
 from h9s.placement.image_locality import PULL_COST, ImageLocality
 from h9s.placement.node import observed_node

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple, Protocol, TypeVar
 
 from h9s._pb import placement_pb2
-from h9s.api.components import DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE
+from h9s.api.cluster.components import DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE
 
 NO_SCHEDULE, PREFER_NO_SCHEDULE, NO_EXECUTE = EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 #: The effects that keep a pod from being scheduled to a node.

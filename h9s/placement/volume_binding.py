@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from typing import Generic, NamedTuple, TypeAlias, TypeVar
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import replication, storage
 from h9s.api.objects import controller_of
+from h9s.api.volumes import replication, storage
 from h9s.placement import volume_matching
 from h9s.placement.filters import Reason
 from h9s.placement.node import ObservedNode

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import host_folders, storage
 from h9s.api.labels import Selector
+from h9s.api.volumes import host_folders, storage
 from h9s.errors import InvalidError
 from h9s.placement.node_affinity import Requirement, Term, Terms, matches_any, read_terms
 from h9s.syntax import quantity

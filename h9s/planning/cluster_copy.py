@@ -42,10 +42,10 @@ from h9s.controllers.node_lifecycle import NodeLifecycleController
 from h9s.controllers.replica_set.controller import ReplicaSetController, ReplicationControllerController
 from h9s.controllers.replication.controller import ReplicatedVolumeController
 from h9s.controllers.stateful_set.controller import StatefulSetController
-from h9s.controllers.storage.claims import ClaimController
-from h9s.controllers.storage.ephemeral import EphemeralVolumeController
-from h9s.controllers.storage.host_folders import HostFolderController
-from h9s.controllers.storage.volumes import VolumeController
+from h9s.controllers.volumes.claims import ClaimController
+from h9s.controllers.volumes.ephemeral import EphemeralVolumeController
+from h9s.controllers.volumes.host_folders import HostFolderController
+from h9s.controllers.volumes.volumes import VolumeController
 from h9s.errors import ConflictError, H9sError
 from h9s.placement import state
 from h9s.scheduler.binding import bind_pod

@@ -8,8 +8,9 @@ from h9s._pb.core_pb2 import Container, Pod
 from h9s._pb.image_pins_pb2 import ImagePin, PinnedImage, StandbyImageReport, StandbyImageSet
 from h9s._pb.images_pb2 import LoadedImage
 from h9s._pb.plans_pb2 import PlanFinding
-from h9s.api import image_pins, loaded_images, pods
+from h9s.api.images import image_pins, loaded_images
 from h9s.api.objects import key_of
+from h9s.api.workloads import pods
 from h9s.controllers.cluster import Cluster
 from h9s.diagnosis.verdict import Verdict, listed
 from h9s.planning.findings import finding

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from h9s._pb.batch_pb2 import CronJob
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.plans_pb2 import PlanFinding
-from h9s.api import pods
+from h9s.api.workloads import pods
 from h9s.controllers.adoption import pod_for
 from h9s.diagnosis.verdict import Verdict
 from h9s.errors import H9sError

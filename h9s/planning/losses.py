@@ -10,15 +10,19 @@ from typing import Any
 from h9s._pb import cluster_pb2, core_pb2, images_pb2, networking_pb2, services_pb2, snapshots_pb2
 from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.plans_pb2 import PlanFinding
-from h9s.api import cluster_network, conditions, host_folders, loaded_images, pods, snapshots, storage
-from h9s.api.components import INGRESS_CONTROLLER_READY, SERVICE_PROXY_READY
+from h9s.api import conditions
+from h9s.api.cluster.components import INGRESS_CONTROLLER_READY, SERVICE_PROXY_READY
+from h9s.api.images import loaded_images
+from h9s.api.network import cluster_network
+from h9s.api.network.services import load_balancer_address
+from h9s.api.network.virtual_ips import EXCLUDED_LABEL
 from h9s.api.objects import controller_of
-from h9s.api.services import load_balancer_address
-from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
+from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
+from h9s.api.volumes import host_folders, snapshots, storage
+from h9s.api.volumes.last_copies import ready_names
+from h9s.api.volumes.untied_host_folders import has_one_pod
+from h9s.api.workloads import pods
 from h9s.controllers.cluster import Cluster
-from h9s.conventions.last_copies import ready_names
-from h9s.conventions.untied_paths import has_one_pod
-from h9s.conventions.virtual_ips import EXCLUDED_LABEL
 from h9s.diagnosis.copies import ONLY_COPY, Copies
 from h9s.diagnosis.ingresses import of_virtual_address
 from h9s.diagnosis.verdict import Verdict

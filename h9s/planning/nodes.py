@@ -9,17 +9,19 @@ from typing import Any
 from h9s._pb import config_pb2, core_pb2, images_pb2, meta_pb2, volumes_pb2
 from h9s._pb.api_pb2 import Operation
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api import conditions, loaded_images, pods, replication, storage
-from h9s.api.components import READY
+from h9s.api import conditions
+from h9s.api.access.token_volume import ROOT_CA_CONFIG_MAP
+from h9s.api.cluster.components import READY
+from h9s.api.images import loaded_images
 from h9s.api.kinds import kind_of
 from h9s.api.objects import Key, controller_of, key_of, object_key
-from h9s.api.stacks import STACK_LABEL
-from h9s.api.token_volume import ROOT_CA_CONFIG_MAP
+from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.api.volumes import replication, replication_records, storage
+from h9s.api.volumes.last_copies import can_do_without, ready_names
+from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.clock import now_timestamp
 from h9s.controllers.depends_on import revision_of
-from h9s.conventions import volume_records
-from h9s.conventions.last_copies import can_do_without, ready_names
 from h9s.planning.cluster_copy import HORIZON_SECONDS, ClusterCopy
 
 #: A pod of the real cluster that is not ready is expected to get ready if it is younger, and has not failed.
@@ -57,7 +59,7 @@ class Nodes:
         for record in self._cluster.replicated_volumes.items():
             if any(each.node_name in names for each in record.status.copies):
                 has_primary = record.status.primary not in names
-                changed = volume_records.fenced(record, now) if has_primary else copy.deepcopy(record)
+                changed = replication_records.fenced(record, now) if has_primary else copy.deepcopy(record)
                 for each in changed.status.copies:
                     each.report.connection = "WFConnection"
                 self._copy.put(changed)
@@ -150,7 +152,7 @@ class Nodes:
     def _next_record(self, record: ReplicatedVolume) -> ReplicatedVolume | None:
         status = record.status
         if status.primary in self.ready and not status.formatted and not status.restored:
-            made = volume_records.with_link(record, replication.OPEN)
+            made = replication_records.with_link(record, replication.OPEN)
             made.status.formatted = True
             for each in made.status.copies:
                 each.state, each.report.connection = replication.CURRENT, "Connected"
@@ -159,8 +161,8 @@ class Nodes:
         if not status.successor or not can_do_without(record, status.primary, self.ready):
             return None
         if status.primary not in self.ready:
-            return volume_records.taken_over(record, now_timestamp(self._copy.clock))
-        return volume_records.handed_over(record)
+            return replication_records.taken_over(record, now_timestamp(self._copy.clock))
+        return replication_records.handed_over(record)
 
     def _is_served(self, pod: core_pb2.Pod) -> bool:
         return pod.spec.node_name in self.ready

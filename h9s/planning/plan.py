@@ -10,9 +10,9 @@ from h9s._pb import admission_policies_pb2, api_pb2, batch_pb2, cluster_pb2, con
 from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.plans_pb2 import PlanFinding, PlanOutcome, PlanRequest, PlanResponse
-from h9s.api import pods
 from h9s.api.kinds import ApiObject, kind_by
 from h9s.api.objects import decode, from_any, key_of, object_key, to_any
+from h9s.api.workloads import pods
 from h9s.diagnosis.verdict import Verdict, listed
 from h9s.errors import NotFoundError, RefusedError, TooManyDisruptionsError
 from h9s.planning.cluster_copy import ClusterCopy, NoShortcutError

@@ -11,11 +11,12 @@ from h9s._pb.batch_pb2 import CronJob, Job
 from h9s._pb.networking_pb2 import Ingress, IngressClass, IngressServiceBackend
 from h9s._pb.plans_pb2 import PlanFinding
 from h9s._pb.services_pb2 import Service
-from h9s.api import pods, services
+from h9s.api.ingress.ingress_backends import NOT_FOLLOWED, backends_of, find_port
+from h9s.api.ingress.ingress_classes import announced_classes, is_ours, why_unserved
+from h9s.api.network import services
 from h9s.api.objects import Key, controller_of, key_of
-from h9s.conventions.ingress_backends import NOT_FOLLOWED, backends_of, find_port
-from h9s.conventions.ingress_classes import announced_classes, is_ours, why_unserved
-from h9s.conventions.pod_templates import template_of
+from h9s.api.workloads import pods
+from h9s.api.workloads.pod_templates import template_of
 from h9s.diagnosis.ingresses import START_CONTROLLER, lacks_controller
 from h9s.diagnosis.verdict import Level, Verdict
 from h9s.planning.cluster_copy import ClusterCopy

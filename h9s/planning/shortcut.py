@@ -12,8 +12,9 @@ from contextlib import contextmanager
 
 from h9s._pb import apps_pb2
 from h9s._pb.core_pb2 import Pod
-from h9s.api import pods, storage
 from h9s.api.objects import controller_of, is_controlled_by
+from h9s.api.volumes import storage
+from h9s.api.workloads import pods
 from h9s.controllers.adoption import pod_for
 from h9s.controllers.lost_pods import can_move
 from h9s.controllers.node_evictions import eviction_order

@@ -9,12 +9,14 @@ from typing import Any, NamedTuple
 
 from h9s._pb import api_pb2, apps_pb2, batch_pb2, core_pb2
 from h9s._pb.plans_pb2 import PlannedPod, PlanOutcome
-from h9s.api import conditions, pods, stacks
+from h9s.api import conditions
 from h9s.api.details import Fault
 from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.nodes.drain_guards import is_guard
 from h9s.api.objects import controller_of
+from h9s.api.stacks import stack_labels
+from h9s.api.workloads import pods
 from h9s.controllers.lost_pods import can_move, tied_folder
-from h9s.conventions.drain_guards import is_guard
 from h9s.diagnosis.scheduling import change_after, failed_constraints, room_for_rollout
 from h9s.diagnosis.verdict import Level, Verdict
 from h9s.placement.schedule import Unschedulable
@@ -281,7 +283,7 @@ class Workloads:
                 if (found := self._nodes.obstacle(pod))[0]:
                     return _hindrance("CannotStart", *found)
             elif pod.spec.scheduling_gates:
-                names = stacks.dependencies(pod) or [each.name for each in pod.spec.scheduling_gates]
+                names = stack_labels.dependencies(pod) or [each.name for each in pod.spec.scheduling_gates]
                 return _hindrance("Blocked", f"it is waiting for {', '.join(names)}")
             elif pod.spec.scheduler_name not in SCHEDULER_NAMES:
                 return _hindrance(
@@ -407,7 +409,7 @@ def _why_no_rollout(obj: Any) -> str:
 def _wanted(obj: Any, otherwise: int) -> int:
     """How many pods that serve a workload should have."""
     if obj is not None and kind_of(obj).scalable:
-        return int(obj.spec.replicas) - len(stacks.ended_pods(obj.status.conditions))
+        return int(obj.spec.replicas) - len(stack_labels.ended_pods(obj.status.conditions))
     return otherwise
 
 

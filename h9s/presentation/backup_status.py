@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from h9s._pb.cluster_backups_pb2 import BackupTarget
-from h9s.api.backups import problems
+from h9s.api.backups.backups import problems
 from h9s.syntax.durations import human_duration
 
 

@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from h9s._pb.replication_pb2 import CopyReport, ReplicatedVolume, VolumeCopy
 from h9s._pb.volumes_pb2 import PersistentVolume
-from h9s.api import replication, storage
+from h9s.api.volumes import replication, storage
 from h9s.presentation.columns.column import NONE
 from h9s.syntax.durations import human_duration
 from h9s.syntax.quantity import format_bytes

@@ -23,12 +23,17 @@ import click
 from h9s import __version__
 from h9s._pb import network_pb2, services_pb2
 from h9s.client import Client
-from h9s.client.certificate_renewal import CertificateRenewal
-from h9s.client.configuration import cluster_label, default_client_config, default_data_dir, load_checked
+from h9s.client.access.certificate_renewal import CertificateRenewal
+from h9s.client.access.kubeconfig import GATEWAY_OFFSET
+from h9s.client.caches.shared_informers import CheckpointFile
+from h9s.client.cluster.gateways import GatewayWatch
+from h9s.client.daemons.configuration import (
+    cluster_label,
+    default_client_config,
+    default_data_dir,
+    load_checked,
+)
 from h9s.client.events import EventRecorder
-from h9s.client.gateways import GatewayWatch
-from h9s.client.kubeconfig import GATEWAY_OFFSET
-from h9s.client.shared_informers import CheckpointFile
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.errors import H9sError, UsageError

@@ -11,9 +11,9 @@ from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
 
 from h9s._pb.core_pb2 import Node
-from h9s.api.cluster_network import WIREGUARD, connects_pods
-from h9s.conventions.client_addresses import hides_clients
-from h9s.conventions.node_addresses import SOURCE_ADDRESSES
+from h9s.api.network.client_addresses import hides_clients
+from h9s.api.network.cluster_network import WIREGUARD, connects_pods
+from h9s.api.nodes.node_addresses import SOURCE_ADDRESSES
 from h9s.proxy.endpoints import is_ipv4
 from h9s.proxy.service_rules import AddressKind, ClientPaths, ServiceRules, Target, TargetGroup
 

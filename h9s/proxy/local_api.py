@@ -16,9 +16,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple, NoReturn
 
-from h9s.client.gateways import Address
+from h9s.client.access.kubeconfig import LOCAL_API_HOST
+from h9s.client.cluster.gateways import Address
 from h9s.client.http.https_redirect import redirect_to_https
-from h9s.client.kubeconfig import LOCAL_API_HOST
 from h9s.concurrency.time_limit import time_limit
 
 logger = logging.getLogger(__name__)

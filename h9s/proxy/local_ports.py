@@ -19,7 +19,7 @@ from itertools import islice
 from pathlib import Path
 from typing import NoReturn
 
-from h9s.api.cluster_network import address_range, number_of
+from h9s.api.network.cluster_network import address_range, number_of
 from h9s.proxy.backend import Backend, BackendError
 from h9s.proxy.service_rules import (
     AddressKind,

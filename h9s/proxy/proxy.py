@@ -10,7 +10,7 @@ from typing import NoReturn
 
 from h9s._pb import core_pb2, network_pb2, services_pb2
 from h9s.client import Client
-from h9s.client.shared_informers import CheckpointFile, SharedInformers
+from h9s.client.caches.shared_informers import CheckpointFile, SharedInformers
 from h9s.clock import Clock
 from h9s.proxy import metrics
 from h9s.proxy.backend import Backend, BackendError

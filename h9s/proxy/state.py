@@ -14,8 +14,8 @@ from dataclasses import replace
 from typing import TypeAlias
 
 from h9s._pb import core_pb2, network_pb2, services_pb2
-from h9s.api.services import accepts_external_traffic, service_of
-from h9s.api.stacks import has_all_ports, keeps_client_address
+from h9s.api.network.services import accepts_external_traffic, service_of
+from h9s.api.stacks.stack_labels import has_all_ports, keeps_client_address
 from h9s.client.informer import key_of
 from h9s.proxy.client_paths import closed_to_older, keeping_addresses, paths_of
 from h9s.proxy.endpoints import Candidate, candidates, choose, choose_local, is_ipv4

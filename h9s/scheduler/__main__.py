@@ -6,7 +6,7 @@ import click
 
 from h9s import __version__
 from h9s.client import Client
-from h9s.client.control_loops import (
+from h9s.client.daemons.control_loops import (
     config_option,
     elected_daemon,
     identity_option,

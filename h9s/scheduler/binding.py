@@ -9,8 +9,8 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from h9s._pb import api_pb2, core_pb2
-from h9s.api import storage
 from h9s.api.details import Details
+from h9s.api.volumes import storage
 from h9s.client import Client, EventRecorder, operations
 from h9s.errors import ConflictError, H9sError, NotFoundError
 from h9s.placement.state import Binding

@@ -12,7 +12,7 @@ from h9s._pb import api_pb2, core_pb2, meta_pb2
 from h9s.api import conditions
 from h9s.api.conditions import GATED, GATED_MESSAGE
 from h9s.api.objects import key_of
-from h9s.api.pods import unscheduled_message
+from h9s.api.workloads.pods import unscheduled_message
 from h9s.client import operations
 from h9s.placement.preemption import Nomination, Victim
 from h9s.placement.schedule import Unschedulable

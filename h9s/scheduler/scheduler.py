@@ -9,9 +9,9 @@ from typing import Any, NoReturn
 from h9s._pb import coordination_pb2, core_pb2
 from h9s.api.details import Details
 from h9s.api.objects import key_of
-from h9s.api.pods import unscheduled_message
+from h9s.api.workloads.pods import unscheduled_message
 from h9s.client import Client, EventRecorder
-from h9s.client.cache import Cache
+from h9s.client.caches.cache import Cache
 from h9s.client.election import NAMESPACE
 from h9s.clock import now_timestamp
 from h9s.diagnosis.scheduling import plain_summary

@@ -9,8 +9,8 @@ from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any, cast
 
+from h9s.api.ingress.acme import ACME_LABEL
 from h9s.api.manifests.source_positions import MarkedDict
-from h9s.conventions.acme import ACME_LABEL
 from h9s.errors import FieldError, InvalidError, RefusedError
 from h9s.settings import document, places
 from h9s.settings.document import MACHINES, VERSION, InForce, shown

@@ -14,8 +14,8 @@ import yaml
 
 from h9s._pb.cluster_settings_pb2 import MachineReport
 from h9s._pb.config_pb2 import Secret
+from h9s.api.ingress.acme_dns import PUBLIC_OPTIONS
 from h9s.api.manifests import json_mapping, yaml_text
-from h9s.conventions.acme_dns import PUBLIC_OPTIONS
 from h9s.settings.places import from_message
 from h9s.settings.schema import HIDDEN, MAPPING, Field, Group, Place
 from h9s.settings.table import GROUPS, MachineDefaults

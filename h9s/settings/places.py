@@ -11,8 +11,9 @@ from h9s._pb.core_pb2 import Namespace
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.networking_pb2 import IngressClass
 from h9s._pb.volumes_pb2 import StorageClass
-from h9s.api import priorities, replication, storage
-from h9s.conventions import acme, acme_dns, ingress_classes, page_name
+from h9s.api.ingress import acme, acme_dns, ingress_classes, page_name
+from h9s.api.scheduling import priorities
+from h9s.api.volumes import replication, storage
 from h9s.errors import InvalidError
 from h9s.settings import table
 from h9s.settings.schema import HIDDEN, LIST, NUMBER, Field, Group, Place

@@ -17,7 +17,10 @@ from h9s._pb.network_pb2 import ClusterNetwork
 from h9s._pb.networking_pb2 import Ingress, IngressClass
 from h9s._pb.pod_classes_pb2 import PriorityClass
 from h9s._pb.volumes_pb2 import StorageClass
-from h9s.conventions import acme, notifications, oidc, rebalancing
+from h9s.api.access import oidc
+from h9s.api.cluster import notifications
+from h9s.api.ingress import acme
+from h9s.api.scheduling import rebalancing
 from h9s.settings.schema import DURATION, FLAG, HOST, LIST, MAPPING, NUMBER, TEXT, Group, Place, setting
 from h9s.syntax.addresses import is_ip
 from h9s.syntax.durations import DAY

@@ -5,8 +5,9 @@ from __future__ import annotations
 import copy
 
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import conditions, replication
+from h9s.api import conditions
 from h9s.api.kinds import ApiObject
+from h9s.api.volumes import replication
 from h9s.syntax.quantity import byte_count
 
 

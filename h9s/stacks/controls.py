@@ -16,10 +16,17 @@ from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.core_pb2 import Pod
 from h9s.api import conditions
-from h9s.api.config_changes import CONFIG_CHANGE
-from h9s.api.stacks import ON_FAILURE, ROLLBACK, ROLLBACK_LOG, ROLLED_BACK, dependencies, is_proxy
-from h9s.client.updates import read_merge_write, write_operation
-from h9s.conventions.stopped_services import is_stopped, started, stopped
+from h9s.api.stacks.stack_labels import (
+    ON_FAILURE,
+    ROLLBACK,
+    ROLLBACK_LOG,
+    ROLLED_BACK,
+    dependencies,
+    is_proxy,
+)
+from h9s.api.stacks.stopped_services import is_stopped, started, stopped
+from h9s.api.workloads.config_changes import CONFIG_CHANGE
+from h9s.client.objects.updates import read_merge_write, write_operation
 from h9s.errors import RefusedError
 from h9s.stacks.data import forgets_unnamed_volumes, unnamed_volumes_warning
 from h9s.stacks.members import (

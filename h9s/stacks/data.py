@@ -9,11 +9,12 @@ from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import pods, smb
 from h9s.api.kinds import ApiObject
-from h9s.conventions import stack_volumes
-from h9s.conventions.stack_volumes import IMAGE_VOLUMES
-from h9s.conventions.stopped_services import is_stopped
+from h9s.api.stacks import stack_volumes
+from h9s.api.stacks.stack_volumes import IMAGE_VOLUMES
+from h9s.api.stacks.stopped_services import is_stopped
+from h9s.api.volumes import smb
+from h9s.api.workloads import pods
 from h9s.diagnosis.verdict import listed
 from h9s.errors import RefusedError
 from h9s.stacks.members import Workload, service_of

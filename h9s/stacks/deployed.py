@@ -10,10 +10,10 @@ from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.docker_view_pb2 import FindProxiesResponse
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import ApiObject
+from h9s.api.stacks.stack_names import object_name
+from h9s.api.stacks.stack_volumes import REPLACED
 from h9s.compose import Deployed, Project
 from h9s.compose.conversion.keys import Keys
-from h9s.conventions.stack_names import object_name
-from h9s.conventions.stack_volumes import REPLACED
 from h9s.errors import ForbiddenError, NotFoundError
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, stack_of
 

@@ -10,15 +10,16 @@ from h9s._pb.apps_pb2 import DaemonSet
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.host_folders_pb2 import FindFoldersResponse
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import host_folders, pods, storage
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.steps import Action, Step
-from h9s.conventions.stack_volumes import IMAGE_VOLUMES
-from h9s.conventions.untied_paths import has_one_pod, names_its_node
+from h9s.api.stacks.stack_volumes import IMAGE_VOLUMES
+from h9s.api.volumes import host_folders, storage
+from h9s.api.volumes.untied_host_folders import has_one_pod, names_its_node
+from h9s.api.workloads import pods
 from h9s.errors import AdmissionError, ForbiddenError, RefusedError
-from h9s.stacks import ties
+from h9s.stacks import host_folder_ties
+from h9s.stacks.host_folder_ties import Ties
 from h9s.stacks.members import Stack, Workload, service_of, stack_of
-from h9s.stacks.ties import Ties
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -71,7 +72,7 @@ class HostFolders:
         freed = [each for each in tied if _is_freed(each, paths, shared)]
         services = [self._service(name, asked.get(name), shared) for name in sorted(self._workloads)]
         kept = [each for each in tied if each not in freed]
-        planned = ties.Planner(self._stack, services, kept, found, may_lose=may_lose).plan()
+        planned = host_folder_ties.Planner(self._stack, services, kept, found, may_lose=may_lose).plan()
         for claim in (each for each in folders if each not in self._claims):
             self._give_way(planned, claim)
         self._require_free_names(planned, present)
@@ -105,7 +106,7 @@ class HostFolders:
             pod.spec.volumes.add(name="unnamed").persistent_volume_claim.claim_name = unnamed
         return pod
 
-    def _service(self, name: str, asked: Pod | None, shared: Collection[str]) -> ties.Service:
+    def _service(self, name: str, asked: Pod | None, shared: Collection[str]) -> host_folder_ties.Service:
         workload, before = self._workloads[name], self._deployed.get(name)
         pod = asked or self._pod(workload)
         # Those with a volume in their manifest are on NFS.
@@ -122,7 +123,7 @@ class HostFolders:
             if each.spec.node_name and not pods.is_terminal(each)
         ]
         nodes = {each.spec.node_name for each in list(filter(pods.is_active, own)) or own}
-        return ties.Service(
+        return host_folder_ties.Service(
             name,
             {
                 path: writes
@@ -138,7 +139,7 @@ class HostFolders:
     def _shared(self, found: FindFoldersResponse, paths: Collection[str]) -> set[str]:
         """The paths that tie nothing. One node with a network file system is enough, since another may be
         its server; but a tie ends only if its own node has one."""
-        nodes, shared = ties.Nodes(found), set()
+        nodes, shared = host_folder_ties.Nodes(found), set()
         for path in paths:
             remote = nodes.having(host_folders.ON_NETWORK, [path])
             if (claim := self._claim_for(path)) is not None:
@@ -230,7 +231,7 @@ def _is_freed(claim: PersistentVolumeClaim, paths: Collection[str], shared: Coll
 
 
 def _doubts(found: FindFoldersResponse, shared: Collection[str]) -> list[str]:
-    nodes, doubts = ties.Nodes(found), []
+    nodes, doubts = host_folder_ties.Nodes(found), []
     for path in sorted(it for it in shared if nodes.having(host_folders.ON_NETWORK, [it])):
         # One machine with files of its own may be the server.
         filled = nodes.having(host_folders.FILLED, [path])

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.images_pb2 import LoadedImage
-from h9s.api.pods import all_containers
+from h9s.api.workloads.pods import all_containers
 from h9s.client.images import remove_images
 from h9s.errors import ForbiddenError
 from h9s.stacks.members import Stack, plain_name

@@ -16,13 +16,13 @@ from urllib.parse import quote
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.services_pb2 import Service
+from h9s.api.ingress.ingress_ports import PORTS_ANNOTATION, WEB_PORTS
 from h9s.api.kinds import ApiObject
-from h9s.api.stacks import ROUTING_LABEL
+from h9s.api.stacks.stack_labels import ROUTING_LABEL
 from h9s.compose.conversion.traefik.labels import is_enabled, labels_of, named
 from h9s.compose.conversion.traefik.middlewares import items
 from h9s.compose.conversion.traefik.proxy import Proxy, has_tls
 from h9s.compose.conversion.traefik.rules import parse_rule
-from h9s.conventions.ingress_ports import PORTS_ANNOTATION, WEB_PORTS
 from h9s.stacks.members import Workload, service_of
 from h9s.stacks.ports import published_ports
 from h9s.syntax.names import dns_subdomain_problem

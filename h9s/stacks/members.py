@@ -15,12 +15,12 @@ from h9s._pb.core_pb2 import Pod, PodTemplateSpec
 from h9s._pb.networking_pb2 import Ingress, NetworkPolicy
 from h9s._pb.services_pb2 import Service
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import host_folders
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.ownership import DEFAULT_MANAGER, was_applied
-from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL, for_container
+from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL, for_container
+from h9s.api.stacks.stack_volumes import IS_COPY, UNNAMED
+from h9s.api.volumes import host_folders
 from h9s.concurrency.bounded import gather_bounded
-from h9s.conventions.stack_volumes import IS_COPY, UNNAMED
 from h9s.errors import ForbiddenError, RefusedError, UsageError
 from h9s.syntax.names import label_value_problem
 

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from h9s.api.kinds import ApiObject
-from h9s.api.stacks import STACK_LABEL
+from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.api.stacks.stack_names import OWN_NETWORK, SHARED_NETWORK, object_name
 from h9s.compose.conversion.notes import LOST
-from h9s.conventions.stack_names import OWN_NETWORK, SHARED_NETWORK, object_name
 from h9s.errors import ForbiddenError
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, list_labelled, stack_of
 

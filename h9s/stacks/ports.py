@@ -7,8 +7,8 @@ from collections.abc import Iterable, Sequence
 
 from h9s._pb.core_pb2 import Node
 from h9s._pb.services_pb2 import Service
-from h9s.api.services import uses_builtin_load_balancer
-from h9s.conventions.ingress_ports import TURN_OFF_INGRESS, ingress_ports
+from h9s.api.ingress.ingress_ports import TURN_OFF_INGRESS, ingress_ports
+from h9s.api.network.services import uses_builtin_load_balancer
 from h9s.placement.node_affinity import matches
 from h9s.stacks.members import Workload, service_of, stack_of
 from h9s.syntax import int_or_string

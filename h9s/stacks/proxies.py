@@ -13,9 +13,9 @@ from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.rbac_pb2 import ClusterRoleBinding
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.steps import Action, Step
-from h9s.api.stacks import STACK_LABEL
+from h9s.api.stacks import docker_view
+from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.compose.conversion.traefik.proxy import Proxy
-from h9s.conventions import docker_view
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks.members import (
     WORKLOAD_KINDS,

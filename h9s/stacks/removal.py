@@ -11,15 +11,15 @@ from h9s._pb import api_pb2
 from h9s._pb.core_pb2 import Event, Namespace, Pod
 from h9s._pb.services_pb2 import Endpoints
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
-from h9s.api import storage
+from h9s.api.access.token_volume import ROOT_CA_CONFIG_MAP
 from h9s.api.kinds import KINDS, ApiObject, Kind
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.objects import object_name
-from h9s.api.pods import is_on_lost_node
-from h9s.api.token_volume import ROOT_CA_CONFIG_MAP
+from h9s.api.stacks.stack_volumes import is_helper
+from h9s.api.volumes import storage
+from h9s.api.workloads.pods import is_on_lost_node
 from h9s.client import operations
 from h9s.concurrency.bounded import gather_bounded
-from h9s.conventions.stack_volumes import is_helper
 from h9s.errors import ForbiddenError, InvalidError, NotFoundError, RefusedError
 from h9s.stacks.data import forgetful_services
 from h9s.stacks.images import remove_unused_images

@@ -8,10 +8,11 @@ from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.services_pb2 import Service
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import host_folders, pods
 from h9s.api.kinds import ApiObject, kind_of
-from h9s.api.stacks import STACK_LABEL
-from h9s.conventions.stopped_services import is_stopped
+from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.api.stacks.stopped_services import is_stopped
+from h9s.api.volumes import host_folders
+from h9s.api.workloads import pods
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.stacks import STACK, is_up, mode_of, of_service, of_stack, replicas_of
 from h9s.diagnosis.syncs import of_sync

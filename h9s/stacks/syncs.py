@@ -7,8 +7,8 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from h9s._pb.sync_pb2 import Sync, SyncFolder
-from h9s.api import syncs
 from h9s.api.kinds import ApiObject
+from h9s.api.stacks import syncs
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.stacks.members import Stack

@@ -14,20 +14,20 @@ from h9s._pb.core_pb2 import Namespace, Node, Pod
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.rbac_pb2 import ClusterRoleBinding
 from h9s._pb.services_pb2 import Service
+from h9s.api.ingress import ingress_classes
 from h9s.api.kinds import APPLICATIONS_LEVEL, ApiObject
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.objects import object_name
-from h9s.api.stacks import NODE_FEATURE, STACK_LABEL, is_proxy, keeps_client_address
-from h9s.client.updates import read_merge_write, require_support
+from h9s.api.stacks.stack_labels import NODE_FEATURE, STACK_LABEL, is_proxy, keeps_client_address
+from h9s.client.objects.updates import read_merge_write, require_support
 from h9s.concurrency.bounded import gather_bounded
-from h9s.conventions import ingress_classes
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks import data, proxies
+from h9s.stacks.deploy_plan import Plan, Present, plan_deploy, pods_in_use
 from h9s.stacks.host_folders import HostFolders
 from h9s.stacks.members import Stack, Workload, advising_own_namespace, read_members, service_of
 from h9s.stacks.networks import unshared_networks
 from h9s.stacks.new_images import with_new_images
-from h9s.stacks.plan import Plan, Present, plan_deploy, pods_in_use
 from h9s.stacks.ports import claims, host_port_conflict, ingress_conflict, port_conflict
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar
 
-from h9s.api.syncs import SOPS_MARK
+from h9s.api.stacks.syncs import SOPS_MARK
 from h9s.cli.errors import WARNINGS, print_warning
 from h9s.compose import files
 from h9s.errors import H9sError, InvalidError

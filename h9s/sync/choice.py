@@ -7,7 +7,7 @@ from collections.abc import Callable, Container, Sequence
 from pathlib import Path
 
 from h9s._pb.sync_pb2 import SyncFolder
-from h9s.api import syncs
+from h9s.api.stacks import syncs
 from h9s.sync.folders import Folder
 from h9s.sync.ledger import Ledger
 from h9s.sync.work import Work, release

@@ -9,12 +9,12 @@ from pathlib import Path
 
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.sync_pb2 import Sync
-from h9s.api import syncs
+from h9s.api.stacks import syncs
 from h9s.client.client import Client
 from h9s.client.election import LeaderElection, LeaseTimings
 from h9s.client.events import EventRecorder
 from h9s.client.informer import Informer, follow_new_kind
-from h9s.client.updates import change_status
+from h9s.client.objects.updates import change_status
 from h9s.concurrency.imports import load_modules
 from h9s.concurrency.named_tasks import Tasks
 

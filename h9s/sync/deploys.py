@@ -11,12 +11,12 @@ from pathlib import Path
 from h9s import compose
 from h9s._pb.docker_view_pb2 import StackOptions
 from h9s._pb.sync_pb2 import SyncObject
-from h9s.api import syncs
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.ownership import ApplyOptions
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.manifests.text_encoding import decode
 from h9s.api.objects import object_name
+from h9s.api.stacks import syncs
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.resources.apply import apply_manifests
 from h9s.cli.resources.manifests import parse_manifests

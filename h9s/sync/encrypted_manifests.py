@@ -17,7 +17,7 @@ from typing import Any
 from h9s.api.defaults import set_defaults
 from h9s.api.manifests import yaml_text
 from h9s.api.manifests.codec import read_documents
-from h9s.api.syncs import SOPS_MARK
+from h9s.api.stacks.syncs import SOPS_MARK
 from h9s.api.validation import validate_create
 from h9s.errors import InvalidError
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from h9s.api.manifests import text_encoding
-from h9s.api.syncs import OPTIONS_FILE
+from h9s.api.stacks.syncs import OPTIONS_FILE
 from h9s.compose.files import MAX_BYTES, within_limit
 from h9s.errors import InvalidError
 from h9s.stacks.installation.search import USUAL_NAME, defines_services, name_in

@@ -13,15 +13,15 @@ from h9s._pb.config_pb2 import Secret, ServiceAccount
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.sync_pb2 import Sync, SyncStatus
-from h9s.api import syncs
+from h9s.api.access.oidc import BEARER_NAME
+from h9s.api.stacks import syncs
 from h9s.apiserver.auth.server_certificate import Pki
 from h9s.apiserver.auth.tokens import Tokens
 from h9s.apiserver.settings import Settings
 from h9s.client import operations
 from h9s.client.client import Client
 from h9s.client.events import EventRecorder
-from h9s.client.updates import change_status
-from h9s.conventions.oidc import BEARER_NAME
+from h9s.client.objects.updates import change_status
 from h9s.diagnosis.verdict import listed
 from h9s.errors import RefusedError, TooLargeError
 from h9s.programs.runner import ProcessError

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from h9s.api import syncs
+from h9s.api.stacks import syncs
 from h9s.errors import RefusedError
 from h9s.programs.runner import run_blocking
 

@@ -6,7 +6,7 @@ import copy
 from collections.abc import Sequence
 
 from h9s._pb.sync_pb2 import Sync, SyncStatus
-from h9s.api import syncs
+from h9s.api.stacks import syncs
 from h9s.sync.checkout import Checkout
 from h9s.sync.work import Work
 

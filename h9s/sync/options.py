@@ -10,7 +10,7 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from h9s.api.manifests import yaml_text
-from h9s.api.syncs import OPTIONS_FILE
+from h9s.api.stacks.syncs import OPTIONS_FILE
 from h9s.errors import InvalidError
 from h9s.syntax.suggestions import suggestion
 

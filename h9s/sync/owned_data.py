@@ -15,10 +15,10 @@ from h9s._pb.apps_pb2 import StatefulSet
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.meta_pb2 import OwnerReference
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api.custom_kinds import CustomKinds
+from h9s.api.custom_resources.custom_kinds import CustomKinds
 from h9s.api.kinds import ApiObject, Kind, find_kind, kind_of, kinds_named
 from h9s.api.objects import object_name
-from h9s.api.storage import ephemeral_claim_name
+from h9s.api.volumes.storage import ephemeral_claim_name
 from h9s.cli.resources.discovery import discover
 from h9s.client.client import Client
 from h9s.errors import ForbiddenError, H9sError

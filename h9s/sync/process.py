@@ -17,7 +17,7 @@ from subprocess import PIPE
 from typing import Any
 
 import h9s
-from h9s.api import syncs
+from h9s.api.stacks import syncs
 from h9s.concurrency.time_limit import time_limit
 from h9s.programs.runner import ProcessError, start_program
 from h9s.sync import child

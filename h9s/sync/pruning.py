@@ -7,10 +7,10 @@ from collections.abc import Container, Sequence
 
 from h9s._pb.sync_pb2 import SyncFolder, SyncObject
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import syncs
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.ownership import DEFAULT_MANAGER, was_applied
-from h9s.api.syncs import identity
+from h9s.api.stacks import syncs
+from h9s.api.stacks.syncs import identity
 from h9s.cli.resources.synced import entry_of, has_changed, read_entries
 from h9s.cli.stacks.removal import remove_stack
 from h9s.client import operations

@@ -12,15 +12,15 @@ from pathlib import Path
 from typing import Any
 
 from h9s._pb.sync_pb2 import Sync, SyncFolder, SyncStatus
-from h9s.api import syncs
 from h9s.api.managed_fields.steps import Action
+from h9s.api.stacks import syncs
 from h9s.cli.resources.synced import entry_of
 from h9s.cli.session import Session
 from h9s.client.client import Client
 from h9s.clock import system_random
 from h9s.config import ClientConfig
 from h9s.errors import InvalidError, RefusedError
-from h9s.sync import guards, landlock, sops
+from h9s.sync import landlock, safety_checks, sops
 from h9s.sync.budget import Budget
 from h9s.sync.checkout import Checkout
 from h9s.sync.choice import choose
@@ -170,11 +170,11 @@ class Run:
     async def _deploy(self, work: Work, client: Client) -> None:
         ledger, content, entry = self._ledger, work.content, work.entry
         assert content is not None
-        await guards.check(ledger, work, client)
+        await safety_checks.check(ledger, work, client)
         if self._spec.plan_only or not entry.deployed_commit:
             steps = await content.preview(client, prune=ledger.prunes)
-            why = guards.why_left_running(ledger, work, steps)
-            guards.check_takeover(ledger, work, steps, is_deployed=not (why or self._spec.plan_only))
+            why = safety_checks.why_left_running(ledger, work, steps)
+            safety_checks.check_takeover(ledger, work, steps, is_deployed=not (why or self._spec.plan_only))
             if self._spec.plan_only:
                 work.end(syncs.PLANNED, why, steps)
                 return

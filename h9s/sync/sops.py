@@ -17,7 +17,7 @@ from typing import Any
 import yaml
 
 from h9s.api.manifests import text_encoding, yaml_text
-from h9s.api.syncs import SOPS_MARK
+from h9s.api.stacks.syncs import SOPS_MARK
 from h9s.errors import InvalidError
 from h9s.programs.runner import run_blocking
 

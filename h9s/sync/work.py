@@ -8,12 +8,12 @@ from contextlib import contextmanager
 
 from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.sync_pb2 import SyncFolder, SyncObject
-from h9s.api import syncs
-from h9s.api.config_changes import Workload, follows_changes
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.objects import object_name
-from h9s.api.pods import references_in
+from h9s.api.stacks import syncs
+from h9s.api.workloads.config_changes import Workload, follows_changes
+from h9s.api.workloads.pods import references_in
 from h9s.cli.errors import WARNINGS
 from h9s.cli.session import Session
 from h9s.compose.files import SOURCE
@@ -23,8 +23,8 @@ from h9s.errors import H9sError, InvalidError
 from h9s.presentation.field_changes import field_changes
 from h9s.programs.forked_job import internal_error
 from h9s.programs.worker_processes import WorkerLimitError
+from h9s.stacks.deploy_plan import verb_of
 from h9s.stacks.members import Stack
-from h9s.stacks.plan import verb_of
 from h9s.sync.checkout import Checkout, FolderSource
 from h9s.sync.deploys import ManifestFolder, StackFolder
 from h9s.sync.folders import Folder, rough_text

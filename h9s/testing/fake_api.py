@@ -13,9 +13,9 @@ from google.protobuf.message import Message
 from grpc_health.v1 import health_pb2
 
 from h9s._pb import api_pb2, cluster_pb2
-from h9s.client import transport as methods
-from h9s.client.hangs import HEALTH_CHECK
-from h9s.client.transport import Duplex, Method
+from h9s.client.connection import transport as methods
+from h9s.client.connection.hangs import HEALTH_CHECK
+from h9s.client.connection.transport import Duplex, Method
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import (
     FieldError,

@@ -10,7 +10,7 @@ from typing import Any
 from google.protobuf.message import Message
 
 from h9s._pb import api_pb2
-from h9s.client.transport import Method, NotConnectedError
+from h9s.client.connection.transport import Method, NotConnectedError
 from h9s.errors import NotLeaderError, RequestExpiredError, UnavailableError
 from h9s.testing.fake_objects import FakeObjects
 

@@ -9,7 +9,7 @@ from typing import Generic, TypeVar, cast
 from google.protobuf.message import Message
 
 from h9s._pb import api_pb2, network_pb2
-from h9s.client.transport import Method
+from h9s.client.connection.transport import Method
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import H9sError, NotLeaderError, RequestExpiredError, UnavailableError
 from h9s.testing.fake_servers import LATENCY, FakeServers

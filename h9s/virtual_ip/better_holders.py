@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable
 
 from h9s._pb.core_pb2 import Node
 from h9s.api import conditions
-from h9s.api.components import INGRESS_CONTROLLER_READY, READY, SERVICE_PROXY_READY
+from h9s.api.cluster.components import INGRESS_CONTROLLER_READY, READY, SERVICE_PROXY_READY
 
 
 def why_others_serve_better(

@@ -17,10 +17,10 @@ from dataclasses import dataclass
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import coordination_pb2, meta_pb2
+from h9s.api.network.virtual_ips import VIRTUAL_IP_LABEL, address_lease, holder_lease
 from h9s.client import operations
 from h9s.client.election import NAMESPACE
 from h9s.client.operations import Operation
-from h9s.conventions.virtual_ips import VIRTUAL_IP_LABEL, address_lease, holder_lease
 
 #: How long a machine keeps its addresses after it began its last successful renewal, in seconds.
 HOLD_SECONDS = 4.25

@@ -10,12 +10,13 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Any, NoReturn
 
 from h9s._pb import core_pb2, network_pb2, services_pb2
-from h9s.api import cluster_network, conditions
-from h9s.api.components import READY, SERVICE_PROXY_READY
-from h9s.api.services import SERVICE_NAME_LABEL, load_balancer_address
+from h9s.api import conditions
+from h9s.api.cluster.components import READY, SERVICE_PROXY_READY
+from h9s.api.network import cluster_network
+from h9s.api.network.services import SERVICE_NAME_LABEL, load_balancer_address
+from h9s.api.network.virtual_ips import EXCLUDED_LABEL
 from h9s.client.client import Client
 from h9s.client.informer import Informer, Key, key_of
-from h9s.conventions.virtual_ips import EXCLUDED_LABEL
 
 
 def possible_holders(nodes: Iterable[core_pb2.Node], subnet: IPv4Network, *, own_name: str) -> set[str]:

@@ -14,6 +14,7 @@ from typing import NoReturn
 
 from h9s._pb import coordination_pb2, core_pb2, meta_pb2
 from h9s.api.kinds import ApiObject
+from h9s.api.network.virtual_ips import VIRTUAL_IP_LABEL
 from h9s.client.client import Client
 from h9s.client.election import NAMESPACE
 from h9s.client.events import EventRecorder
@@ -24,7 +25,6 @@ from h9s.client.retry import is_retriable
 from h9s.clock import Clock
 from h9s.concurrency.periods import until_beat
 from h9s.concurrency.time_limit import is_set_within
-from h9s.conventions.virtual_ips import VIRTUAL_IP_LABEL
 from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError, TimeoutExpiredError
 from h9s.virtual_ip.interface import AddressInterface
 from h9s.virtual_ip.leases import HOLD_SECONDS, AddressLeases

@@ -8,7 +8,7 @@ from pathlib import Path
 import aiohttp
 
 from h9s.config import ClientConfig
-from h9s.local.layout import GATEWAYS, Layout
+from h9s.local_cluster.layout import GATEWAYS, Layout
 from tests.waiting import TIMEOUT_SECONDS
 
 

@@ -13,11 +13,11 @@ from typing import Any
 from cluster.lab.laboratory import Laboratory
 from cluster.slowness import scaled
 from h9s._pb import core_pb2
-from h9s.api.pods import is_ready
+from h9s.api.workloads.pods import is_ready
 from h9s.client.client import Client
 from h9s.concurrency.waiting import wait_until
-from h9s.local.bring_up import open_client
-from h9s.local.manager import LocalCluster
+from h9s.local_cluster.bring_up import open_client
+from h9s.local_cluster.manager import LocalCluster
 from tests.forked import start_forked
 from tests.waiting import TIMEOUT_SECONDS
 

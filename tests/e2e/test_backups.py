@@ -22,15 +22,15 @@ from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget
 from h9s.apiserver.stored_objects import find
 from h9s.backups.new_cluster import choose_backup
 from h9s.cli import root as program
-from h9s.client.join_tokens import JoinTokens
+from h9s.client.machines.join_tokens import JoinTokens
 from h9s.clock import SystemClock
 from h9s.errors import RefusedError
-from h9s.host.layout import Layout as MachineLayout
-from h9s.host.settings import MachineSettings
-from h9s.local.layout import Layout
-from h9s.local.manager import take_down
+from h9s.local_cluster.layout import Layout
+from h9s.local_cluster.manager import take_down
 from h9s.machine.__main__ import cli
 from h9s.machine.backups.from_target import TargetBackup
+from h9s.machine_parts.layout import Layout as MachineLayout
+from h9s.machine_parts.settings import MachineSettings
 from h9s.raft.snapshots.inspection import inspect
 from tests.backup_programs import system_program
 from tests.backup_targets import (

@@ -20,13 +20,13 @@ from docker.errors import APIError
 
 from cluster.images.published import own_name
 from cluster.images.self_hosted import SELF_HOSTED_IMAGES
-from h9s.client.configuration import cluster_label
+from h9s.client.daemons.configuration import cluster_label
 from h9s.config import ClientConfig
-from h9s.host.images.engine import ensure_images, open_engine
-from h9s.local.bring_up import bring_up
-from h9s.local.manager import LocalCluster, take_down
-from h9s.local.settings import RequestedSettings
-from h9s.local.temporary import temporary_cluster
+from h9s.local_cluster.bring_up import bring_up
+from h9s.local_cluster.manager import LocalCluster, take_down
+from h9s.local_cluster.settings import RequestedSettings
+from h9s.local_cluster.temporary import temporary_cluster
+from h9s.machine_parts.images.engine import ensure_images, open_engine
 from h9s.programs.progress import NoProgress
 from tests.e2e.support import ForkedHowbectl, until
 from tests.integration.ingress.upstreams import get

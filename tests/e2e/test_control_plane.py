@@ -15,13 +15,13 @@ from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import api_pb2, coordination_pb2, core_pb2, meta_pb2
 from h9s.api.objects import to_any
+from h9s.client.connection.transport import COMMIT, GET
 from h9s.client.retry import RequestIds
-from h9s.client.transport import COMMIT, GET
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
-from h9s.local.layout import REPLICA_IDS
-from h9s.local.manager import LocalCluster
-from h9s.local.temporary import await_control_plane, leader_id, temporary_control_plane
+from h9s.local_cluster.layout import REPLICA_IDS
+from h9s.local_cluster.manager import LocalCluster
+from h9s.local_cluster.temporary import await_control_plane, leader_id, temporary_control_plane
 from tests.e2e.support import client_of, until
 
 LEASE = api_pb2.ObjectKey(group="coordination.k8s.io", kind="Lease", namespace="default", name="register")

@@ -16,10 +16,10 @@ from cluster.failover.demonstration import Plan, demonstrate
 from cluster.images.published import own_name, with_own_names
 from cluster.slowness import scaled
 from h9s._pb import core_pb2
-from h9s.host.probes import fetch
-from h9s.local.layout import REPLICA_IDS
-from h9s.local.manager import LocalCluster
-from h9s.local.temporary import await_control_plane
+from h9s.local_cluster.layout import REPLICA_IDS
+from h9s.local_cluster.manager import LocalCluster
+from h9s.local_cluster.temporary import await_control_plane
+from h9s.machine_parts.probes import fetch
 from tests.e2e.support import Howbectl, await_ready_pods, client_of, container_ids, describe, restarts, until
 from tests.waiting import TIMEOUT_SECONDS
 

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 import pytest
 
 from cluster.slowness import scaled
-from h9s.local.bring_up import Running
-from h9s.local.layout import Layout
-from h9s.local.manager import LocalCluster, take_down
+from h9s.local_cluster.bring_up import Running
+from h9s.local_cluster.layout import Layout
+from h9s.local_cluster.manager import LocalCluster, take_down
 from h9s.machine.checks.local_hangs import find_local_hangs
 from tests.e2e.conftest import start
 from tests.e2e.support import Howbectl, until

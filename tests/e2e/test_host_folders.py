@@ -10,9 +10,9 @@ import shutil
 
 import pytest
 
-from h9s.api import host_folders
-from h9s.local.layout import Layout
-from h9s.local.manager import take_down
+from h9s.api.volumes import host_folders
+from h9s.local_cluster.layout import Layout
+from h9s.local_cluster.manager import take_down
 from tests.backup_programs import system_program
 from tests.backup_targets import PASSWORD, quick_target
 from tests.e2e.conftest import start

@@ -15,10 +15,10 @@ from cluster.slowness import scaled
 from h9s._pb import api_pb2, config_pb2, core_pb2, meta_pb2
 from h9s.client import Client
 from h9s.errors import UnavailableError
-from h9s.local.bring_up import Running
-from h9s.local.layout import REPLICA_IDS, Layout
-from h9s.local.manager import LocalCluster, take_down
-from h9s.local.temporary import await_control_plane, leader_id
+from h9s.local_cluster.bring_up import Running
+from h9s.local_cluster.layout import REPLICA_IDS, Layout
+from h9s.local_cluster.manager import LocalCluster, take_down
+from h9s.local_cluster.temporary import await_control_plane, leader_id
 from tests.e2e.conftest import start
 from tests.e2e.gateways import admin_session, gateway_urls
 from tests.e2e.support import (

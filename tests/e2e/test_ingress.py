@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from h9s.ingress.haproxy import running_haproxies
-from h9s.local.temporary import temporary_cluster
+from h9s.local_cluster.temporary import temporary_cluster
 from tests.e2e.support import Howbectl, client_of, pods_of, until
 from tests.integration.ingress.upstreams import constant_load, get
 

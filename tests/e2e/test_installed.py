@@ -11,7 +11,7 @@ import pytest
 
 from h9s.clock import system_random
 from h9s.git_commit import RECORD, GitCommit, commit_of
-from h9s.local.ports import find_base_port
+from h9s.local_cluster.ports import find_base_port
 from h9s.machine.installation import Pip
 from tests.conftest import ROOT
 

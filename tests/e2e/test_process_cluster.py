@@ -13,11 +13,11 @@ from cluster.failover.demonstration import Plan, demonstrate
 from cluster.slowness import scaled
 from h9s._pb import apps_pb2, core_pb2
 from h9s.errors import NotFoundError
-from h9s.host.probes import ask_pods, fetch
-from h9s.local.bring_up import Running
-from h9s.local.layout import REPLICA_IDS
-from h9s.local.manager import LocalCluster
-from h9s.local.temporary import await_control_plane, leader_id
+from h9s.local_cluster.bring_up import Running
+from h9s.local_cluster.layout import REPLICA_IDS
+from h9s.local_cluster.manager import LocalCluster
+from h9s.local_cluster.temporary import await_control_plane, leader_id
+from h9s.machine_parts.probes import ask_pods, fetch
 from tests.e2e.support import (
     ANSWER_SECONDS,
     ForkedHowbectl,

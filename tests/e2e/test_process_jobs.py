@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from h9s._pb import core_pb2
-from h9s.local.manager import LocalCluster
+from h9s.local_cluster.manager import LocalCluster
 from tests.e2e.support import Howbectl, await_ready_pods, client_of, pods_of, until
 
 

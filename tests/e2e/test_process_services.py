@@ -12,9 +12,9 @@ import pytest
 
 from cluster.slowness import scaled
 from h9s._pb import services_pb2
-from h9s.host.probes import fetch
-from h9s.local.manager import LocalCluster
-from h9s.local.temporary import await_control_plane, leader_id
+from h9s.local_cluster.manager import LocalCluster
+from h9s.local_cluster.temporary import await_control_plane, leader_id
+from h9s.machine_parts.probes import fetch
 from tests.e2e.support import ANSWER_SECONDS, Howbectl, await_ready_pods, client_of, until
 
 PORT = 8080

@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 
 from h9s._pb import apps_pb2, config_pb2, core_pb2
-from h9s.host.probes import missing_from_control_plane, missing_nodes
-from h9s.local.layout import Layout
-from h9s.local.manager import LocalCluster, take_down
+from h9s.local_cluster.layout import Layout
+from h9s.local_cluster.manager import LocalCluster, take_down
+from h9s.machine_parts.probes import missing_from_control_plane, missing_nodes
 from tests.conftest import ROOT
 from tests.e2e.conftest import start
 from tests.e2e.support import await_ready_pods, client_of, until

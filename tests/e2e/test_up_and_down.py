@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from h9s.clock import system_random
-from h9s.host.probes import ask_pods, fetch
-from h9s.local.layout import HOST, Layout
-from h9s.local.manager import LocalCluster, take_down
-from h9s.local.ports import find_base_port
-from h9s.local.settings import load_settings
+from h9s.local_cluster.layout import HOST, Layout
+from h9s.local_cluster.manager import LocalCluster, take_down
+from h9s.local_cluster.ports import find_base_port
+from h9s.local_cluster.settings import load_settings
+from h9s.machine_parts.probes import ask_pods, fetch
 from tests.conftest import ROOT
 from tests.e2e.conftest import start
 from tests.e2e.support import Done, Howbectl, await_ready_pods, client_of, container_ids, until

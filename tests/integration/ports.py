@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from h9s.clock import system_random
-from h9s.local.ports import is_free, own_ports
+from h9s.local_cluster.ports import is_free, own_ports
 
 
 class _FreePorts:

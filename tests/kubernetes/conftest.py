@@ -11,12 +11,12 @@ import pytest
 from cluster.images.published import TEST_IMAGES
 from h9s._pb import core_pb2, meta_pb2
 from h9s.clock import system_random
-from h9s.host.images.engine import ensure_images
-from h9s.local.bring_up import bring_up, open_client
-from h9s.local.layout import Layout
-from h9s.local.manager import LocalCluster, take_down
-from h9s.local.ports import find_base_port
-from h9s.local.settings import RequestedSettings
+from h9s.local_cluster.bring_up import bring_up, open_client
+from h9s.local_cluster.layout import Layout
+from h9s.local_cluster.manager import LocalCluster, take_down
+from h9s.local_cluster.ports import find_base_port
+from h9s.local_cluster.settings import RequestedSettings
+from h9s.machine_parts.images.engine import ensure_images
 from h9s.programs.progress import NoProgress
 from tests.kubernetes.faults import Faults, run_blocking
 

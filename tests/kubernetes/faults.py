@@ -8,10 +8,10 @@ from collections.abc import Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
-from h9s.local.bring_up import await_gateways, open_client
-from h9s.local.layout import GATEWAYS
-from h9s.local.manager import LocalCluster
-from h9s.local.temporary import await_control_plane, leader_id
+from h9s.local_cluster.bring_up import await_gateways, open_client
+from h9s.local_cluster.layout import GATEWAYS
+from h9s.local_cluster.manager import LocalCluster
+from h9s.local_cluster.temporary import await_control_plane, leader_id
 
 T = TypeVar("T")
 

@@ -21,11 +21,11 @@ from kubernetes_asyncio import config, watch
 from cluster.images.published import own_name
 from cluster.slowness import scaled
 from h9s._pb import apps_pb2, config_pb2, core_pb2, meta_pb2
-from h9s.api import pods
+from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.concurrency.time_limit import time_limit
-from h9s.local.bring_up import open_client
-from h9s.local.layout import GATEWAYS
+from h9s.local_cluster.bring_up import open_client
+from h9s.local_cluster.layout import GATEWAYS
 from tests.kubernetes import tools
 from tests.waiting import TIMEOUT_SECONDS, until
 

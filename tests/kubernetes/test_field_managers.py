@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from h9s.local.manager import LocalCluster
+from h9s.local_cluster.manager import LocalCluster
 from tests.kubernetes import tools
 from tests.waiting import TIMEOUT_SECONDS
 

@@ -4,7 +4,7 @@ import asyncio
 import json
 
 from cluster.kubernetes_apiserver import open_session
-from h9s.local.layout import REPLICA_IDS
+from h9s.local_cluster.layout import REPLICA_IDS
 from tests.waiting import TIMEOUT_SECONDS
 
 

@@ -11,8 +11,8 @@ import pytest
 from cluster.images.published import own_name
 from cluster.slowness import scaled
 from h9s.config import ClientConfig
-from h9s.host.kubeconfigs.user_context import UserContext
-from h9s.local.manager import LocalCluster
+from h9s.local_cluster.manager import LocalCluster
+from h9s.machine_parts.kubeconfigs.user_context import UserContext
 from tests.e2e.support import Howbectl
 from tests.kubernetes.faults import Faults
 from tests.kubernetes.tools import kubectl

@@ -15,8 +15,8 @@ import pytest
 
 from cluster.images.published import own_name, with_own_names
 from cluster.slowness import scaled
-from h9s.host.images.engine import open_engine
-from h9s.local.manager import LocalCluster
+from h9s.local_cluster.manager import LocalCluster
+from h9s.machine_parts.images.engine import open_engine
 from tests.conda_forge import conda_forge_program
 from tests.e2e.support import Howbectl
 from tests.kubernetes import tools

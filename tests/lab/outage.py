@@ -9,7 +9,7 @@ from cluster.lab.laboratory import Laboratory
 from cluster.lab.layout import api_addresses
 from cluster.lab.lifecycle import open_lab_client
 from h9s.client.client import Client
-from h9s.host.probes import leader_of, missing_from_control_plane, missing_nodes
+from h9s.machine_parts.probes import leader_of, missing_from_control_plane, missing_nodes
 from tests.e2e.support import ForkedHowbectl, until
 
 VICTIM = "h3"

@@ -15,8 +15,8 @@ from cluster.lab.laboratory import Laboratory
 from cluster.registry import PASSWORD, USER, Registry, running_registry
 from h9s._pb.core_pb2 import Event, Node, Pod
 from h9s._pb.image_pins_pb2 import StandbyImageSet
-from h9s.api import image_pins
-from h9s.api.pods import is_ready
+from h9s.api.images import image_pins
+from h9s.api.workloads.pods import is_ready
 from h9s.client.client import Client
 from tests.e2e.support import ForkedHowbectl, pods_of, until
 from tests.image_archives import docker_archive

@@ -18,7 +18,7 @@ from cluster.lab.links import Cut
 from cluster.lab.machines import MARK, MachineError
 from cluster.slowness import scaled
 from h9s.client.client import Client
-from h9s.host.probes import missing_nodes
+from h9s.machine_parts.probes import missing_nodes
 from h9s.network.namespaces import namespace_of, run_inside
 from tests.conftest import ROOT
 from tests.e2e.support import until

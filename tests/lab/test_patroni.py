@@ -28,7 +28,7 @@ from cluster.lab.lifecycle import (
     start_laboratory,
 )
 from cluster.slowness import scaled
-from h9s.host.images.engine import ensure_images
+from h9s.machine_parts.images.engine import ensure_images
 from h9s.network.namespaces import namespace_of, run_inside
 from h9s.programs.progress import NoProgress
 from tests.kubernetes import tools

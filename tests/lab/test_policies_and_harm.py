@@ -11,7 +11,7 @@ import pytest
 
 from cluster.lab.laboratory import Laboratory
 from h9s._pb import core_pb2
-from h9s.host.layout import PROXY
+from h9s.machine_parts.layout import PROXY
 from tests.e2e.support import Howbectl, until
 from tests.lab.manifests import PORT
 from tests.lab.support import Expected, ask_from_host, ask_from_pod, check_no_failure

@@ -12,8 +12,8 @@ from cluster.lab.layout import api_addresses
 from cluster.lab.links import Cut
 from h9s._pb import core_pb2
 from h9s.client.client import Client
-from h9s.host.layout import APISERVER, HOWBELET, PROXY
-from h9s.host.probes import missing_from_control_plane, missing_nodes
+from h9s.machine_parts.layout import APISERVER, HOWBELET, PROXY
+from h9s.machine_parts.probes import missing_from_control_plane, missing_nodes
 from tests.e2e.support import Howbectl, await_ready_pods, until
 from tests.lab.manifests import NODE_PORT, PORT
 from tests.lab.support import FAR, NEAR, Expected, await_talk, check_no_failure

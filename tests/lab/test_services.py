@@ -13,7 +13,7 @@ from cluster.lab.laboratory import Laboratory
 from cluster.slowness import scaled
 from h9s._pb import core_pb2, services_pb2
 from h9s.client.client import Client
-from h9s.host.layout import PROXY
+from h9s.machine_parts.layout import PROXY
 from tests.e2e.support import ANSWER_SECONDS, Howbectl, await_ready_pods, until
 from tests.lab.manifests import NODE_PORT, PORT, service, stateful, web
 from tests.lab.support import (

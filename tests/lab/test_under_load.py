@@ -11,8 +11,8 @@ from cluster.lab.laboratory import Laboratory
 from cluster.lab.layout import api_addresses
 from h9s._pb import core_pb2, services_pb2
 from h9s.client.client import Client
-from h9s.host.layout import APISERVER
-from h9s.host.probes import await_leader, missing_from_control_plane
+from h9s.machine_parts.layout import APISERVER
+from h9s.machine_parts.probes import await_leader, missing_from_control_plane
 from tests.e2e.support import Howbectl, await_ready_pods, until
 from tests.lab.manifests import web
 from tests.lab.support import Expected, await_talk, constant_load, container_of

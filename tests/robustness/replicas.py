@@ -25,13 +25,13 @@ from h9s import pki
 from h9s._pb import cluster_pb2
 from h9s.apiserver.data import data_dir
 from h9s.client.client import Client
-from h9s.client.grpc_transport import GrpcTransport
-from h9s.client.transport import STATUS
+from h9s.client.connection.grpc_transport import GrpcTransport
+from h9s.client.connection.transport import STATUS
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.errors import H9sError
-from h9s.local.layout import HOST
-from h9s.local.ports import find_base_port
+from h9s.local_cluster.layout import HOST
+from h9s.local_cluster.ports import find_base_port
 from h9s.programs.processes import ProcessRecord, start_detached, tail
 from tests.robustness.proxy import ProxiedNetwork
 

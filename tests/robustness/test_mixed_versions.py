@@ -19,7 +19,7 @@ from h9s import __version__
 from h9s._pb import coordination_pb2, core_pb2, rbac_pb2
 from h9s.api.manifests.codec import from_dict
 from h9s.client import operations
-from h9s.client.cache import Cache
+from h9s.client.caches.cache import Cache
 from h9s.errors import RefusedError
 from h9s.raft.members.feature_levels import FEATURE_LEVEL
 from tests.integration.apiserver.replicas import Replicas

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from h9s.clock import system_random
-from h9s.local.ports import find_base_port
+from h9s.local_cluster.ports import find_base_port
 from tests.robustness.proxy import ProxiedNetwork, owner_of
 from tests.stream_server import StreamServer, held
 from tests.waiting import TIMEOUT_SECONDS, expiring

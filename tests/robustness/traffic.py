@@ -21,8 +21,8 @@ from h9s.api.objects import from_object
 from h9s.client import operations as ops
 from h9s.client.batching import BatchingClient
 from h9s.client.client import Client
+from h9s.client.connection.transport import COMMIT, LIST, NotConnectedError, Transport
 from h9s.client.retry import RetryPolicy
-from h9s.client.transport import COMMIT, LIST, NotConnectedError, Transport
 from h9s.clock import Clock, wall_ms
 from h9s.config import ClientConfig
 from h9s.errors import (

@@ -12,7 +12,7 @@ from cluster.slowness import scaled
 from h9s._pb import api_pb2, coordination_pb2
 from h9s.api.objects import from_object
 from h9s.client import operations as ops
-from h9s.client.transport import LIST, WATCH, Transport
+from h9s.client.connection.transport import LIST, WATCH, Transport
 from h9s.errors import CompactedError, H9sError
 from tests.robustness.traffic import held_by
 

@@ -8,8 +8,8 @@ import yaml
 
 from cluster.sim.whole.nodes import NodeSpec
 from h9s._pb.core_pb2 import Pod
-from h9s.api import pods
 from h9s.api.manifests.codec import from_dict
+from h9s.api.workloads import pods
 from h9s.presentation import plans
 
 #: Pods can have 2 cores of each.

@@ -10,8 +10,8 @@ from cluster.sim.volumes.faults import inject
 from cluster.sim.volumes.node import Copy
 from cluster.sim.volumes.simulation import Life
 from cluster.sim.volumes.world import Activity, ViolationError
-from h9s.api.replication import current_nodes
-from h9s.conventions import volume_records as records
+from h9s.api.volumes import replication_records as records
+from h9s.api.volumes.replication import current_nodes
 
 SEEDS = range(12)
 SURVIVORS = pytest.mark.parametrize("was_primary", [True, False], ids=["primary", "second copy"])

@@ -8,8 +8,8 @@ import pytest
 
 from cluster.sim.whole.cluster import simulate
 from h9s._pb.core_pb2 import Node, Pod
+from h9s.api.machines.machine_names import Claimant, OwnMachine
 from h9s.apiserver.nodes.claimants import Claimants
-from h9s.conventions.machine_names import Claimant, OwnMachine
 from tests.sim.test_cluster_invariants import NODES
 from tests.sim.test_runs_once import database, running, start
 

@@ -13,8 +13,8 @@ from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.core_pb2 import Event
 from h9s._pb.meta_pb2 import ObjectMeta
-from h9s.api import stacks
-from h9s.api.config_changes import CONFIG_VERSIONS, ROLLOUT_ON_CHANGE
+from h9s.api.stacks import stack_labels
+from h9s.api.workloads.config_changes import CONFIG_VERSIONS, ROLLOUT_ON_CHANGE
 from h9s.apiserver.secret_encryption import SecretKey
 from h9s.client import Client
 from tests.unit.controllers.test_config_changes import workload
@@ -83,7 +83,7 @@ def test_nothing_else_is_a_rollout() -> None:
 def test_an_automatic_rollback_stays() -> None:
     async def story(cluster: SimCluster) -> None:
         deployment = workload()
-        deployment.metadata.annotations[stacks.ROLLBACK] = stacks.ON_FAILURE
+        deployment.metadata.annotations[stack_labels.ROLLBACK] = stack_labels.ON_FAILURE
         await start(cluster, deployment)
         cluster.runtimes["n1"].broken_images.add("app:1")
         await cluster.edit(SETTINGS, lambda stored: stored.data.update(COLOR="blue"))

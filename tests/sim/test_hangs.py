@@ -8,7 +8,8 @@ import pytest
 
 from cluster.sim.whole.cluster import APISERVER, HOWBELET, simulate
 from h9s._pb.core_pb2 import Node, Pod
-from h9s.api import conditions, pods
+from h9s.api import conditions
+from h9s.api.workloads import pods
 from tests.sim.planning import NAMES, THREE, workload
 from tests.waiting import until
 

@@ -10,8 +10,8 @@ from cluster.sim.whole.cluster import SimCluster, simulate
 from h9s._pb.core_pb2 import Namespace, Node
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import host_folders, storage
-from h9s.conventions.stack_volumes import new_claim
+from h9s.api.stacks.stack_volumes import new_claim
+from h9s.api.volumes import host_folders, storage
 from tests.sim.test_cluster_invariants import NODES, workload
 
 

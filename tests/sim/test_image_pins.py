@@ -16,9 +16,9 @@ from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Event, Pod
 from h9s._pb.image_pins_pb2 import ImagePin, StandbyImageSet
-from h9s.api import pods
-from h9s.api.config_changes import CONFIG_CHANGE
-from h9s.api.stacks import STACK_LABEL
+from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.api.workloads import pods
+from h9s.api.workloads.config_changes import CONFIG_CHANGE
 from h9s.apiserver.auth import authorizer
 from h9s.backups import objects as restored_objects
 from h9s.errors import ForbiddenError, RefusedError

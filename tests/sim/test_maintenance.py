@@ -16,11 +16,11 @@ from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.maintenance_pb2 import MachineAnswer, Maintenance, MaintenanceSpec
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.kinds import kind_of
-from h9s.api.maintenance import is_active
+from h9s.api.machines.maintenance import is_active
 from h9s.cli import maintenance as cli
 from h9s.client.client import Client
 from h9s.client.informer import Informer
-from h9s.client.undo import Target, undo
+from h9s.client.objects.undo import Target, undo
 from h9s.errors import RefusedError, TimeoutExpiredError, UsageError
 from h9s.machine.maintenance.coordinator import Coordinator
 from h9s.machine.maintenance.measurement import Measurement

@@ -11,9 +11,10 @@ import pytest
 from cluster.sim.whole.cluster import simulate
 from cluster.sim.whole.generator import generate_nodes, generate_objects
 from h9s._pb.core_pb2 import Node, Pod
-from h9s.api import conditions, pods
+from h9s.api import conditions
+from h9s.api.nodes.drain_guards import new_guard
+from h9s.api.workloads import pods
 from h9s.client import operations
-from h9s.conventions.drain_guards import new_guard
 from h9s.diagnosis.nodes import of_node
 from h9s.diagnosis.pods import of_pod
 from tests.sim.planning import THREE, make, said, serving, workload

@@ -9,9 +9,9 @@ import pytest
 from cluster.sim.whole.cluster import simulate
 from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Node, Pod
-from h9s.api.components import INGRESS_CONTROLLER_READY
+from h9s.api.cluster.components import INGRESS_CONTROLLER_READY
 from h9s.api.objects import from_object
-from h9s.api.stacks import STACK_LABEL
+from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.apiserver.rpc.plans import PlansService
 from h9s.client import operations
 from h9s.diagnosis.reading import Reader

@@ -13,12 +13,12 @@ from cluster.sim.whole.cluster import HOWBELET, SimCluster, simulate
 from cluster.sim.whole.scenarios import renew
 from h9s._pb.apps_pb2 import Deployment, StatefulSet
 from h9s._pb.core_pb2 import Node, Pod
-from h9s.api.components import NODE_SHUTDOWN
+from h9s.api.cluster.components import NODE_SHUTDOWN
+from h9s.api.workloads.single_pods import WRITER_LABEL
 from h9s.client import operations
 from h9s.compose.conversion.placement import on_machine_of
 from h9s.controllers.node_evictions import STOPPED_SECONDS
 from h9s.controllers.pod_gc import OUT_OF_SERVICE
-from h9s.conventions.single_pods import WRITER_LABEL
 from h9s.diagnosis.reading import Reader
 from h9s.errors import RefusedError
 from tests.sim.test_cluster_invariants import NODES, deploy, made, workload

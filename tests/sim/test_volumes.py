@@ -18,9 +18,9 @@ from cluster.sim.volumes.node import Copy, Node
 from cluster.sim.volumes.simulation import STORIES, Life, run_seed
 from cluster.sim.volumes.world import ViolationError
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api.replication import current_nodes
-from h9s.client import undo
-from h9s.conventions import volume_records
+from h9s.api.volumes import replication_records
+from h9s.api.volumes.replication import current_nodes
+from h9s.client.objects import undo
 from h9s.kubelet.replication import decide
 from h9s.kubelet.replication.observed import Observed
 from tests.sim.test_seeds import CHUNKS
@@ -61,12 +61,12 @@ MUTATIONS: dict[str, tuple[tuple[object, str, Any], str, str]] = {
         LOSS,
     ),
     "is_noted": ((decide, "is_noted", always(True)), "old-backup", LOSS),
-    "from_backup": ((volume_records, "from_backup", lambda record: record), "old-backup", LOSS),
+    "from_backup": ((replication_records, "from_backup", lambda record: record), "old-backup", LOSS),
     "the handler always writes": ((Copy, "handle", write_only_news), "late-proof", LOSS),
     "kill before thaw": ((Node, "kill_pod", always(False)), "deposed", LOSS),
     "freeze without data": ((drbd, "RESOURCE_OPTIONS", ()), "disk-and-link", LOSS),
     "a resync ends the count from zeros": ((Disk, "set_bitmap", keep_generation), "misled-replacement", LOSS),
-    "rolled_back": ((volume_records, "rolled_back", lambda *_: None), "rolled-back-primary", LOSS),
+    "rolled_back": ((replication_records, "rolled_back", lambda *_: None), "rolled-back-primary", LOSS),
     "undo": ((undo, "ReplicatedVolume", None), "undo", "converge"),
 }
 

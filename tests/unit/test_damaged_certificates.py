@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from h9s import pki
 from h9s._pb.config_pb2 import Secret
-from h9s.conventions.acme import ISSUED_ANNOTATION, TLS_TYPE, certificate_digest
+from h9s.api.ingress.acme import ISSUED_ANNOTATION, TLS_TYPE, certificate_digest
 from h9s.errors import InvalidError
 from h9s.ingress.acme.tls_secrets import stored_in
 from h9s.ingress.certificates import names_of

@@ -153,15 +153,15 @@ def test_the_rule_for_files_finds_what_it_forbids():
 OWN_PROGRAM_STARTS = {
     "programs/runner.py": "does it for all others",
     "programs/processes.py": "its processes outlive their parent",
-    "machine/upgrade/order_watch.py": "the upgrade outlives its parent",
+    "machine/upgrade/request_watch.py": "the upgrade outlives its parent",
     "kubelet/volume_snapshots/claim_users.py": "the guard outlives its parent",
     "kubelet/volume_snapshots/thaw_guard.py": "runs alone in a bare interpreter",
     "restic/guard.py": "runs alone in a bare interpreter",
     "kubelet/volume_snapshots/staging.py": "a small program that starts for each volume",
     "git_commit.py": "setup.py loads it, and it is in the lowest layer",
     "programs/worker_processes.py": "keeps a pool of workers",
-    "host/images/debian.py": "reads a stream without an event loop",
-    "local/manager.py": "runs several at once without an event loop",
+    "machine_parts/images/debian.py": "reads a stream without an event loop",
+    "local_cluster/manager.py": "runs several at once without an event loop",
     "testing/namespaces.py": "only tests use it",
 }
 _STARTS_PROGRAM = re.compile(

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from h9s import pki
-from h9s.client.worker_token import JoinToken
+from h9s.client.machines.worker_join_token import JoinToken
 from h9s.clock import SystemClock
 from h9s.errors import InvalidError, UsageError
 from tests.waiting import TIMEOUT_SECONDS

@@ -12,11 +12,11 @@ from playwright.sync_api import Browser, Page, expect
 
 from cluster.browser import chromium, chromium_path, new_context
 from h9s.clock import system_random
-from h9s.local.bring_up import bring_up
-from h9s.local.layout import Layout
-from h9s.local.manager import LocalCluster, take_down
-from h9s.local.ports import find_base_port
-from h9s.local.settings import RequestedSettings
+from h9s.local_cluster.bring_up import bring_up
+from h9s.local_cluster.layout import Layout
+from h9s.local_cluster.manager import LocalCluster, take_down
+from h9s.local_cluster.ports import find_base_port
+from h9s.local_cluster.settings import RequestedSettings
 from h9s.programs.progress import NoProgress
 from tests.kubernetes.faults import Faults, run_blocking
 from tests.web.support import TIMEOUT_MS, Api, Console

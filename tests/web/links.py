@@ -5,9 +5,9 @@ from __future__ import annotations
 from playwright.sync_api import Page, expect
 
 from h9s import pki
-from h9s.conventions.sessions import sign_in_link
-from h9s.local.bring_up import open_client
-from h9s.local.layout import Layout
+from h9s.api.access.sessions import sign_in_link
+from h9s.local_cluster.bring_up import open_client
+from h9s.local_cluster.layout import Layout
 from tests.integration.apiserver.users import client_with
 from tests.kubernetes.faults import run_blocking
 

@@ -17,8 +17,8 @@ from playwright.sync_api import BrowserContext, Page, expect
 from cluster.slowness import scaled
 from h9s.config import ClientConfig
 from h9s.gateway.resources import RESOURCES
-from h9s.local.bring_up import open_client
-from h9s.local.layout import Layout
+from h9s.local_cluster.bring_up import open_client
+from h9s.local_cluster.layout import Layout
 from tests.kubernetes.faults import run_blocking
 
 TIMEOUT_MS = scaled(60_000)

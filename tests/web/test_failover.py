@@ -7,8 +7,8 @@ from playwright.sync_api import expect
 from h9s._pb import meta_pb2
 from h9s._pb.services_pb2 import Service, ServiceSpec
 from h9s.client import operations
-from h9s.local.bring_up import open_client
-from h9s.local.temporary import leader_id
+from h9s.local_cluster.bring_up import open_client
+from h9s.local_cluster.temporary import leader_id
 from tests.kubernetes.faults import run_blocking
 from tests.web.links import expect_signed_in, new_link
 from tests.web.support import CONNECTION_ERRORS, check_accessibility

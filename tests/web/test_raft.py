@@ -6,8 +6,8 @@ import re
 
 from playwright.sync_api import Locator, Page, expect
 
-from h9s.local.layout import REPLICA_IDS
-from h9s.local.temporary import leader_id
+from h9s.local_cluster.layout import REPLICA_IDS
+from h9s.local_cluster.temporary import leader_id
 from tests.kubernetes.faults import run_blocking
 from tests.web.support import HOSTILE, check_accessibility, check_no_markup, deployment
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import Page, expect
 
-from h9s.api.syncs import ORIGIN
+from h9s.api.stacks.syncs import ORIGIN
 from tests.waiting import block_until
 from tests.web.support import Api, check_accessibility
 

@@ -7,13 +7,13 @@ from playwright.sync_api import expect
 
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
-from h9s.host.layout import Layout
-from h9s.host.settings import MachineSettings
-from h9s.local.temporary import leader_id
+from h9s.local_cluster.temporary import leader_id
 from h9s.machine.checks import examination
 from h9s.machine.checks.machine_files import MachineFiles
 from h9s.machine.commands.doctor import lines_of
 from h9s.machine.identity import SERVER, MachineIdentity
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 from tests.kubernetes.faults import run_blocking
 from tests.waiting import TIMEOUT_SECONDS, block_until
 from tests.web.support import deployment

@@ -13,8 +13,8 @@ from typing import Literal
 from playwright.sync_api import Page, expect
 
 from cluster.browser import chromium, new_context
-from h9s.local.bring_up import Running
-from h9s.local.temporary import temporary_cluster
+from h9s.local_cluster.bring_up import Running
+from h9s.local_cluster.temporary import temporary_cluster
 
 HERE = Path(__file__).parent
 _TIMEOUT_MS = 90_000

@@ -16,7 +16,7 @@ from cluster.slowness import scaled
 from h9s import __version__
 from h9s._pb import core_pb2
 from h9s.api import conditions
-from h9s.api.components import READY
+from h9s.api.cluster.components import READY
 from h9s.client.client import Client
 from h9s.clock import SystemClock
 from h9s.concurrency.waiting import wait_until

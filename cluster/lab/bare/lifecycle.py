@@ -23,7 +23,7 @@ from cluster.lab.lifecycle import (
     require_root,
 )
 from cluster.lab.machines import pipe_through
-from h9s.host.images.engine import open_engine
+from h9s.machine_parts.images.engine import open_engine
 from h9s.programs.progress import NoProgress, Progress
 
 #: The only image of guests, and of hosts with a small disk.

@@ -35,7 +35,7 @@ from cluster.slowness import scaled
 from h9s.client.client import Client
 from h9s.concurrency.waiting import becomes_true, wait_until
 from h9s.errors import H9sError
-from h9s.host.images.engine import ensure_images
+from h9s.machine_parts.images.engine import ensure_images
 from h9s.programs.progress import NoProgress
 
 #: The only host that is no guest. Commands and clients run there. It is also the server of a cluster

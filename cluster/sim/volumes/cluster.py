@@ -9,11 +9,11 @@ from cluster.sim.volumes.drbd import WAITING
 from cluster.sim.volumes.node import Copy, Node
 from cluster.sim.volumes.world import TICKS_PER_SECOND, Activity, Data, World
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import replication
-from h9s.api.components import NODE_SHUTDOWN, READY
+from h9s.api.cluster.components import NODE_SHUTDOWN, READY
+from h9s.api.volumes import replication
 from h9s.controllers.replication import copies, decide
 from h9s.controllers.replication.observed import Member, ObservedVolume
-from h9s.controllers.storage.replicated import new_record
+from h9s.controllers.volumes.new_replicated_volumes import new_record
 
 _SILENT_TICKS = 6 * TICKS_PER_SECOND
 

@@ -45,7 +45,7 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass, replace
 from typing import NamedTuple, Protocol
 
-from h9s.api.replication import CONNECTED, CONSISTENT, INCONSISTENT, OUTDATED, UP_TO_DATE
+from h9s.api.volumes.replication import CONNECTED, CONSISTENT, INCONSISTENT, OUTDATED, UP_TO_DATE
 from h9s.kubelet.replication.drbd import RESOURCE_OPTIONS
 from h9s.kubelet.replication.observed import STAND_ALONE, Device
 

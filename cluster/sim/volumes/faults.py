@@ -13,8 +13,8 @@ from cluster.sim.volumes.world import Activity, World
 from h9s._pb import api_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api.kinds import kind_of
-from h9s.client import undo
-from h9s.conventions import volume_records
+from h9s.api.volumes import replication_records
+from h9s.client.objects import undo
 from h9s.errors import RefusedError
 
 FAULTS = (
@@ -64,7 +64,9 @@ def inject(cluster: Cluster, fault: str, node: Node, ticks: int) -> None:
                 record.spec.size_bytes += 1 << 20
             world.store("a person", [record])
         case "restore":
-            world.store("a restore", map(volume_records.from_backup, rng.choice(world.history[1:]).values()))
+            world.store(
+                "a restore", map(replication_records.from_backup, rng.choice(world.history[1:]).values())
+            )
         case "undo":
             _undo(world, victim.data.name)
         case _:

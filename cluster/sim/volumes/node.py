@@ -11,8 +11,8 @@ from typing import Any, cast
 from cluster.sim.volumes.drbd import ZEROS, Disk, Drbd
 from cluster.sim.volumes.world import Activity, Data, Records, ViolationError, World
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api.replication import INCONSISTENT, UP_TO_DATE, copy_on, current_nodes
-from h9s.conventions import volume_records
+from h9s.api.volumes import replication_records
+from h9s.api.volumes.replication import INCONSISTENT, UP_TO_DATE, copy_on, current_nodes
 from h9s.kubelet.replication import decide
 from h9s.kubelet.replication.observed import (
     MAY_HANG,
@@ -88,7 +88,7 @@ class Node:
         world = self.world
         while self.is_rolled_back:
             changes = (
-                volume_records.rolled_back(each, self.name, world.timestamp)
+                replication_records.rolled_back(each, self.name, world.timestamp)
                 for each in world.records.values()
             )
             self.is_rolled_back = not (yield from world.commit(self.name, tuple(filter(None, changes))))

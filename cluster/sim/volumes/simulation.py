@@ -9,8 +9,8 @@ from typing import NamedTuple
 from cluster.sim.volumes.cluster import Cluster
 from cluster.sim.volumes.faults import FAULTS, inject
 from cluster.sim.volumes.world import Data, ViolationError, World
-from h9s.api.replication import INCONSISTENT, NEW, current_nodes, peer_of
-from h9s.conventions import volume_records as records
+from h9s.api.volumes import replication_records as records
+from h9s.api.volumes.replication import INCONSISTENT, NEW, current_nodes, peer_of
 
 _PATIENCE_TICKS = 900
 #: The pod writes again while one of these lasts, if it is the only fault.

@@ -14,7 +14,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from cluster.sim.volumes.drbd import DISKLESS, Disk, Drbd
 from h9s._pb import core_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api.replication import INCONSISTENT
+from h9s.api.volumes.replication import INCONSISTENT
 
 #: Anything may happen at each `yield`.
 Activity: TypeAlias = Generator[None, None, None]

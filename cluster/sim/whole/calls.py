@@ -14,10 +14,10 @@ from typing import Any, NoReturn, cast
 
 from cluster.sim.whole.loop import SimLoop
 from h9s._pb import api_pb2
-from h9s.client.grpc_errors import TRAILER, to_error
-from h9s.client.transport import Method, NotConnectedError
+from h9s.api.machines.machine_names import OwnMachine
+from h9s.client.connection.grpc_errors import TRAILER, to_error
+from h9s.client.connection.transport import Method, NotConnectedError
 from h9s.concurrency.time_limit import time_limit
-from h9s.conventions.machine_names import OwnMachine
 from h9s.errors import H9sError, TimeoutExpiredError, UnavailableError
 
 #: Ranges in seconds: of a message's way, and until a client and a server give up a silent connection.

@@ -26,7 +26,8 @@ from cluster.sim.whole.nodes import NodeSpec, SimRuntime, run_howbelet
 from h9s import pki
 from h9s._pb import core_pb2
 from h9s.api.kinds import ApiObject, M
-from h9s.api.stacks import SERVER_LABEL
+from h9s.api.machines.machine_names import Claimant, OwnMachine
+from h9s.api.stacks.stack_labels import SERVER_LABEL
 from h9s.apiserver.auth.server_certificate import Pki, ServerIdentity
 from h9s.apiserver.nodes.node_health import ProbeResult
 from h9s.apiserver.secret_encryption import SecretKey
@@ -34,12 +35,11 @@ from h9s.apiserver.server import ApiServer
 from h9s.apiserver.settings import PkiSettings, ReplicaSettings, Settings
 from h9s.client import Client
 from h9s.client.batching import BatchingClient
-from h9s.client.control_loops import ControlLoops
+from h9s.client.daemons.control_loops import ControlLoops
 from h9s.client.election import CONTROL_LOOP_TIMINGS, LeaderElection
 from h9s.clock import Clock, LoopClock
 from h9s.config import ClientConfig
 from h9s.controllers import manager
-from h9s.conventions.machine_names import Claimant, OwnMachine
 from h9s.errors import ConflictError
 from h9s.programs.worker_processes import WorkerProcesses
 from h9s.raft.replicated_store import ReplicatedStore

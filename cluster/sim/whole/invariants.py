@@ -20,8 +20,8 @@ from h9s._pb.policy_pb2 import PodDisruptionBudget
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.kinds import M
 from h9s.api.objects import decode, parse_key
-from h9s.conventions.rebalancing import MOVE
-from h9s.conventions.single_pods import runs_once
+from h9s.api.scheduling.rebalancing import MOVE
+from h9s.api.workloads.single_pods import runs_once
 from h9s.kubelet.pods.observed import PodIdentity
 from h9s.store.model import RevisionRecord
 from h9s.syntax import quantity

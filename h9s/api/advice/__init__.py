@@ -15,10 +15,10 @@ from h9s._pb import apps_pb2, batch_pb2, config_pb2, core_pb2, networking_pb2, s
 from h9s.api.advice import values
 from h9s.api.advice.add_ons import add_on_advice
 from h9s.api.advice.pods import pod_spec_advice, pull_policy_advice
-from h9s.api.image_pins import has_claim
+from h9s.api.images.image_pins import has_claim
 from h9s.api.kinds import ApiObject
+from h9s.api.network.services import HEADLESS
 from h9s.api.objects import controller_of
-from h9s.api.services import HEADLESS
 from h9s.syntax import names
 
 _MAX_LENGTH = 512

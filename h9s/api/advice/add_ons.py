@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.core_pb2 import Node
 from h9s._pb.services_pb2 import Service
-from h9s.api.config_changes import ROLLOUT_ON_CHANGE, Workload
 from h9s.api.kinds import ApiObject
+from h9s.api.workloads.config_changes import ROLLOUT_ON_CHANGE, Workload
 
 #: MetalLB, kube-vip, Cilium, PureLB, OpenELB, LoxiLB, Calico and k3s' ServiceLB.
 _BALANCER = re.compile(

@@ -7,9 +7,9 @@ from itertools import chain, islice, pairwise
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api.advice import values
-from h9s.api.image_pins import has_claim
-from h9s.api.label_keys import pod_affinity_terms
+from h9s.api.images.image_pins import has_claim
 from h9s.api.rules.volumes import item_paths
+from h9s.api.scheduling.label_keys import pod_affinity_terms
 from h9s.syntax.caches import bounded_cache
 
 _LOST = "and an apply may keep only one of them"

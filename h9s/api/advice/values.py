@@ -6,7 +6,7 @@ import ipaddress
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 
 from h9s._pb import core_pb2, placement_pb2, volumes_pb2
-from h9s.api.components import CONTROL_PLANE_LABEL
+from h9s.api.cluster.components import CONTROL_PLANE_LABEL
 from h9s.api.rules import check
 from h9s.syntax import quantity
 

@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinitionVersion
-from h9s.api.custom_kinds import content_of, set_content
+from h9s.api.custom_resources.custom_kinds import content_of, set_content
 from h9s.api.custom_resources.json_values import canonical, is_deeper
 from h9s.api.custom_resources.pruning import prune, with_defaults
 from h9s.api.custom_resources.scale import scale_errors

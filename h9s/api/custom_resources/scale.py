@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition, CustomResourceDefinitionVersion
-from h9s.api.custom_kinds import content_of, set_content
+from h9s.api.custom_resources.custom_kinds import content_of, set_content
 from h9s.api.custom_resources.json_values import field_names, same, shown, value_at
 from h9s.api.custom_resources.pruning import prune
 from h9s.api.custom_resources.schema import schema_of

@@ -7,7 +7,7 @@ import re
 from typing import Any, TypeVar
 
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition, CustomResourceDefinitionVersion
-from h9s.api.custom_kinds import content_of, set_content, version_of
+from h9s.api.custom_resources.custom_kinds import content_of, set_content, version_of
 from h9s.api.custom_resources.pruning import prune, with_defaults
 from h9s.api.custom_resources.schema import Schema, schema_of
 from h9s.api.kinds import Kind

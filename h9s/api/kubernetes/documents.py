@@ -9,12 +9,12 @@ from google.protobuf.message import Message
 
 from h9s._pb import apps_pb2, autoscaling_pb2, core_pb2, extensions_pb2, meta_pb2
 from h9s._pb.access_pb2 import UserInfo
-from h9s.api import scrape_ports
 from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.kubernetes import events
 from h9s.api.kubernetes.kubernetes_json import KubernetesReader, KubernetesWriter, SharingWriter, compact_json
 from h9s.api.manifests import conversion, json_mapping
 from h9s.api.manifests.json_writer import map_value
+from h9s.api.nodes import scrape_ports
 from h9s.errors import FieldError, InvalidError
 
 Document = dict[str, Any]

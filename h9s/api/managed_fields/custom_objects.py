@@ -4,7 +4,7 @@ every field is allowed, objects are merged and lists replaced."""
 from __future__ import annotations
 
 from h9s._pb.extensions_pb2 import CustomObject
-from h9s.api.custom_kinds import content_of
+from h9s.api.custom_resources.custom_kinds import content_of
 from h9s.api.custom_resources.json_values import field_names, value_at
 from h9s.api.custom_resources.objects import refuse_too_deep
 from h9s.api.custom_resources.pruning import prune

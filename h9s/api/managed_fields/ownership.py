@@ -15,7 +15,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from h9s.api.config_changes import CONFIG_CHANGE, CONFIG_VERSIONS
 from h9s.api.kinds import ApiObject, Kind
 from h9s.api.managed_fields.last_applied import (
     LAST_APPLIED_PATH,
@@ -42,6 +41,7 @@ from h9s.api.managed_fields.paths import (
 from h9s.api.managed_fields.server_side_apply import Applier
 from h9s.api.managed_fields.updates import LAST_APPLIER
 from h9s.api.manifests.merge_rules import Shape
+from h9s.api.workloads.config_changes import CONFIG_CHANGE, CONFIG_VERSIONS
 from h9s.errors import UsageError
 from h9s.syntax.names import LAST_APPLIED
 

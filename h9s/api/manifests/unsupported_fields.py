@@ -25,10 +25,11 @@ from h9s._pb.volumes_pb2 import (
     StorageClass,
     Volume,
 )
-from h9s.api import config_changes, replication
 from h9s.api.facts.table import json_fields, type_of
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests.json_writer import map_value
+from h9s.api.volumes import replication
+from h9s.api.workloads import config_changes
 
 _CLUSTERS = "the status is set by the cluster"
 _NO_SOURCE = "no volume is filled from it, and a claim that needs a new one is refused"

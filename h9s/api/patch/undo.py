@@ -8,11 +8,11 @@ from typing import Any, cast
 
 from h9s._pb import core_pb2
 from h9s._pb.extensions_pb2 import CustomObject
-from h9s.api import pods
 from h9s.api.kinds import ApiObject, Kind, M
 from h9s.api.managed_fields.documents import object_values
 from h9s.api.managed_fields.managers import Entry, read_managers, write_managers
 from h9s.api.managed_fields.paths import LIFECYCLE, is_within
+from h9s.api.workloads import pods
 
 #: Metadata that the server sets, or that belongs to one existence of the object.
 _SERVER_FIELDS = (

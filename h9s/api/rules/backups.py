@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
-from h9s.api import backups, rules
+from h9s.api import rules
+from h9s.api.backups import backups
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.syntax import cron_schedules, names

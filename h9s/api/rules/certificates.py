@@ -8,11 +8,11 @@ from cryptography import x509
 from h9s import pki
 from h9s._pb.certificates_pb2 import CertificateSigningRequest
 from h9s.api import conditions, rules
-from h9s.api.certificate_requests import APPROVED, DENIED, FAILED
+from h9s.api.access.certificate_requests import APPROVED, DENIED, FAILED
+from h9s.api.access.tokens import MIN_SECONDS
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.metadata import condition_errors
-from h9s.api.tokens import MIN_SECONDS
 from h9s.syntax import names
 
 _USAGES = (

@@ -6,7 +6,8 @@ from __future__ import annotations
 from ipaddress import IPv4Network, ip_address
 
 from h9s._pb import network_pb2
-from h9s.api import cluster_network, rules
+from h9s.api import rules
+from h9s.api.network import cluster_network
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.syntax import names

@@ -6,7 +6,8 @@ from collections.abc import Callable
 from ipaddress import IPv4Address
 
 from h9s._pb.cluster_settings_pb2 import ClusterSettings, MachineDefaults, RebootWindow
-from h9s.api import cluster_settings, rules
+from h9s.api import rules
+from h9s.api.cluster import cluster_settings
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.errors import InvalidError

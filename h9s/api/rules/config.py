@@ -7,10 +7,12 @@ import re
 from collections.abc import Mapping
 
 from h9s._pb import config_pb2
-from h9s.api import quotas, rules, tokens
+from h9s.api import rules
+from h9s.api.access import tokens
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.containers import resource_name_errors
+from h9s.api.scheduling import quotas
 from h9s.errors import FieldError
 from h9s.syntax import quantity
 from h9s.syntax.quantity import make_canonical

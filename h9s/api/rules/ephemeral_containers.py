@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from h9s._pb import core_pb2
-from h9s.api.pods import as_container
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.containers import container_errors
+from h9s.api.workloads.pods import as_container
 
 _PATH = "spec.ephemeralContainers"
 _NOT_ALLOWED = "must not be set for an ephemeral container"

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from h9s._pb import image_pins_pb2
-from h9s.api import image_pins, rules
-from h9s.api.loaded_images import DIGEST
+from h9s.api import rules
+from h9s.api.images import image_pins
+from h9s.api.images.loaded_images import DIGEST
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.containers import PULL_POLICIES

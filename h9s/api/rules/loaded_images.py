@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from h9s._pb import images_pb2
-from h9s.api import loaded_images, rules
+from h9s.api import rules
+from h9s.api.images import loaded_images
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.syntax.image_names import short_name

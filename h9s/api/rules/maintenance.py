@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from h9s._pb.maintenance_pb2 import Maintenance
 from h9s.api import rules
-from h9s.api.maintenance import DRILL, REBOOT, TIMEOUT_SECONDS
+from h9s.api.machines.maintenance import DRILL, REBOOT, TIMEOUT_SECONDS
 from h9s.api.rules import check
 
 _FIELDS_OF = {

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from h9s._pb import pod_classes_pb2
 from h9s.api import rules
-from h9s.api.priorities import NEVER, PREEMPT_LOWER, SYSTEM_CLASSES
 from h9s.api.rules import check, set_missing
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.scheduling import toleration_errors
+from h9s.api.scheduling.priorities import NEVER, PREEMPT_LOWER, SYSTEM_CLASSES
 from h9s.syntax.quantity import make_canonical
 
 _HIGHEST_PRIORITY = 1_000_000_000

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from h9s._pb import core_pb2, meta_pb2, probes_pb2, volumes_pb2
-from h9s.api import token_volume
-from h9s.api.pods import PENDING, qos_class
+from h9s.api.access import token_volume
 from h9s.api.rules import set_missing
+from h9s.api.workloads.pods import PENDING, qos_class
 from h9s.errors import InvalidError
 from h9s.syntax.caches import bounded_cache
 from h9s.syntax.quantity import make_canonical

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from h9s._pb import core_pb2
-from h9s.api import pods, resize
 from h9s.api.rules import check, rules_of
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.containers import limit_problem
+from h9s.api.workloads import pods, resize
 from h9s.syntax import quantity
 
 _HUGE_PAGES = "hugepages-"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from h9s._pb import core_pb2
-from h9s.api import pods, rules
+from h9s.api import rules
 from h9s.api.rules import check, ephemeral_containers, pod_resources, set_missing
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.containers import (
@@ -31,6 +31,7 @@ from h9s.api.rules.scheduling import (
 )
 from h9s.api.rules.security import pod_security_errors
 from h9s.api.rules.volumes import volume_errors
+from h9s.api.workloads import pods
 from h9s.errors import FieldError
 from h9s.syntax import names
 from h9s.syntax.caches import bounded_cache

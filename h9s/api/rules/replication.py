@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import rules
-from h9s.api.replication import CLOSED, CLOSING, CURRENT, NEW, OPEN, PORTS, STALE
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
+from h9s.api.volumes.replication import CLOSED, CLOSING, CURRENT, NEW, OPEN, PORTS, STALE
 
 
 @rules.spec

@@ -6,11 +6,16 @@ import ipaddress
 
 from h9s._pb import services_pb2
 from h9s.api import rules
+from h9s.api.network.services import (
+    HEADLESS,
+    accepts_external_traffic,
+    may_have_node_ports,
+    needs_health_check_port,
+)
 from h9s.api.rules import check, set_missing
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.containers import PROTOCOLS
-from h9s.api.services import HEADLESS, accepts_external_traffic, may_have_node_ports, needs_health_check_port
-from h9s.api.stacks import CLIENT_ADDRESS, KEEP
+from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, KEEP
 from h9s.syntax import names
 
 SERVICE_TYPES = ("ClusterIP", "NodePort", "LoadBalancer", "ExternalName")

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
-from h9s.api import rules, snapshots
+from h9s.api import rules
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
+from h9s.api.volumes import snapshots
 
 
 @rules.spec

@@ -6,12 +6,13 @@ import re
 from collections.abc import Sequence
 
 from h9s._pb import volumes_pb2
-from h9s.api import conditions, host_folders, replication, rules
+from h9s.api import conditions, rules
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.pod_defaults import claim_spec_defaults
 from h9s.api.rules.scheduling import node_selector_errors
-from h9s.api.storage import LOCAL_PATH_PROVISIONERS, RESTORED_VOLUME, data_source_problem
+from h9s.api.volumes import host_folders, replication
+from h9s.api.volumes.storage import LOCAL_PATH_PROVISIONERS, RESTORED_VOLUME, data_source_problem
 from h9s.errors import FieldError, InvalidError
 from h9s.syntax import quantity
 from h9s.syntax.quantity import make_canonical

@@ -5,8 +5,9 @@ from __future__ import annotations
 import re
 
 from h9s._pb.sync_pb2 import Sync
-from h9s.api import rules, syncs
+from h9s.api import rules
 from h9s.api.rules import check
+from h9s.api.stacks import syncs
 
 #: Stricter than git-check-ref-format(1): no such name is an option, a pattern or a refspec.
 _BRANCH = re.compile(r"(?!.*(\.\.|//|/\.|\.lock(/|$)|[/.]$))\w[\w./+@#=,-]{0,249}")

@@ -20,17 +20,17 @@ from typing import cast
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import core_pb2, network_pb2, services_pb2
-from h9s.api import cluster_network
-from h9s.api.cluster_network import CLUSTER_NETWORK, Ranges, address, number_of, ranges_of
 from h9s.api.kinds import ApiObject, kind_of
-from h9s.api.objects import encode
-from h9s.api.services import (
+from h9s.api.network import cluster_network
+from h9s.api.network.cluster_network import CLUSTER_NETWORK, Ranges, address, number_of, ranges_of
+from h9s.api.network.services import (
     has_cluster_ip,
     keep_allocated,
     needs_health_check_port,
     needs_node_ports,
     uses_builtin_load_balancer,
 )
+from h9s.api.objects import encode
 from h9s.apiserver import errors
 from h9s.apiserver.allocations import (
     ALLOCATION,

@@ -6,8 +6,9 @@ from collections.abc import Iterator
 
 from h9s._pb import api_pb2
 from h9s._pb.certificates_pb2 import CertificateSigningRequest
-from h9s.api import certificate_requests, conditions
-from h9s.api.certificate_requests import APPROVED, CLIENT_SIGNER, DENIED, FAILED, LONGEST_SECONDS
+from h9s.api import conditions
+from h9s.api.access import certificate_requests
+from h9s.api.access.certificate_requests import APPROVED, CLIENT_SIGNER, DENIED, FAILED, LONGEST_SECONDS
 from h9s.api.kinds import kind_of
 from h9s.api.manifests.unsupported_fields import IgnoredField
 from h9s.apiserver import errors

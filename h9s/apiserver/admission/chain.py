@@ -19,9 +19,9 @@ from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore
-from h9s.api import cluster_settings, smb, storage
-from h9s.api.backups import APPEND_ONLY_LEVEL
-from h9s.api.custom_kinds import CustomKinds
+from h9s.api.backups.backups import APPEND_ONLY_LEVEL
+from h9s.api.cluster import cluster_settings
+from h9s.api.custom_resources.custom_kinds import CustomKinds
 from h9s.api.details import Details
 from h9s.api.kinds import (
     APPLICATIONS_LEVEL,
@@ -34,8 +34,9 @@ from h9s.api.kinds import (
 )
 from h9s.api.manifests.unsupported_fields import IgnoredField
 from h9s.api.objects import controller_of, decode, encode
-from h9s.api.priorities import PRIORITY_LEVEL
-from h9s.api.quotas import count_resource, counted_custom_kinds, counted_kinds
+from h9s.api.scheduling.priorities import PRIORITY_LEVEL
+from h9s.api.scheduling.quotas import count_resource, counted_custom_kinds, counted_kinds
+from h9s.api.volumes import smb, storage
 from h9s.apiserver.admission import (
     host_folders,
     image_volumes,

@@ -13,8 +13,8 @@ from typing import TypeVar
 
 from h9s._pb import api_pb2
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition, CustomResourceDefinitionVersion
-from h9s.api.custom_kinds import DEFINITION, CustomKinds, kind_of_definition, version_of
 from h9s.api.custom_resources import definitions, objects, scale, versions
+from h9s.api.custom_resources.custom_kinds import DEFINITION, CustomKinds, kind_of_definition, version_of
 from h9s.api.kinds import ApiObject, CustomKind, Kind, unknown_kind
 from h9s.api.objects import encode, parse_key
 from h9s.apiserver import errors

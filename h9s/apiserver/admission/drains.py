@@ -1,6 +1,6 @@
 """Keeps a drain from succeeding while replicated volumes need its node. Pure.
 
-`h9s.conventions.drain_guards` says why a cordoned node gets a pod for that.
+`h9s.api.nodes.drain_guards` says why a cordoned node gets a pod for that.
 """
 
 from __future__ import annotations
@@ -10,14 +10,15 @@ from collections.abc import Iterator, Sequence
 from h9s._pb import api_pb2
 from h9s._pb.core_pb2 import Namespace, Node, Pod
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api import pods, storage
 from h9s.api.kinds import kind_of
+from h9s.api.nodes import drain_guards
 from h9s.api.objects import controller_of, encode
+from h9s.api.volumes import storage
+from h9s.api.volumes.last_copies import ALLOW_LAST_COPY, claims_of, kept_on, last_on, ready_names
+from h9s.api.workloads import pods
 from h9s.apiserver.commit.context import Context
 from h9s.apiserver.commit.object_metadata import new_uid
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
-from h9s.conventions import drain_guards
-from h9s.conventions.last_copies import ALLOW_LAST_COPY, claims_of, kept_on, last_on, ready_names
 from h9s.errors import TooManyDisruptionsError
 
 _NODE, _POD, _RECORD = kind_of(Node), kind_of(Pod), kind_of(ReplicatedVolume)

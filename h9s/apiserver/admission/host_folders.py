@@ -5,14 +5,14 @@ from __future__ import annotations
 from h9s._pb.apps_pb2 import DaemonSet
 from h9s._pb.core_pb2 import Node, Pod, PodSpec
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim, StorageClass
-from h9s.api import host_folders, storage
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import controller_of
-from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
+from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
+from h9s.api.stacks.stack_volumes import volume_of_claim
+from h9s.api.volumes import host_folders, storage
+from h9s.api.volumes.untied_host_folders import has_one_pod, untied_paths
+from h9s.api.workloads.pod_templates import template_of
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
-from h9s.conventions.pod_templates import template_of
-from h9s.conventions.stack_volumes import volume_of_claim
-from h9s.conventions.untied_paths import has_one_pod, untied_paths
 from h9s.placement import node_affinity
 
 _CLAIM, _CLASS, _NODE = kind_of(PersistentVolumeClaim), kind_of(StorageClass), kind_of(Node)

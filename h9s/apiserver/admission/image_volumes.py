@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from h9s._pb import apps_pb2, batch_pb2, core_pb2, volumes_pb2
-from h9s.api import stacks, storage
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import decode, eventual_controller_of
+from h9s.api.stacks import stack_labels
+from h9s.api.stacks.stack_volumes import IMAGE_VOLUMES, volume_of_claim
+from h9s.api.volumes import storage
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
-from h9s.conventions.stack_volumes import IMAGE_VOLUMES, volume_of_claim
 
 _OWNERS = {
     kind.kind: kind for kind in map(kind_of, (apps_pb2.ReplicaSet, apps_pb2.Deployment, batch_pb2.Job))
@@ -19,7 +20,7 @@ _LOST = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
 def add_claim(pod: core_pb2.Pod, keys: ReadWriteSet) -> None:
     """Change a stack's pod in place. Nothing is guarded: a pod that just misses the claim is replaced."""
     labels, spec = pod.metadata.labels, pod.spec
-    if stacks.STACK_LABEL not in labels or stacks.SERVICE_LABEL not in labels:
+    if stack_labels.STACK_LABEL not in labels or stack_labels.SERVICE_LABEL not in labels:
         return
     workload = _owner(_owner(pod, keys), keys)
     if not (claim := workload.metadata.annotations.get(IMAGE_VOLUMES)):
@@ -32,7 +33,7 @@ def add_claim(pod: core_pb2.Pod, keys: ReadWriteSet) -> None:
     apart = spec.affinity.pod_anti_affinity.required_during_scheduling_ignored_during_execution.add()
     apart.topology_key = storage.HOSTNAME_LABEL
     apart.label_selector.match_labels.update(
-        {key: labels[key] for key in (stacks.STACK_LABEL, stacks.SERVICE_LABEL)}
+        {key: labels[key] for key in (stack_labels.STACK_LABEL, stack_labels.SERVICE_LABEL)}
     )
     for key in sorted(set(_LOST) - {each.key for each in spec.tolerations}):
         spec.tolerations.add(key=key, operator="Exists", effect="NoExecute")

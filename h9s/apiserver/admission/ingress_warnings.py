@@ -8,20 +8,20 @@ from __future__ import annotations
 from h9s._pb.core_pb2 import Node
 from h9s._pb.networking_pb2 import Ingress, IngressClass
 from h9s._pb.services_pb2 import Service
-from h9s.api.kinds import kind_of
-from h9s.api.manifests.unsupported_fields import IgnoredField
-from h9s.api.objects import key_of
-from h9s.apiserver.commit.read_write_set import ReadWriteSet
-from h9s.conventions.ingress_backends import service_keys_of
-from h9s.conventions.ingress_classes import (
+from h9s.api.ingress.ingress_backends import service_keys_of
+from h9s.api.ingress.ingress_classes import (
     NODE_CLASSES_PREFIX,
     announced_classes,
     class_of,
     our_classes,
     why_unserved,
 )
-from h9s.conventions.routing import guards
-from h9s.conventions.routing.annotations import annotations_of
+from h9s.api.ingress.routing import protections
+from h9s.api.ingress.routing.annotations import annotations_of
+from h9s.api.kinds import kind_of
+from h9s.api.manifests.unsupported_fields import IgnoredField
+from h9s.api.objects import key_of
+from h9s.apiserver.commit.read_write_set import ReadWriteSet
 
 _MAX_LENGTH = 2000
 
@@ -52,15 +52,15 @@ def _why_closed(ingress: Ingress, keys: ReadWriteSet) -> str:
 
 def service_warning(new: Service, old: Service | None, keys: ReadWriteSet) -> str:
     """A warning if a change of the Service's annotations closes Ingresses that lead to it; or ""."""
-    asked = guards.guards_of_service(new)
-    if not asked or (old is not None and asked == guards.guards_of_service(old)):
+    asked = protections.guards_of_service(new)
+    if not asked or (old is not None and asked == protections.guards_of_service(old)):
         return ""
     ours = our_classes(*_classes(keys))
     for _, value in keys.scan_unguarded(kind_of(Ingress), new.metadata.namespace):
         ingress = Ingress.FromString(value)
         is_routed = class_of(ingress) in ours and key_of(new) in service_keys_of(ingress)
-        if is_routed and guards.in_force(ingress, asked):
-            cause = guards.explain(ingress, asked)[0][:_MAX_LENGTH]
+        if is_routed and protections.in_force(ingress, asked):
+            cause = protections.explain(ingress, asked)[0][:_MAX_LENGTH]
             why = f"`howbectl why ingress/{ingress.metadata.name} -n {new.metadata.namespace}`"
             return f"at its Ingresses, {cause}; {why} shows what to do"
     return ""

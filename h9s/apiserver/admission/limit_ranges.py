@@ -6,10 +6,11 @@ from collections.abc import Iterable, Mapping, MutableMapping, Sequence
 from fractions import Fraction
 
 from h9s._pb import config_pb2, core_pb2, volumes_pb2
-from h9s.api import pods, quotas
 from h9s.api.kinds import ApiObject, kind_of
-from h9s.api.pods import resource_limits, resource_requests
 from h9s.api.rules import pod_resources
+from h9s.api.scheduling import quotas
+from h9s.api.workloads import pods
+from h9s.api.workloads.pods import resource_limits, resource_requests
 from h9s.syntax import quantity
 from h9s.syntax.quantity import ResourceList, parse_resource_list
 

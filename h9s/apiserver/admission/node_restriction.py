@@ -11,9 +11,9 @@ from collections.abc import Mapping
 from h9s._pb import core_pb2, images_pb2
 from h9s._pb.maintenance_pb2 import Maintenance
 from h9s._pb.replication_pb2 import ReplicatedVolume, ReplicatedVolumeStatus
-from h9s.api import snapshots
 from h9s.api.kinds import ApiObject
-from h9s.conventions.node_labels import may_node_set
+from h9s.api.nodes.node_labels import may_node_set
+from h9s.api.volumes import snapshots
 from h9s.errors import ForbiddenError
 from h9s.pki import ROLE_NODE, Identity
 

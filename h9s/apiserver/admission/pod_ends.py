@@ -6,11 +6,11 @@ from typing import cast
 
 from h9s._pb.apps_pb2 import Deployment, ReplicaSet
 from h9s._pb.core_pb2 import Node, Pod
-from h9s.api import pods
 from h9s.api.kinds import ApiObject, M, kind_of
 from h9s.api.objects import controller_of
+from h9s.api.workloads import pods
+from h9s.api.workloads.single_pods import runs_once
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
-from h9s.conventions.single_pods import runs_once
 from h9s.errors import RefusedError
 from h9s.pki import ROLE_COMPONENT, ROLE_NODE, Identity
 

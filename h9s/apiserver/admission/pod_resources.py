@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from h9s._pb import core_pb2
-from h9s.api import pods, resize
 from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.workloads import pods, resize
+from h9s.api.workloads.pod_templates import template_of
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
-from h9s.conventions.pod_templates import template_of
 from h9s.errors import RefusedError
 
 _NODE = kind_of(core_pb2.Node)

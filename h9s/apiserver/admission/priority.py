@@ -12,13 +12,13 @@ from typing import NamedTuple
 
 from h9s._pb import batch_pb2, core_pb2, meta_pb2
 from h9s._pb.pod_classes_pb2 import PriorityClass
+from h9s.api.access.confinement import is_confined
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.manifests.unsupported_fields import IgnoredField
-from h9s.api.priorities import NEVER, PREEMPT_LOWER, PRIORITY_LEVEL, SYSTEM_CLASSES, default_class
+from h9s.api.scheduling.priorities import NEVER, PREEMPT_LOWER, PRIORITY_LEVEL, SYSTEM_CLASSES, default_class
+from h9s.api.workloads.pod_templates import template_of
 from h9s.apiserver.commit.object_metadata import NAMESPACE
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
-from h9s.conventions.confinement import is_confined
-from h9s.conventions.pod_templates import template_of
 
 _CLASS = kind_of(PriorityClass)
 _SPEC_PATHS: dict[type, str] = {

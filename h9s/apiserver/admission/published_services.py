@@ -8,10 +8,14 @@ from h9s._pb.core_pb2 import Namespace, Node
 from h9s._pb.network_pb2 import ClusterNetwork
 from h9s._pb.services_pb2 import Service
 from h9s.api.kinds import MAINTENANCE_LEVEL, ApiObject, kind_of
-from h9s.api.services import accepts_external_traffic, load_balancer_address, uses_builtin_load_balancer
-from h9s.api.stacks import CLIENT_ADDRESS, keeps_client_address
+from h9s.api.network.client_addresses import hides_clients
+from h9s.api.network.services import (
+    accepts_external_traffic,
+    load_balancer_address,
+    uses_builtin_load_balancer,
+)
+from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, keeps_client_address
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
-from h9s.conventions.client_addresses import hides_clients
 from h9s.errors import RefusedError
 
 _MAX_NAMES = 20

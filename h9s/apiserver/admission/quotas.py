@@ -12,9 +12,9 @@ from collections.abc import Iterable
 from fractions import Fraction
 
 from h9s._pb import config_pb2, core_pb2, services_pb2, volumes_pb2
-from h9s.api import quotas
 from h9s.api.details import Details, Fault
 from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.scheduling import quotas
 from h9s.errors import ForbiddenError
 from h9s.syntax import quantity
 from h9s.syntax.quantity import ResourceList

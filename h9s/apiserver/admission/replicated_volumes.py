@@ -5,10 +5,10 @@ from __future__ import annotations
 from h9s._pb.core_pb2 import Node
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
-from h9s.api import replication, storage
 from h9s.api.kinds import REPLICATION_LEVEL, ApiObject, kind_of
+from h9s.api.volumes import replication, storage
+from h9s.api.volumes.last_copies import ALLOW_LAST_COPY, can_do_without, claims_of, kept_on, ready_names
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
-from h9s.conventions.last_copies import ALLOW_LAST_COPY, can_do_without, claims_of, kept_on, ready_names
 from h9s.errors import RefusedError
 
 _NODE, _RECORD, _VOLUME = kind_of(Node), kind_of(ReplicatedVolume), kind_of(PersistentVolume)

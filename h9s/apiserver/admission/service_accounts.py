@@ -5,7 +5,7 @@ from __future__ import annotations
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import config_pb2, core_pb2, meta_pb2
-from h9s.api import token_volume
+from h9s.api.access import token_volume
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.syntax.caches import bounded_cache
 

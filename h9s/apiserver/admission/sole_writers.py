@@ -11,9 +11,9 @@ from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.autoscaling_pb2 import HorizontalPodAutoscaler
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim, Volume
 from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.stacks.stack_volumes import IMAGE_VOLUMES
+from h9s.api.workloads.single_pods import has_writer_label
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
-from h9s.conventions.single_pods import has_writer_label
-from h9s.conventions.stack_volumes import IMAGE_VOLUMES
 
 _CLAIM, _DEPLOYMENT = kind_of(PersistentVolumeClaim), kind_of(Deployment)
 _MEANT_FOR_ONE = (

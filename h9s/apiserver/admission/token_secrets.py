@@ -11,10 +11,10 @@ from collections.abc import Iterator, Sequence
 
 from h9s._pb import api_pb2
 from h9s._pb.config_pb2 import Secret
+from h9s.api.access.token_volume import ROOT_CA_KEY
+from h9s.api.access.tokens import ACCOUNT_NAME_ANNOTATION, ACCOUNT_UID_ANNOTATION, SECRET_TYPE
 from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, kind_of
 from h9s.api.objects import encode
-from h9s.api.token_volume import ROOT_CA_KEY
-from h9s.api.tokens import ACCOUNT_NAME_ANNOTATION, ACCOUNT_UID_ANNOTATION, SECRET_TYPE
 from h9s.apiserver import errors
 from h9s.apiserver.admission.service_accounts import SERVICE_ACCOUNT
 from h9s.apiserver.auth.attributes import Attributes

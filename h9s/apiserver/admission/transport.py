@@ -7,7 +7,13 @@ from collections.abc import Iterable
 
 from h9s._pb import core_pb2
 from h9s._pb.network_pb2 import ClusterNetworkSpec
-from h9s.api.cluster_network import NODE_FEATURES, TRANSPORT_LEVEL, WIREGUARD, connects_pods, hindrances
+from h9s.api.network.cluster_network import (
+    NODE_FEATURES,
+    TRANSPORT_LEVEL,
+    WIREGUARD,
+    connects_pods,
+    hindrances,
+)
 from h9s.errors import RefusedError
 
 

@@ -24,7 +24,7 @@ from h9s.apiserver.auth.attributes import Attributes, MissingPermissionError
 from h9s.apiserver.auth.authentication import address_of_peer
 from h9s.apiserver.auth.authorizer import operation_attributes
 from h9s.apiserver.commit.context import AuditAnnotations
-from h9s.apiserver.commit.targets import target_of
+from h9s.apiserver.commit.operands import target_of
 from h9s.apiserver.definitions import Definitions
 from h9s.apiserver.settings import AuditSettings
 from h9s.clock import Clock

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from h9s._pb import api_pb2, config_pb2, networking_pb2
+from h9s.api.ingress import acme
 from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.apiserver.auth.acme_switch import is_acme_on
 from h9s.apiserver.auth.authorization import forbidden
-from h9s.conventions import acme
 from h9s.pki import ROLE_NODE, Identity
 from h9s.store.protocol import View
 

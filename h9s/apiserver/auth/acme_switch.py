@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from h9s._pb import coordination_pb2, core_pb2
+from h9s.api.ingress import acme
 from h9s.api.kinds import kind_of
 from h9s.api.objects import object_key
-from h9s.conventions import acme
 from h9s.store.protocol import View
 
 

@@ -15,7 +15,8 @@ import grpc.aio
 from google.protobuf.message import DecodeError
 
 from h9s._pb.access_pb2 import Delegation, UserInfo
-from h9s.api.tokens import ISSUER
+from h9s.api.access.oidc import AUTHORIZATION_KEY, BEARER_NAME
+from h9s.api.access.tokens import ISSUER
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.auth.impersonation import impersonated, permissions_for
@@ -23,9 +24,8 @@ from h9s.apiserver.auth.tokens import Token, Tokens
 from h9s.apiserver.auth.user_info import USER_ROLES
 from h9s.apiserver.auth.users import Users
 from h9s.apiserver.oidc.setting import CurrentProvider
-from h9s.client.transport import DELEGATION_KEY, USER_NAME_KEY, USER_ROLE_KEY
+from h9s.client.connection.transport import DELEGATION_KEY, USER_NAME_KEY, USER_ROLE_KEY
 from h9s.clock import Clock, SystemClock
-from h9s.conventions.oidc import AUTHORIZATION_KEY, BEARER_NAME
 from h9s.errors import ForbiddenError, InvalidError, UnauthenticatedError
 from h9s.monitoring.certificates import CertificateInfo
 from h9s.pki import (

@@ -48,20 +48,20 @@ from h9s._pb import (
     sync_pb2,
     volumes_pb2,
 )
-from h9s.api import snapshots, storage
-from h9s.api.cluster_network import CLUSTER_NETWORK
+from h9s.api.ingress import acme
+from h9s.api.ingress.ingress_secrets import secrets_of
 from h9s.api.kinds import ADMISSION_GROUP, KINDS, RBAC_GROUP, ApiObject, Kind, kind_of
-from h9s.api.pods import references
+from h9s.api.machines.upgrades import NAMESPACE, UPGRADE, controls_upgrades, is_upgrade_order
+from h9s.api.network.cluster_network import CLUSTER_NETWORK
+from h9s.api.network.virtual_ips import LEASE_PREFIX
+from h9s.api.volumes import snapshots, storage
+from h9s.api.volumes.replication_records import DISK_LEASE_PREFIX
+from h9s.api.workloads.pods import references
 from h9s.apiserver.auth import notifier_role
 from h9s.apiserver.auth.acme_switch import is_acme_on
 from h9s.apiserver.auth.component_permissions import is_notifier, permissions_of
 from h9s.apiserver.auth.image_pins import is_needed_to_stand_by
 from h9s.apiserver.auth.user_info import SYSTEM, USER_ROLES
-from h9s.conventions import acme
-from h9s.conventions.ingresses import secrets_of
-from h9s.conventions.upgrades import NAMESPACE, UPGRADE, controls_upgrades, is_upgrade_order
-from h9s.conventions.virtual_ips import LEASE_PREFIX
-from h9s.conventions.volume_records import DISK_LEASE_PREFIX
 from h9s.errors import ForbiddenError
 from h9s.pki import ROLE_ADMIN, ROLE_COMPONENT, ROLE_GATEWAY, ROLE_NODE, ROLE_REPLICA, ROLE_USER, Identity
 from h9s.store.protocol import View

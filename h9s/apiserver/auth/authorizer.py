@@ -14,9 +14,11 @@ from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.maintenance_pb2 import Maintenance
 from h9s._pb.sync_pb2 import Sync
-from h9s.api import syncs
+from h9s.api.access import oidc
 from h9s.api.kinds import RBAC_GROUP, ApiObject, Kind, is_unknown_kind, kind_of
+from h9s.api.machines.upgrades import NAMESPACE, controls_upgrades
 from h9s.api.objects import object_key
+from h9s.api.stacks import syncs
 from h9s.apiserver.admission.node_restriction import (
     restrict_image_reports,
     restrict_maintenance,
@@ -55,8 +57,6 @@ from h9s.apiserver.auth.user_info import MASTERS, SYSTEM
 from h9s.apiserver.definitions import Definitions
 from h9s.apiserver.errors import not_leader
 from h9s.apiserver.stored_objects import find
-from h9s.conventions import oidc
-from h9s.conventions.upgrades import NAMESPACE, controls_upgrades
 from h9s.errors import ForbiddenError, InvalidError
 from h9s.pki import ROLE_ADMIN, ROLE_COMPONENT, ROLE_GATEWAY, ROLE_NODE, ROLE_USER, Identity
 

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from h9s._pb import api_pb2, config_pb2, coordination_pb2, core_pb2, volumes_pb2
+from h9s.api.cluster.notifications import NOTIFIER
 from h9s.api.kinds import Kind, kind_of
-from h9s.conventions.notifications import NOTIFIER
 from h9s.pki import ROLE_COMPONENT, Identity
 
 _Op = api_pb2.Operation

@@ -7,8 +7,9 @@ from typing import cast
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import access_pb2, core_pb2, meta_pb2
+from h9s.api.access.oidc import BEARER_NAME
+from h9s.api.access.tokens import DEFAULT_SECONDS, ISSUER, MAX_SECONDS, MIN_SECONDS
 from h9s.api.kinds import ApiObject
-from h9s.api.tokens import DEFAULT_SECONDS, ISSUER, MAX_SECONDS, MIN_SECONDS
 from h9s.apiserver.auth import node_metrics
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorization import forbidden
@@ -21,7 +22,6 @@ from h9s.apiserver.errors import uid_conflict
 from h9s.apiserver.secret_encryption import SecretEncryption
 from h9s.apiserver.stored_objects import find, require
 from h9s.clock import Clock
-from h9s.conventions.oidc import BEARER_NAME
 from h9s.errors import FieldError, ForbiddenError, InvalidError
 from h9s.monitoring.certificates import CertificateInfo
 from h9s.pki import (

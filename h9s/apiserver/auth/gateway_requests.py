@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from h9s.api.kinds import KINDS
 from h9s.api.manifests.conversion import CONVERTED
+from h9s.api.nodes.heartbeats import LEASE_NAMESPACE
 from h9s.apiserver.auth.attributes import METRICS_GROUP, Attributes
-from h9s.conventions.heartbeats import LEASE_NAMESPACE
 
 _WRITES = frozenset({"update", "patch"})
 _READS = frozenset({"get", "list", "watch"})

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from h9s._pb import core_pb2
 from h9s._pb.image_pins_pb2 import ImagePin, PinnedImage, StandbyImageSet
-from h9s.api import image_pins
+from h9s.api.images import image_pins
 from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.objects import key_of, object_key
 from h9s.errors import ForbiddenError

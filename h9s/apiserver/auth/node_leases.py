@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.network_pb2 import ClusterNetwork
-from h9s.api import cluster_network
+from h9s.api.ingress import acme
 from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.machines.upgrades import NAMESPACE, UPGRADE, is_held
+from h9s.api.network import cluster_network
+from h9s.api.network.virtual_ips import LEASE_PREFIX, VIRTUAL_IP_LABEL, holder_lease
+from h9s.api.volumes.replication_records import DISK_LEASE_PREFIX
 from h9s.apiserver.auth.acme import require_acme
 from h9s.apiserver.auth.authorization import forbidden
 from h9s.apiserver.auth.escalation import ReadObject
-from h9s.conventions import acme
-from h9s.conventions.upgrades import NAMESPACE, UPGRADE, is_held
-from h9s.conventions.virtual_ips import LEASE_PREFIX, VIRTUAL_IP_LABEL, holder_lease
-from h9s.conventions.volume_records import DISK_LEASE_PREFIX
 from h9s.pki import Identity
 from h9s.store.protocol import View
 

@@ -11,7 +11,8 @@ from h9s._pb.cluster_pb2 import ClusterStatusResponse
 from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.core_pb2 import Node
 from h9s._pb.network_pb2 import ClusterNetwork
-from h9s.api import cluster_network, cluster_settings
+from h9s.api.cluster import cluster_settings
+from h9s.api.network import cluster_network
 from h9s.apiserver.auth.authorization import forbidden
 from h9s.apiserver.stored_objects import find
 from h9s.pki import ROLE_NODE, Identity

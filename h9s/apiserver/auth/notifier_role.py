@@ -17,9 +17,9 @@ from contextlib import suppress
 from h9s._pb import api_pb2
 from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.coordination_pb2 import Lease
+from h9s.api.cluster import notifications
 from h9s.api.kinds import Kind, find_kind, kind_of
 from h9s.client.election import NAMESPACE as STATE_NAMESPACE
-from h9s.conventions import notifications
 from h9s.errors import ForbiddenError, InvalidError
 from h9s.monitoring.certificates import split
 from h9s.pki import Identity

@@ -17,6 +17,7 @@ from contextlib import suppress
 from typing import NamedTuple, NoReturn
 
 from h9s._pb.coordination_pb2 import Lease
+from h9s.api.access.sessions import LINK_SECONDS, SESSION_SECONDS, SESSIONS_LEVEL
 from h9s.apiserver.auth import session_leases
 from h9s.apiserver.auth.authentication import author_of
 from h9s.apiserver.auth.authorization import authorize_sign_in_link
@@ -26,7 +27,6 @@ from h9s.apiserver.commit.committer import Committer
 from h9s.client import operations
 from h9s.clock import Clock
 from h9s.concurrency.periods import sleep_until_next
-from h9s.conventions.sessions import LINK_SECONDS, SESSION_SECONDS, SESSIONS_LEVEL
 from h9s.errors import ConflictError, H9sError, NotFoundError, UnauthenticatedError, UnsupportedError
 from h9s.pki import Identity
 from h9s.store.protocol import Store

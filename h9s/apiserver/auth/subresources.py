@@ -6,9 +6,9 @@ import copy
 from typing import Any
 
 from h9s._pb import core_pb2, extensions_pb2
-from h9s.api import resize
-from h9s.api.custom_kinds import version_of
+from h9s.api.custom_resources.custom_kinds import version_of
 from h9s.api.kinds import KINDS, ApiObject, Kind
+from h9s.api.workloads import resize
 from h9s.errors import InvalidError
 
 #: By kind and subresource: the field of the spec that it covers.

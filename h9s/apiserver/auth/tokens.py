@@ -17,8 +17,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from h9s.api.access.tokens import ISSUER, MAX_TOKEN_BYTES
 from h9s.api.kinds import ApiObject, kind_of
-from h9s.api.tokens import ISSUER, MAX_TOKEN_BYTES
 from h9s.apiserver.oidc.id_tokens import identity, setting_object
 from h9s.clock import Clock
 from h9s.errors import InvalidError, UnauthenticatedError

@@ -14,11 +14,11 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from h9s._pb import access_pb2, config_pb2, coordination_pb2, core_pb2
+from h9s.api.access import oidc
 from h9s.api.kinds import kind_of
 from h9s.api.objects import decode, object_key
 from h9s.apiserver.secret_encryption import SecretEncryption
 from h9s.clock import Clock
-from h9s.conventions import oidc
 from h9s.errors import UnauthenticatedError, UnavailableError
 from h9s.monitoring.certificates import date_of
 from h9s.pki import ROLE_USER, Identity

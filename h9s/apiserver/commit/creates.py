@@ -7,8 +7,9 @@ from typing import NamedTuple
 from h9s._pb import api_pb2, core_pb2
 from h9s._pb.certificates_pb2 import CertificateSigningRequest
 from h9s.api import defaults, validation
-from h9s.api.components import CONTROL_PLANE_LABEL
+from h9s.api.cluster.components import CONTROL_PLANE_LABEL
 from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, Kind
+from h9s.api.nodes import control_plane
 from h9s.api.objects import from_any
 from h9s.apiserver import errors
 from h9s.apiserver.admission import certificate_requests
@@ -18,7 +19,6 @@ from h9s.apiserver.commit.draft import Draft
 from h9s.apiserver.commit.extensions import Change
 from h9s.apiserver.commit.object_metadata import GENERATED_NAME_ATTEMPTS, new_uid
 from h9s.apiserver.commit.read_write_set import TrackedKey
-from h9s.conventions import control_plane
 from h9s.errors import InvalidError, RefusedError
 from h9s.pki import ROLE_NODE
 

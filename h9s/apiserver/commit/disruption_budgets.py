@@ -15,10 +15,11 @@ from collections.abc import Iterator
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import core_pb2, meta_pb2, policy_pb2
-from h9s.api import conditions, pods
+from h9s.api import conditions
 from h9s.api.kinds import kind_of
 from h9s.api.labels import Selector
 from h9s.api.objects import encode
+from h9s.api.workloads import pods
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.errors import RefusedError, TooManyDisruptionsError
 

@@ -14,8 +14,8 @@ from h9s._pb.services_pb2 import Service
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import defaults
 from h9s.api.advice import advice_for
-from h9s.api.custom_kinds import CustomKinds
 from h9s.api.custom_resources import definitions
+from h9s.api.custom_resources.custom_kinds import CustomKinds
 from h9s.api.kinds import ADMISSION_GROUP, RBAC_GROUP, ApiObject, Kind, kind_of
 from h9s.api.kubernetes.kubernetes_json import MAX_PARTS
 from h9s.api.manifests.unsupported_fields import IgnoredField

@@ -11,7 +11,7 @@ from typing import NamedTuple, TypeVar
 
 from h9s._pb import api_pb2, core_pb2
 from h9s._pb.admission_policies_pb2 import TypeChecking, ValidatingAdmissionPolicy
-from h9s.api.custom_kinds import CustomKinds
+from h9s.api.custom_resources.custom_kinds import CustomKinds
 from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.objects import encode
 from h9s.apiserver import errors

@@ -17,15 +17,17 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from h9s._pb import api_pb2, apps_pb2, batch_pb2, config_pb2, core_pb2, meta_pb2
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition
 from h9s._pb.pod_classes_pb2 import PriorityClass
-from h9s.api import conditions, label_keys, pods
-from h9s.api.cluster_network import CLUSTER_NETWORK
-from h9s.api.components import LIVENESS
-from h9s.api.config_changes import CONFIG_VERSIONS, Workload
-from h9s.api.custom_kinds import CLEANUP_FINALIZER
+from h9s.api import conditions
+from h9s.api.cluster.components import LIVENESS
+from h9s.api.custom_resources.custom_kinds import CLEANUP_FINALIZER
 from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, Kind, kind_of
+from h9s.api.network.cluster_network import CLUSTER_NETWORK
 from h9s.api.objects import object_reference
-from h9s.api.priorities import SYSTEM_CLASSES
-from h9s.conventions.single_pods import may_be_replaced
+from h9s.api.scheduling import label_keys
+from h9s.api.scheduling.priorities import SYSTEM_CLASSES
+from h9s.api.workloads import pods
+from h9s.api.workloads.config_changes import CONFIG_VERSIONS, Workload
+from h9s.api.workloads.single_pods import may_be_replaced
 from h9s.errors import ForbiddenError, InvalidError
 from h9s.syntax import names
 from h9s.syntax.cron_schedules import SCHEDULE_CHANGE_ANNOTATION

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from h9s._pb import api_pb2, meta_pb2
+from h9s.api import resource_versions
 from h9s.api.kinds import ApiObject, Kind
 from h9s.apiserver import errors
 from h9s.apiserver.commit.read_write_set import TrackedKey
-from h9s.conventions import resource_versions
 from h9s.errors import InvalidError
 
 

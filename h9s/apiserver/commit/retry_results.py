@@ -18,8 +18,8 @@ from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.commit.context import OperationResult
 from h9s.apiserver.commit.ignored_fields import warnings_of_creates
 from h9s.apiserver.commit.object_metadata import GENERATED_NAME_ATTEMPTS, generated_name
+from h9s.apiserver.commit.operands import target_of
 from h9s.apiserver.commit.pending_commits import Committed, PendingCommit
-from h9s.apiserver.commit.targets import target_of
 from h9s.apiserver.commit.visible_results import visible_results
 from h9s.apiserver.secret_encryption import SecretEncryption
 from h9s.errors import CompactedError, H9sError, HistoryNotHeldError

@@ -19,7 +19,7 @@ from typing import TypeAlias, cast
 
 from h9s._pb import api_pb2, log_pb2
 from h9s._pb.certificates_pb2 import CertificateSigningRequest
-from h9s.api.custom_kinds import DEFINITION
+from h9s.api.custom_resources.custom_kinds import DEFINITION
 from h9s.api.kinds import KINDS, RBAC_GROUP, Kind, is_custom_group, kind_of
 from h9s.apiserver.admission.token_secrets import fill_token_secrets
 from h9s.apiserver.commit.context import (

@@ -6,12 +6,13 @@ from h9s._pb import api_pb2, config_pb2, core_pb2
 from h9s._pb.certificates_pb2 import CertificateSigningRequest
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api import defaults, resize, validation
+from h9s.api import defaults, validation
 from h9s.api.custom_resources import definitions
 from h9s.api.kinds import ADMISSION_GROUP, EXTENSIONS_LEVEL, RBAC_GROUP, ApiObject, Kind
 from h9s.api.objects import encode, from_any, object_key
 from h9s.api.rules.metadata import label_and_annotation_errors
 from h9s.api.rules.pod_resources import resize_errors
+from h9s.api.workloads import resize
 from h9s.apiserver import errors
 from h9s.apiserver.admission import certificate_requests, drains, pod_ends, replicated_volumes
 from h9s.apiserver.admission.security.admission import Security

@@ -13,7 +13,7 @@ from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.auth.component_permissions import permissions_of
 from h9s.apiserver.commit.context import CUSTOM_OBJECT_URL, OperationResult
-from h9s.apiserver.commit.targets import target_of
+from h9s.apiserver.commit.operands import target_of
 from h9s.apiserver.reads.access import secret_history
 from h9s.apiserver.reads.listing import MAX_PAGE_BYTES
 from h9s.apiserver.reads.metadata_only import metadata_only

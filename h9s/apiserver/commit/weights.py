@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 
 from h9s._pb import api_pb2
 from h9s.api.objects import object_key
-from h9s.apiserver.commit.targets import target_of
+from h9s.apiserver.commit.operands import target_of
 from h9s.errors import InvalidError
 from h9s.store.protocol import View
 

@@ -18,12 +18,12 @@ from typing import NamedTuple
 from h9s import pki
 from h9s._pb import core_pb2
 from h9s.api import conditions
+from h9s.api.backups import generations
+from h9s.api.machines.machine_names import Claimant
+from h9s.api.nodes.node_addresses import addresses_of
 from h9s.api.objects import object_key
 from h9s.apiserver.commit.object_metadata import NODE
 from h9s.clock import Clock
-from h9s.conventions import generations
-from h9s.conventions.machine_names import Claimant
-from h9s.conventions.node_addresses import addresses_of
 from h9s.errors import UnavailableError
 from h9s.store.protocol import Store
 from h9s.syntax.addresses import host_of

@@ -12,7 +12,8 @@ from typing import NamedTuple
 
 from h9s._pb import api_pb2, core_pb2, meta_pb2
 from h9s.api import conditions
-from h9s.api.components import INGRESS_CONTROLLER_READY, READY, SERVICE_PROXY_READY
+from h9s.api.cluster.components import INGRESS_CONTROLLER_READY, READY, SERVICE_PROXY_READY
+from h9s.api.ingress.ingress_ports import has_given_up_ports
 from h9s.api.objects import collection_prefix, to_any
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.object_metadata import NODE
@@ -20,7 +21,6 @@ from h9s.apiserver.nodes.node_monitor import set_conditions
 from h9s.apiserver.nodes.proxy_monitor import ProxyMonitor
 from h9s.clock import Clock, now_timestamp
 from h9s.concurrency.periods import sleep_until_next
-from h9s.conventions.ingress_ports import has_given_up_ports
 from h9s.errors import ConflictError, H9sError, NotFoundError, NotLeaderError
 from h9s.store.model import KeyValue
 from h9s.store.protocol import Store

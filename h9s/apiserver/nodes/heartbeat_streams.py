@@ -2,7 +2,7 @@
 
 An open stream costs nothing: gRPC's own pings detect a lost machine. Once a second this replica sends the
 names of all its nodes to the leader in one message. If this replica hangs, its nodes notice that themselves
-(`h9s.client.hangs`).
+(`h9s.client.connection.hangs`).
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from h9s._pb import api_pb2
 from h9s.apiserver.commit.object_metadata import NODE
 from h9s.apiserver.errors import not_found
 from h9s.apiserver.nodes.node_monitor import NodeMonitor
-from h9s.client.transport import REPORT_HEARTBEATS, Transport
+from h9s.client.connection.transport import REPORT_HEARTBEATS, Transport
 from h9s.clock import Clock
 from h9s.concurrency.periods import until_beat
 from h9s.concurrency.tasks import abandon

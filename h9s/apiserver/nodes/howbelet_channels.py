@@ -19,13 +19,13 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from h9s._pb import core_pb2
 from h9s.api import conditions
+from h9s.api.nodes.node_addresses import TUNNEL_PREFIX, address_of, addresses_of
 from h9s.apiserver.nodes.node_health import ProbeResult
-from h9s.client.grpc_errors import error_of_call
-from h9s.client.grpc_transport import BULK_OPTIONS, DrainingChannels, open_channel
-from h9s.client.hangs import QUESTION_SECONDS, HangDetector, Patience, ServerHangsError
+from h9s.client.connection.grpc_errors import error_of_call
+from h9s.client.connection.grpc_transport import BULK_OPTIONS, DrainingChannels, open_channel
+from h9s.client.connection.hangs import QUESTION_SECONDS, HangDetector, Patience, ServerHangsError
 from h9s.concurrency.time_limit import time_limit
 from h9s.config import ClientConfig
-from h9s.conventions.node_addresses import TUNNEL_PREFIX, address_of, addresses_of
 from h9s.errors import UnavailableError, UsageError
 from h9s.pki import HOWBELET_NAME, Credential
 from h9s.raft.transport.connections import split_address

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from h9s.api.components import (
+from h9s.api.cluster.components import (
     HOWBELET_READY,
     HOWBELET_RESTARTING,
     HOWBELET_STOPPED,

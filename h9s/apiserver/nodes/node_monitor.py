@@ -16,7 +16,8 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, core_pb2, meta_pb2
 from h9s.api import conditions
-from h9s.api.components import HOWBELET_READY, READY
+from h9s.api.cluster.components import HOWBELET_READY, READY
+from h9s.api.nodes import heartbeats
 from h9s.api.objects import collection_prefix, object_key, to_any
 from h9s.apiserver import metrics
 from h9s.apiserver.commit.committer import Committer
@@ -26,7 +27,6 @@ from h9s.apiserver.nodes.node_health import NodeHealth, ProbeResult, ReadyCondit
 from h9s.clock import Clock, now_timestamp
 from h9s.concurrency.periods import until_beat
 from h9s.concurrency.time_limit import is_set_within
-from h9s.conventions import heartbeats
 from h9s.errors import ConflictError, H9sError, NotLeaderError
 from h9s.store.model import KeyValue
 from h9s.store.protocol import Store

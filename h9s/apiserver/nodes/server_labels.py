@@ -14,18 +14,18 @@ from h9s._pb.api_pb2 import Operation
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from h9s._pb.batch_pb2 import CronJob
 from h9s._pb.core_pb2 import Event, Node, Pod
-from h9s.api.components import CONTROL_PLANE_LABEL
+from h9s.api.cluster.components import CONTROL_PLANE_LABEL
 from h9s.api.kinds import kind_of
+from h9s.api.nodes.control_plane import lacks_label
 from h9s.api.objects import collection_prefix, decode
-from h9s.api.pods import is_terminal
+from h9s.api.workloads.pod_templates import template_of
+from h9s.api.workloads.pods import is_terminal
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.object_metadata import warning_event
 from h9s.apiserver.stored_objects import DecodedObjects, find
 from h9s.client import operations
 from h9s.clock import Clock, now_timestamp
 from h9s.concurrency.periods import sleep_until_next
-from h9s.conventions.control_plane import lacks_label
-from h9s.conventions.pod_templates import template_of
 from h9s.errors import H9sError
 from h9s.placement.node_affinity import matches
 from h9s.store.protocol import Store, View

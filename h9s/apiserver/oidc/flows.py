@@ -16,9 +16,9 @@ from typing import NamedTuple
 from urllib.parse import urlencode
 
 from h9s._pb.access_pb2 import AskProviderResponse
+from h9s.api.access.oidc import SCOPE_ADVICE, is_https
 from h9s.apiserver.oidc.http import Answer, ProviderError
 from h9s.apiserver.oidc.provider import DEVICE_ENDPOINT, IdToken, Provider
-from h9s.conventions.oidc import SCOPE_ADVICE, is_https
 from h9s.errors import UnauthenticatedError
 
 _TOKEN_ENDPOINT = "token_endpoint"

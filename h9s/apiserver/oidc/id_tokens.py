@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from h9s.api.tokens import MAX_TOKEN_BYTES
-from h9s.conventions.oidc import NAMESPACE, RESERVED, SECRET_NAME
-from h9s.conventions.sessions import SESSION_SECONDS
+from h9s.api.access.oidc import NAMESPACE, RESERVED, SECRET_NAME
+from h9s.api.access.sessions import SESSION_SECONDS
+from h9s.api.access.tokens import MAX_TOKEN_BYTES
 from h9s.errors import UnauthenticatedError
 from h9s.pki import ROLE_USER, Identity, Validity
 from h9s.settings.table import Oidc

@@ -15,10 +15,10 @@ from contextlib import contextmanager
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
+from h9s.api.access.oidc import is_https
 from h9s.apiserver.oidc import id_tokens
 from h9s.apiserver.oidc.http import Answer, Http, ProviderError
 from h9s.clock import Clock
-from h9s.conventions.oidc import is_https
 from h9s.errors import UnauthenticatedError
 from h9s.monitoring.certificates import date_of
 from h9s.pki import BACKDATE_SECONDS, Identity

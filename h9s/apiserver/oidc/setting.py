@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from h9s._pb.config_pb2 import Secret
+from h9s.api.access.oidc import NAMESPACE, SECRET_NAME, USER_INFO_LEVEL
+from h9s.api.access.tokens import ISSUER
 from h9s.api.kinds import kind_of
 from h9s.api.objects import object_key
-from h9s.api.tokens import ISSUER
 from h9s.apiserver.auth.tokens import LOGIN_ISSUER, Tokens
 from h9s.apiserver.oidc import id_tokens
 from h9s.apiserver.oidc.flows import Grant
@@ -14,7 +15,6 @@ from h9s.apiserver.oidc.provider import Provider
 from h9s.apiserver.secret_encryption import SecretEncryption
 from h9s.apiserver.stored_objects import require
 from h9s.clock import Clock
-from h9s.conventions.oidc import NAMESPACE, SECRET_NAME, USER_INFO_LEVEL
 from h9s.errors import InvalidError, UnauthenticatedError
 from h9s.pki import Identity
 from h9s.settings.table import Oidc

@@ -20,15 +20,16 @@ from h9s._pb.core_pb2 import Container, Namespace, Node, Pod
 from h9s._pb.docker_view_pb2 import DockerContainer, DockerService, DockerViewPart, ServiceDescription
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.services_pb2 import Service
-from h9s.api import conditions, pods
+from h9s.api import conditions
+from h9s.api.access.confinement import is_confined
 from h9s.api.kinds import ApiObject, M, kind_of
 from h9s.api.objects import decode
-from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL, for_container
+from h9s.api.stacks import docker_view
+from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL, for_container
+from h9s.api.stacks.stack_names import OWN_NETWORK, SHARED_NETWORK
+from h9s.api.workloads import pods
 from h9s.apiserver.secret_encryption import SecretEncryption
 from h9s.apiserver.stored_objects import DecodedObjects, find
-from h9s.conventions import docker_view
-from h9s.conventions.confinement import is_confined
-from h9s.conventions.stack_names import OWN_NETWORK, SHARED_NETWORK
 from h9s.store.model import KeyValue
 from h9s.store.protocol import View
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
 from h9s._pb import api_pb2, core_pb2
-from h9s.api.custom_kinds import DEFINITION
+from h9s.api.custom_resources.custom_kinds import DEFINITION
 from h9s.api.kinds import RBAC_GROUP, unknown_kind
 from h9s.api.objects import encode, from_any, object_key
 from h9s.apiserver import metrics

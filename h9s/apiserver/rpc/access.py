@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 from h9s._pb import access_pb2, access_pb2_grpc
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
+from h9s.api.access.tokens import ISSUER
 from h9s.api.kinds import EXTENSIONS_LEVEL
-from h9s.api.tokens import ISSUER
 from h9s.apiserver.auth.attributes import OWN_GROUP, Attributes
 from h9s.apiserver.auth.authentication import verify_token
 from h9s.apiserver.auth.authorization import forbidden

@@ -14,6 +14,7 @@ from typing import Any, Concatenate, Protocol, TypedDict, TypeVar
 import grpc.aio
 
 from h9s._pb import api_pb2, cluster_pb2, images_pb2
+from h9s.api.machines.machine_names import Claimant
 from h9s.apiserver import metrics
 from h9s.apiserver.audit.log import AuditLog
 from h9s.apiserver.auth.attributes import Attributes
@@ -26,7 +27,6 @@ from h9s.apiserver.rpc.error_mapping import abort
 from h9s.apiserver.rpc.user_streams import Validator, serve_while_valid
 from h9s.apiserver.succession import Succession
 from h9s.clock import Clock
-from h9s.conventions.machine_names import Claimant
 from h9s.errors import ForbiddenError, H9sError, TooManyFailuresError, UnauthenticatedError
 from h9s.pki import ROLE_USER, Identity
 from h9s.store.protocol import Store, View

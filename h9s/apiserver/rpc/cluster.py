@@ -15,7 +15,9 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from h9s import __version__
 from h9s._pb import api_pb2, backup_pb2, cluster_pb2, cluster_pb2_grpc
 from h9s._pb.access_pb2 import User
+from h9s.api.backups import generations
 from h9s.api.kinds import kind_of
+from h9s.api.machines.hangs import hang_condition
 from h9s.api.objects import collection_prefix, object_key, to_any
 from h9s.apiserver.auth.attributes import OWN_GROUP, Attributes
 from h9s.apiserver.auth.authentication import author_of, certificate_of
@@ -38,11 +40,9 @@ from h9s.apiserver.rpc.join import MAX_TTL_SECONDS, is_expired
 from h9s.apiserver.system_objects.gateway_monitor import GatewayMonitor
 from h9s.apiserver.system_objects.identity_leases import IdentityLeases
 from h9s.apiserver.system_objects.services import resolve
-from h9s.client.worker_token import JoinToken
+from h9s.client.machines.worker_join_token import JoinToken
 from h9s.clock import wall_ms
 from h9s.config import is_address
-from h9s.conventions import generations
-from h9s.conventions.hangs import hang_condition
 from h9s.errors import InvalidError, NotFoundError, UnsupportedError
 from h9s.files.state_snapshot import FORMAT_VERSION
 from h9s.monitoring.certificates import CertificateInfo

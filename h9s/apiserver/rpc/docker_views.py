@@ -17,16 +17,16 @@ from h9s._pb.docker_view_pb2 import (
     StackRecord,
 )
 from h9s._pb.networking_pb2 import Ingress
+from h9s.api.access.confinement import is_confined
 from h9s.api.kinds import kind_of
-from h9s.api.stacks import STACK_LABEL
+from h9s.api.stacks import docker_view
+from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.apiserver.auth.attributes import OWN_GROUP, Attributes
 from h9s.apiserver.auth.authorization import authorize_docker_view
 from h9s.apiserver.auth.tokens import SERVICE_ACCOUNT_PREFIX, service_account_groups
 from h9s.apiserver.reads.docker_view import DockerViewReader, of_stacks, stored_in
 from h9s.apiserver.rpc.calls import Service, ServicerContext, grpc_method
 from h9s.apiserver.stored_objects import find, require
-from h9s.conventions import docker_view
-from h9s.conventions.confinement import is_confined
 from h9s.errors import NotFoundError, RefusedError
 from h9s.pki import ROLE_USER, Identity
 from h9s.store.protocol import View

@@ -12,7 +12,7 @@ import grpc
 import grpc.aio
 
 from h9s._pb import api_pb2
-from h9s.client.grpc_errors import TRAILER
+from h9s.client.connection.grpc_errors import TRAILER
 from h9s.errors import (
     AdmissionError,
     H9sError,

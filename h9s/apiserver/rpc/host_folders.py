@@ -20,9 +20,11 @@ from h9s._pb.host_folders_pb2 import (
     NodeFolders,
 )
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
-from h9s.api import conditions, host_folders, replication, storage
+from h9s.api import conditions
 from h9s.api.kinds import kind_of
-from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
+from h9s.api.nodes.node_addresses import address_of
+from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
+from h9s.api.volumes import host_folders, replication, storage
 from h9s.apiserver.admission.quotas import QuotaExceededError
 from h9s.apiserver.admission.security.policy import PRIVILEGED, policy_of
 from h9s.apiserver.auth.attributes import Attributes
@@ -32,7 +34,6 @@ from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels
 from h9s.apiserver.rpc.calls import Service, ServicerContext, grpc_method
 from h9s.apiserver.stored_objects import DecodedObjects, find
 from h9s.client import operations
-from h9s.conventions.node_addresses import address_of
 from h9s.errors import TooLargeError, UnavailableError
 from h9s.pki import Identity
 from h9s.placement import node_affinity

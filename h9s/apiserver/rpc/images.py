@@ -11,16 +11,16 @@ import grpc.aio
 
 from h9s._pb import core_pb2, images_pb2_grpc
 from h9s._pb.images_pb2 import UploadImageRequest, UploadImageResponse
-from h9s.api import loaded_images
+from h9s.api.images import loaded_images
+from h9s.api.nodes.node_addresses import address_of
 from h9s.apiserver.auth.attributes import OWN_GROUP, Attributes
 from h9s.apiserver.auth.authorization import authorize_image_upload
 from h9s.apiserver.commit.object_metadata import NODE
 from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels
 from h9s.apiserver.rpc.calls import Service, ServicerContext, grpc_method
-from h9s.client.grpc_errors import howbelet_error
-from h9s.client.hangs import TRANSFER
+from h9s.client.connection.grpc_errors import howbelet_error
+from h9s.client.connection.hangs import TRANSFER
 from h9s.concurrency.time_limit import time_limit
-from h9s.conventions.node_addresses import address_of
 from h9s.errors import H9sError, InvalidError, RefusedError, UnavailableError
 from h9s.pki import Identity
 

@@ -5,7 +5,8 @@ caller. The name of a node that is ready is refused: two howbelets with the same
 same pods. A node that is not ready may join again and gets a new certificate.
 
 There are tokens in the store, which expire (`howbectl worker join`), and the cluster's own in a file: one for
-servers, one for workers (`h9s.client.join_tokens`). Whoever has the one for servers gets the CA's key.
+servers, one for workers (`h9s.client.machines.join_tokens`). Whoever has the one for servers gets the CA's
+key.
 """
 
 from __future__ import annotations
@@ -19,7 +20,8 @@ from pathlib import Path
 
 from h9s._pb import cluster_pb2, cluster_pb2_grpc, core_pb2
 from h9s.api import conditions, validation
-from h9s.api.components import HOWBELET_RESTARTING, READY
+from h9s.api.backups import generations
+from h9s.api.cluster.components import HOWBELET_RESTARTING, READY
 from h9s.apiserver import errors
 from h9s.apiserver.auth.attributes import OWN_GROUP, Attributes
 from h9s.apiserver.auth.authentication import address_of_peer
@@ -28,9 +30,8 @@ from h9s.apiserver.commit import object_metadata
 from h9s.apiserver.rpc.calls import Service, ServicerContext, grpc_method
 from h9s.apiserver.rpc.join_token_file import JoinTokenFile
 from h9s.apiserver.stored_objects import find
-from h9s.client.join_tokens import ROLES, SERVER, WORKER
+from h9s.client.machines.join_tokens import ROLES, SERVER, WORKER
 from h9s.clock import wall_ms
-from h9s.conventions import generations
 from h9s.errors import AlreadyExistsError, InvalidError, RefusedError, UnauthenticatedError
 from h9s.pki import HOWBELET_NAME, ROLE_NODE, Identity, sign_csr
 from h9s.store.protocol import View

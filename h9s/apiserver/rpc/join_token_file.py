@@ -11,8 +11,8 @@ from pathlib import Path
 
 import yaml
 
-from h9s.client import join_tokens
-from h9s.client.join_tokens import ROLES, JoinTokens
+from h9s.client.machines import join_tokens
+from h9s.client.machines.join_tokens import ROLES, JoinTokens
 from h9s.errors import RefusedError, UnauthenticatedError, UsageError
 from h9s.files.yaml_files import read_yaml
 

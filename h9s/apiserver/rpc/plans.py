@@ -16,7 +16,7 @@ from h9s.apiserver.auth.authentication import author_of
 from h9s.apiserver.auth.authorization import forbidden
 from h9s.apiserver.auth.user_info import USER_ROLES
 from h9s.apiserver.commit.object_metadata import NAMESPACE, NODE, POD
-from h9s.apiserver.commit.targets import target_of
+from h9s.apiserver.commit.operands import target_of
 from h9s.apiserver.errors import not_leader
 from h9s.apiserver.plan_job import COPIED_KINDS, Snapshot, copied, make_plan
 from h9s.apiserver.rpc.calls import Service, ServicerContext, grpc_method

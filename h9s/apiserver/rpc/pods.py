@@ -11,8 +11,10 @@ import grpc
 import grpc.aio
 
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
-from h9s.api import pods
-from h9s.api.stacks import IMAGE_ID_PATH
+from h9s.api.nodes.node_addresses import address_of
+from h9s.api.stacks.stack_labels import IMAGE_ID_PATH
+from h9s.api.stacks.stack_volumes import ARCHIVE
+from h9s.api.workloads import pods
 from h9s.apiserver.admission.dynamic.dispatcher import DynamicAdmission
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorization import authorize_pod_access
@@ -20,10 +22,8 @@ from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels
 from h9s.apiserver.rpc.calls import Service, ServicerContext, grpc_method
 from h9s.apiserver.stored_objects import find, require
-from h9s.client.grpc_errors import howbelet_error
-from h9s.client.hangs import PINNED
-from h9s.conventions.node_addresses import address_of
-from h9s.conventions.stack_volumes import ARCHIVE
+from h9s.client.connection.grpc_errors import howbelet_error
+from h9s.client.connection.hangs import PINNED
 from h9s.errors import InvalidError, RefusedError, UnavailableError
 from h9s.pki import ROLE_USER, Identity
 from h9s.store.protocol import View

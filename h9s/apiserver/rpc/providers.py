@@ -13,6 +13,8 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from h9s._pb import access_pb2, access_pb2_grpc
 from h9s._pb.access_pb2 import AskProviderRequest, AskProviderResponse
 from h9s._pb.services_pb2 import EndpointSlice
+from h9s.api.access.oidc import OIDC_LEVEL
+from h9s.api.cluster.gateways import API_NAMESPACE, gateways_in
 from h9s.apiserver.auth.attributes import OWN_GROUP, Attributes
 from h9s.apiserver.auth.authorization import authorize_browser_call, authorize_provider_trial
 from h9s.apiserver.auth.credentials import Credentials
@@ -27,8 +29,6 @@ from h9s.apiserver.oidc.setting import CurrentProvider
 from h9s.apiserver.rpc.calls import Service, ServicerContext, grpc_method
 from h9s.apiserver.rpc.sessions import behind
 from h9s.apiserver.stored_objects import DecodedObjects
-from h9s.conventions.gateways import API_NAMESPACE, gateways_in
-from h9s.conventions.oidc import OIDC_LEVEL
 from h9s.errors import InvalidError, RefusedError, UnauthenticatedError, UnsupportedError
 from h9s.pki import Identity
 from h9s.settings.table import Oidc

@@ -18,17 +18,17 @@ from h9s._pb.saved_logs_pb2 import (
     ReadSavedLogRequest,
     ReadSavedLogResponse,
 )
-from h9s.api import saved_logs
 from h9s.api.kinds import kind_of
 from h9s.api.labels import Selector
+from h9s.api.nodes.node_addresses import address_of
 from h9s.api.objects import collection_prefix, object_key
+from h9s.api.workloads import saved_logs
 from h9s.apiserver.commit.object_metadata import NODE
 from h9s.apiserver.errors import not_found
 from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels
 from h9s.apiserver.rpc.calls import Service, ServicerContext, grpc_method
 from h9s.apiserver.stored_objects import require
-from h9s.client.grpc_errors import howbelet_error
-from h9s.conventions.node_addresses import address_of
+from h9s.client.connection.grpc_errors import howbelet_error
 from h9s.errors import InvalidError, RefusedError, UnavailableError
 from h9s.pki import Identity
 from h9s.store.protocol import View

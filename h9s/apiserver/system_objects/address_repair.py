@@ -12,16 +12,16 @@ from collections.abc import Callable, Iterator
 from typing import cast
 
 from h9s._pb import api_pb2, core_pb2, network_pb2, services_pb2
-from h9s.api import cluster_network
-from h9s.api.cluster_network import Ranges, ranges_of
 from h9s.api.kinds import ApiObject, Kind, kind_by, kind_of
-from h9s.api.objects import decode, object_key, to_any
-from h9s.api.services import (
+from h9s.api.network import cluster_network
+from h9s.api.network.cluster_network import Ranges, ranges_of
+from h9s.api.network.services import (
     has_cluster_ip,
     needs_health_check_port,
     needs_node_ports,
     uses_builtin_load_balancer,
 )
+from h9s.api.objects import decode, object_key, to_any
 from h9s.apiserver.allocations import ALLOCATION, LOAD_BALANCER, required_allocations
 from h9s.apiserver.commit.committer import Committer
 from h9s.client import operations

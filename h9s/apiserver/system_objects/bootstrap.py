@@ -8,10 +8,10 @@ import logging
 from collections.abc import Sequence
 
 from h9s._pb import core_pb2, network_pb2
-from h9s.api import cluster_network
 from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.network import cluster_network
 from h9s.api.objects import object_key
-from h9s.api.priorities import PRIORITY_LEVEL, SYSTEM_CLASSES
+from h9s.api.scheduling.priorities import PRIORITY_LEVEL, SYSTEM_CLASSES
 from h9s.apiserver.admission.priority import system_class
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.object_metadata import FIRST_NAMESPACES, SYSTEM_NAMESPACES

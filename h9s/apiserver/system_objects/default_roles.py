@@ -8,12 +8,12 @@ from copy import deepcopy
 from typing import TypeAlias
 
 from h9s._pb.rbac_pb2 import ClusterRole, ClusterRoleBinding, PolicyRule, Role
-from h9s.api.certificate_requests import CLIENT_SIGNER
+from h9s.api.access.certificate_requests import CLIENT_SIGNER
 from h9s.api.kinds import KINDS, RBAC_GROUP
+from h9s.api.stacks import docker_view
 from h9s.apiserver.auth.attributes import METRICS_GROUP, OWN_GROUP
 from h9s.apiserver.auth.escalation import EVERYTHING
 from h9s.apiserver.auth.user_info import AUTHENTICATED, MASTERS
-from h9s.conventions import docker_view
 
 DefaultObject: TypeAlias = ClusterRole | ClusterRoleBinding | Role
 

@@ -11,13 +11,13 @@ import logging
 
 from h9s._pb import meta_pb2
 from h9s._pb.config_pb2 import ConfigMap
+from h9s.api.access import front_proxy
 from h9s.api.kinds import EXTENSIONS_LEVEL
 from h9s.apiserver.auth.server_certificate import ServerIdentity
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.stored_objects import find
 from h9s.client import operations
 from h9s.concurrency.periods import sleep_until_next
-from h9s.conventions import front_proxy
 from h9s.errors import H9sError
 from h9s.pki import FRONT_PROXY_NAME
 from h9s.store.protocol import Store

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from h9s._pb import services_pb2
+from h9s.api.cluster.gateways import API_NAMESPACE, SLICE_PREFIX, ApiEndpoint, gateways_in
 from h9s.api.kinds import kind_of
 from h9s.api.objects import collection_prefix
 from h9s.apiserver.errors import require_leading
-from h9s.conventions.gateways import API_NAMESPACE, SLICE_PREFIX, ApiEndpoint, gateways_in
 from h9s.store.protocol import Store
 
 #: After so many checks without an announcement, a gateway is not ready, and then forgotten. Checks are a

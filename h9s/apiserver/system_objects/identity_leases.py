@@ -1,4 +1,4 @@
-"""Ends the identity leases of processes that have gone silent. See `h9s.client.identity_lease`."""
+"""Ends the identity leases of processes that have gone silent. See `h9s.client.daemons.identity_lease`."""
 
 from __future__ import annotations
 
@@ -6,14 +6,14 @@ import logging
 from typing import NoReturn
 
 from h9s._pb.coordination_pb2 import Lease
-from h9s.api.components import COMPONENT_LABEL
+from h9s.api.cluster.components import COMPONENT_LABEL
 from h9s.api.kinds import kind_of
 from h9s.api.objects import collection_prefix
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.errors import require_leading
 from h9s.client import operations
+from h9s.client.daemons.identity_lease import KEEP_ALIVE_SECONDS, WATCHED_SECONDS
 from h9s.client.election import NAMESPACE
-from h9s.client.identity_lease import KEEP_ALIVE_SECONDS, WATCHED_SECONDS
 from h9s.clock import Clock
 from h9s.concurrency.periods import sleep_until_next
 from h9s.errors import ConflictError, H9sError, NotFoundError, UnsupportedError

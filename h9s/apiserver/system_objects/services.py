@@ -14,18 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from h9s._pb import api_pb2, cluster_pb2, network_pb2, services_pb2
-from h9s.api import cluster_network
-from h9s.api.cluster_network import number_of, ranges_of
-from h9s.api.defaults import set_defaults
-from h9s.api.kinds import ApiObject, kind_of
-from h9s.api.objects import collection_prefix, object_key
-from h9s.api.services import MANAGED_BY_LABEL, SERVICE_NAME_LABEL, keep_allocated
-from h9s.apiserver.commit.committer import Committer
-from h9s.apiserver.stored_objects import find
-from h9s.apiserver.system_objects.gateway_monitor import GatewayMonitor
-from h9s.client import operations
-from h9s.concurrency.periods import sleep_until_next
-from h9s.conventions.gateways import (
+from h9s.api.cluster.gateways import (
     API_NAMESPACE,
     API_SERVICE,
     GRPC_PORT_NAME,
@@ -33,6 +22,17 @@ from h9s.conventions.gateways import (
     SLICE_PREFIX,
     ApiEndpoint,
 )
+from h9s.api.defaults import set_defaults
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.network import cluster_network
+from h9s.api.network.cluster_network import number_of, ranges_of
+from h9s.api.network.services import MANAGED_BY_LABEL, SERVICE_NAME_LABEL, keep_allocated
+from h9s.api.objects import collection_prefix, object_key
+from h9s.apiserver.commit.committer import Committer
+from h9s.apiserver.stored_objects import find
+from h9s.apiserver.system_objects.gateway_monitor import GatewayMonitor
+from h9s.client import operations
+from h9s.concurrency.periods import sleep_until_next
 from h9s.errors import H9sError
 from h9s.store.model import KeyValue
 from h9s.store.protocol import Store, View

@@ -11,12 +11,12 @@ import copy
 import logging
 
 from h9s._pb.core_pb2 import Namespace
+from h9s.api.stacks.shared_networks import LEVEL, SHARED_NETWORKS, lacks_list
 from h9s.apiserver.admission.security.networks import stored_networks
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.apiserver.stored_objects import DecodedObjects
 from h9s.client import operations
-from h9s.conventions.shared_networks import LEVEL, SHARED_NETWORKS, lacks_list
 from h9s.errors import H9sError
 from h9s.store.protocol import Store
 

@@ -16,8 +16,9 @@ from typing import cast
 from h9s import pki
 from h9s._pb.access_pb2 import IssueCertificateRequest, User
 from h9s._pb.certificates_pb2 import CertificateSigningRequest
-from h9s.api import certificate_requests, conditions
-from h9s.api.certificate_requests import APPROVED, DENIED, FAILED, LONGEST_SECONDS
+from h9s.api import conditions
+from h9s.api.access import certificate_requests
+from h9s.api.access.certificate_requests import APPROVED, DENIED, FAILED, LONGEST_SECONDS
 from h9s.api.kinds import kind_of
 from h9s.api.objects import decode
 from h9s.apiserver.audit.log import AuditLog

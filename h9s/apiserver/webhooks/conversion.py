@@ -6,7 +6,7 @@ import random
 from collections.abc import Iterator, Sequence
 
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition
-from h9s.api.custom_kinds import version_of
+from h9s.api.custom_resources.custom_kinds import version_of
 from h9s.apiserver.webhooks import conversion_reviews
 from h9s.apiserver.webhooks.client import MAX_SECONDS, WebhookClient
 from h9s.apiserver.webhooks.envelope import CallError, Envelope, internal_error

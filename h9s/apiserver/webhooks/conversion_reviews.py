@@ -8,7 +8,7 @@ from typing import Any
 import orjson
 
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition
-from h9s.api.custom_kinds import set_content, version_of
+from h9s.api.custom_resources.custom_kinds import set_content, version_of
 from h9s.api.custom_resources.pruning import prune
 from h9s.api.custom_resources.schema import Schema, schema_of
 from h9s.api.custom_resources.versions import in_version

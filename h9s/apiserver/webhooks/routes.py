@@ -10,14 +10,14 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2, services_pb2, webhooks_pb2
+from h9s.api.nodes.node_addresses import address_of
 from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels
 from h9s.apiserver.stored_objects import find
-from h9s.client.grpc_errors import translate
-from h9s.client.grpc_transport import GrpcDuplex
+from h9s.client.connection.grpc_errors import translate
+from h9s.client.connection.grpc_transport import GrpcDuplex
 from h9s.client.http.endpoints import Endpoint, ready_endpoints, server_name
 from h9s.client.http.streams import Connection, PodConnection, SocketConnection
 from h9s.clock import Clock
-from h9s.conventions.node_addresses import address_of
 from h9s.errors import UnavailableError
 from h9s.store.protocol import Store
 

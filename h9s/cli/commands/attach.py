@@ -8,8 +8,8 @@ import click
 
 from h9s.cli.completion import complete_pods
 from h9s.cli.options import command, container_option, pass_session, running_timeout_option
+from h9s.cli.resources.object_arguments import parse_pod_target
 from h9s.cli.resources.pods import choose_container, find_pods
-from h9s.cli.resources.targets import parse_pod_target
 from h9s.cli.session import Session
 from h9s.cli.terminal import attach, exit_with, wait_for_running_pod
 

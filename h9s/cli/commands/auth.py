@@ -17,7 +17,7 @@ from h9s.cli.printers.objects import print_document
 from h9s.cli.printers.tables import align, printable
 from h9s.cli.resources.permissions import URL_VERBS, find_resource
 from h9s.cli.session import Session
-from h9s.client.kubeconfig import EXEC_VERSION
+from h9s.client.access.kubeconfig import EXEC_VERSION
 from h9s.errors import InvalidError, UsageError
 
 

@@ -6,10 +6,10 @@ import click
 
 from h9s._pb import autoscaling_pb2
 from h9s.cli.options import command, creation_options, pass_session, targets_argument
-from h9s.cli.resources.targets import parse_named_targets
+from h9s.cli.resources.object_arguments import parse_named_targets
 from h9s.cli.resources.write import create_and_report
 from h9s.cli.session import Session
-from h9s.client.served_objects import get_object
+from h9s.client.objects.served_objects import get_object
 from h9s.errors import UsageError
 from h9s.syntax import quantity
 

@@ -13,7 +13,7 @@ from h9s.cli.options import HowbectlCommand, HowbectlGroup, command, pass_sessio
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
-from h9s.client.served_objects import get_object
+from h9s.client.objects.served_objects import get_object
 from h9s.concurrency.bounded import gather_bounded
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ from h9s.cli.errors import CommandError
 from h9s.cli.options import command, pass_session
 from h9s.cli.resources.pods import choose_container
 from h9s.cli.session import Session
-from h9s.client.served_objects import get_object
+from h9s.client.objects.served_objects import get_object
 from h9s.errors import UnavailableError, UsageError
 
 if TYPE_CHECKING:

@@ -24,8 +24,8 @@ from h9s.cli.options import (
 from h9s.cli.printers.objects import DRY_RUN_REMARKS, object_name
 from h9s.cli.resources.delete import DeleteOptions, delete_targets, wait_until_deleted
 from h9s.cli.resources.manifests import targets_of_manifests
+from h9s.cli.resources.object_arguments import Target, parse_targets, resource_name
 from h9s.cli.resources.read import Query, check_query
-from h9s.cli.resources.targets import Target, parse_targets, resource_name
 from h9s.cli.session import Session
 from h9s.errors import ForbiddenError, UsageError
 

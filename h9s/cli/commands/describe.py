@@ -13,6 +13,7 @@ from h9s.cli.describe.related import read_related
 from h9s.cli.history.revisions import parse_past_options, past_options, revision_at
 from h9s.cli.options import all_namespaces_option, command, pass_session, selector_option, targets_argument
 from h9s.cli.printers.verdicts import verdict_text
+from h9s.cli.resources.object_arguments import Target, parse_targets
 from h9s.cli.resources.read import (
     Query,
     ReadResult,
@@ -21,7 +22,6 @@ from h9s.cli.resources.read import (
     read_target,
     read_targets_or_errors,
 )
-from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.session import Session
 from h9s.concurrency.bounded import gather_bounded
 from h9s.diagnosis.reading import Reader

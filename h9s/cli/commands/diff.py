@@ -30,7 +30,7 @@ from h9s.cli.options import (
 from h9s.cli.printers.diffs import unified_diff
 from h9s.cli.resources.apply import apply_manifests
 from h9s.cli.resources.manifests import read_manifests
-from h9s.cli.resources.targets import Target, parse_targets
+from h9s.cli.resources.object_arguments import Target, parse_targets
 from h9s.cli.session import Session
 from h9s.client.operations import key_of
 from h9s.errors import ForbiddenError, H9sError, UsageError
@@ -38,7 +38,7 @@ from h9s.presentation.history import FREQUENT_KINDS, NOW, parse_revision_or_time
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
-    from h9s.client.history import ObjectChange
+    from h9s.client.objects.history import ObjectChange
 
 #: Exit codes of `diff -f`.
 _DIFFERENT, _FAILED = 1, 2

@@ -25,11 +25,12 @@ from h9s.cli.options import (
 )
 from h9s.cli.resources.commits import commit
 from h9s.cli.resources.delete import wait_until_deleted
-from h9s.cli.resources.targets import Target
+from h9s.cli.resources.object_arguments import Target
 from h9s.cli.resources.waiting import waiting_for
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
-from h9s.client.draining import (
+from h9s.client.nodes.drain_selection import DrainOptions, plan_eviction
+from h9s.client.nodes.drain_steps import (
     check_copies,
     choose_pods,
     claims_switching_over,
@@ -38,9 +39,8 @@ from h9s.client.draining import (
     problems_when_off,
     release_node,
 )
-from h9s.client.drains import DrainOptions, plan_eviction
-from h9s.client.served_objects import get_object
-from h9s.client.updates import write_operation
+from h9s.client.objects.served_objects import get_object
+from h9s.client.objects.updates import write_operation
 from h9s.concurrency.bounded import gather_bounded
 from h9s.concurrency.waiting import wait_until
 from h9s.errors import (

@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from h9s._pb.maintenance_pb2 import MaintenanceSpec
-from h9s.api.maintenance import DRILL
+from h9s.api.machines.maintenance import DRILL
 from h9s.cli.completion import complete_nodes
 from h9s.cli.maintenance import carry_out, order_options
 from h9s.cli.options import command, pass_session

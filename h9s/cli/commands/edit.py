@@ -11,10 +11,10 @@ from h9s.cli.errors import CommandError
 from h9s.cli.options import command, pass_session, show_managed_fields_option, targets_argument
 from h9s.cli.printers.objects import as_shown, object_name, print_reports
 from h9s.cli.resources.apply import identity_of
-from h9s.cli.resources.targets import parse_named_targets
+from h9s.cli.resources.object_arguments import parse_named_targets
 from h9s.cli.resources.write import replace_objects
 from h9s.cli.session import Session
-from h9s.client.served_objects import get_object
+from h9s.client.objects.served_objects import get_object
 from h9s.errors import InvalidError, UsageError
 
 

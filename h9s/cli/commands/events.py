@@ -17,8 +17,8 @@ from h9s.cli.options import (
 )
 from h9s.cli.printers.objects import print_objects
 from h9s.cli.printers.table_printer import TableOptions, TablePrinter
+from h9s.cli.resources.object_arguments import Target, parse_target
 from h9s.cli.resources.read import Query, ReadResult, read_target, watch_query
-from h9s.cli.resources.targets import Target, parse_target
 from h9s.cli.session import Session
 from h9s.presentation.columns.events import event_order
 

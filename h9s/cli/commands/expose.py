@@ -11,9 +11,9 @@ from h9s.cli.options import command, creation_options, filename_option, pass_ses
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.labels import parse_labels
 from h9s.cli.resources.manifests import read_manifests
+from h9s.cli.resources.object_arguments import Target, parse_named_targets
 from h9s.cli.resources.read import Query, read_objects
 from h9s.cli.resources.services import ServiceOptions, new_service
-from h9s.cli.resources.targets import Target, parse_named_targets
 from h9s.cli.resources.write import create_objects
 from h9s.cli.session import Session
 from h9s.errors import UsageError

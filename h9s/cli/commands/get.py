@@ -26,8 +26,8 @@ from h9s.cli.options import (
 from h9s.cli.printers.formats import Format, FormatType
 from h9s.cli.printers.objects import print_objects, print_watch_event
 from h9s.cli.printers.table_printer import TableOptions, TablePrinter
+from h9s.cli.resources.object_arguments import Target, parse_targets
 from h9s.cli.resources.read import Query, ReadResult, check_query, nothing_found, read_target_or_error
-from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.session import Session
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import NotFoundError, UsageError

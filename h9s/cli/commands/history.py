@@ -12,7 +12,7 @@ from h9s.cli.history.changes import (
     show_secrets_option,
 )
 from h9s.cli.options import command, object_output_option, pass_session, targets_argument
-from h9s.cli.resources.targets import parse_target, resource_name
+from h9s.cli.resources.object_arguments import parse_target, resource_name
 from h9s.cli.session import Session
 from h9s.client.operations import key_of
 from h9s.errors import NotFoundError

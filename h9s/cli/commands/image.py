@@ -14,7 +14,8 @@ import click
 
 from h9s._pb import core_pb2
 from h9s._pb.images_pb2 import LoadedImage
-from h9s.api import loaded_images, pods
+from h9s.api.images import loaded_images
+from h9s.api.workloads import pods
 from h9s.cli.errors import CommandError
 from h9s.cli.options import group, pass_session, timeout_option
 from h9s.cli.printers.tables import align

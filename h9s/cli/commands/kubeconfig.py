@@ -27,7 +27,7 @@ def kubeconfig_command(session: Session, local: bool, address: str | None, name:
     from dataclasses import replace
 
     from h9s.cli.gateway_addresses import find_contexts, parse_address
-    from h9s.client.kubeconfig import GATEWAY_NAME, kubeconfig_text
+    from h9s.client.access.kubeconfig import GATEWAY_NAME, kubeconfig_text
 
     if local and address is not None:
         raise UsageError("--local and --address cannot be used together")

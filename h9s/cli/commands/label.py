@@ -23,8 +23,8 @@ from h9s.cli.options import (
 from h9s.cli.printers.objects import object_name, print_reports
 from h9s.cli.printers.tables import printable
 from h9s.cli.resources.labels import KeyChanges, is_change, parse_changes
+from h9s.cli.resources.object_arguments import parse_targets
 from h9s.cli.resources.read import Query, check_query, read_objects
-from h9s.cli.resources.targets import parse_targets
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
 from h9s.errors import UsageError

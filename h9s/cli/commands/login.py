@@ -51,11 +51,11 @@ def login_command(
     howbectl login cluster.example.com:7404 --ca ca.crt
     howbectl login --device
     """
+    from h9s.api.access.oidc import BEARER_NAME
     from h9s.cli.gateway_addresses import is_host_and_port
     from h9s.cli.login import flows
     from h9s.cli.login.gateways import Gateways
     from h9s.cli.login.tokens import TokenFile
-    from h9s.conventions.oidc import BEARER_NAME
     from h9s.pki import make_csr
 
     if session.impersonates:

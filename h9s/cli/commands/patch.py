@@ -17,7 +17,7 @@ from h9s.cli.errors import CommandError
 from h9s.cli.options import command, dry_run_option, object_output_option, pass_session, targets_argument
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.files import decode_text
-from h9s.cli.resources.targets import parse_named_targets
+from h9s.cli.resources.object_arguments import parse_named_targets
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
 from h9s.errors import UsageError

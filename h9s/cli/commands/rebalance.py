@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s._pb.core_pb2 import Namespace, Pod
-from h9s.api import pods
-from h9s.api.priorities import PRIORITY_LEVEL
+from h9s.api.scheduling import rebalancing
+from h9s.api.scheduling.priorities import PRIORITY_LEVEL
+from h9s.api.workloads import pods
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.options import command, pass_session, timeout_option
 from h9s.cli.resources.commits import commit
@@ -19,10 +20,9 @@ from h9s.cli.resources.read import watch_object
 from h9s.cli.resources.waiting import first, waiting_for
 from h9s.cli.session import Session
 from h9s.cli.setting_options import setting_option
-from h9s.client.served_objects import get_object
-from h9s.client.updates import write_operation
+from h9s.client.objects.served_objects import get_object
+from h9s.client.objects.updates import write_operation
 from h9s.concurrency.bounded import gather_bounded
-from h9s.conventions import rebalancing
 from h9s.errors import ConflictError, NotFoundError, UsageError
 from h9s.placement.rebalance import CLASSES, Rebalancer
 from h9s.settings.table import Rebalancing
@@ -96,7 +96,7 @@ def _seconds(text: str) -> float:
 
 
 async def _save(client: Client, setting: Rebalancing | None) -> None:
-    from h9s.client.settings import save_settings
+    from h9s.client.cluster.settings import save_settings
 
     await save_settings(client, Rebalancing, setting)
     if setting is None:

@@ -15,8 +15,8 @@ from h9s.cli.options import command, creation_options, filename_option, pass_ses
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.delete import DeleteOptions, delete_targets, wait_until_deleted
 from h9s.cli.resources.manifests import kind_and_name, read_manifests
+from h9s.cli.resources.object_arguments import Target
 from h9s.cli.resources.read import Query
-from h9s.cli.resources.targets import Target
 from h9s.cli.resources.write import create_objects, replace_objects
 from h9s.cli.session import Session
 from h9s.errors import FieldError, InvalidError

@@ -22,12 +22,12 @@ from h9s.cli.printers.objects import print_reports
 from h9s.cli.printers.tables import align
 from h9s.cli.printers.verdicts import verdict_text
 from h9s.cli.resources.last_lines import last_lines
+from h9s.cli.resources.object_arguments import Target, parse_targets
 from h9s.cli.resources.read import Query, check_query, read_targets, watch_object
-from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.resources.waiting import waiting_for
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
-from h9s.client.served_objects import get_object
+from h9s.client.objects.served_objects import get_object
 from h9s.concurrency.tasks import abandon, cancel_and_wait
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.rollouts import RolledOut, progress

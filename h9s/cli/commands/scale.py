@@ -17,8 +17,8 @@ from h9s.cli.options import (
     targets_argument,
 )
 from h9s.cli.printers.objects import print_reports
+from h9s.cli.resources.object_arguments import Target, parse_named_targets, parse_targets
 from h9s.cli.resources.read import Query, check_query, read_objects
-from h9s.cli.resources.targets import Target, parse_named_targets, parse_targets
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
 from h9s.errors import UsageError

@@ -17,7 +17,7 @@ from h9s.cli.options import command, object_output_option, pass_session, selecto
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
-from h9s.client.served_objects import get_object
+from h9s.client.objects.served_objects import get_object
 from h9s.errors import UsageError
 from h9s.syntax import names
 

@@ -12,14 +12,14 @@ from h9s.cli.history.revisions import parse_past_options, revision_at
 from h9s.cli.options import command, pass_session, targets_argument
 from h9s.cli.printers.objects import object_name
 from h9s.cli.resources.commits import commit
-from h9s.cli.resources.targets import parse_target
+from h9s.cli.resources.object_arguments import parse_target
 from h9s.cli.session import Session
 from h9s.errors import UsageError
 from h9s.presentation.field_changes import field_changes
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
-    from h9s.client.undo import Restoration
+    from h9s.client.objects.undo import Restoration
 
 
 @command("undo")
@@ -70,7 +70,7 @@ def undo_command(
     namespace = session.namespace if wanted.kind.namespaced else ""
 
     async def work(client: Client) -> tuple[Restoration, int]:
-        from h9s.client.undo import Target, undo
+        from h9s.client.objects.undo import Target, undo
 
         revision = await revision_at(client, point)
         targets = [Target(wanted.kind, namespace, wanted.name)]

@@ -21,6 +21,7 @@ from h9s.cli.options import (
 )
 from h9s.cli.printers.objects import object_name
 from h9s.cli.resources.delete import wait_until_deleted
+from h9s.cli.resources.object_arguments import Target, parse_targets
 from h9s.cli.resources.read import (
     Query,
     ReadResult,
@@ -29,7 +30,6 @@ from h9s.cli.resources.read import (
     read_targets_or_errors,
     watch_object,
 )
-from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.resources.waiting import first, waiting_for
 from h9s.cli.session import Session
 from h9s.concurrency.bounded import MAX_WATCHES, gather_bounded

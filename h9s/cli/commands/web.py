@@ -30,9 +30,9 @@ def web_command(session: Session, local: bool, address: str | None, set_name: st
     the page's DNS name if that has a certificate. Otherwise it uses the cluster's virtual address or, without
     one, a gateway that is ready.
     """
+    from h9s.api.access.sessions import LINK_NOTE, page_url, sign_in_link
     from h9s.cli import page_name
     from h9s.cli.gateway_addresses import find_contexts, parse_address
-    from h9s.conventions.sessions import LINK_NOTE, page_url, sign_in_link
 
     if set_name is not None:
         if local or address is not None:

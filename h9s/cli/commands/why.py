@@ -15,8 +15,8 @@ from h9s.cli.options import all_namespaces_option, command, output_option, pass_
 from h9s.cli.printers.objects import print_document
 from h9s.cli.printers.verdicts import verdict_text
 from h9s.cli.resources.last_lines import last_lines
+from h9s.cli.resources.object_arguments import Target, parse_targets
 from h9s.cli.resources.read import Query, check_query, read_targets
-from h9s.cli.resources.targets import Target, parse_targets
 from h9s.cli.session import Session
 from h9s.cli.silent_components import silent_components
 from h9s.diagnosis.reading import Reader

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from h9s._pb import core_pb2, probes_pb2, volumes_pb2
-from h9s.api import smb
-from h9s.api.storage import nfs_export
+from h9s.api.volumes import smb
+from h9s.api.volumes.storage import nfs_export
 from h9s.cli.describe.description import Section
 from h9s.diagnosis.readiness import action_text
 from h9s.presentation.columns.column import NONE

@@ -9,7 +9,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from h9s._pb import core_pb2, services_pb2
-from h9s.api import pods, services
+from h9s.api.network import services
+from h9s.api.workloads import pods
 from h9s.diagnosis.readiness import why_not_ready
 from h9s.presentation.columns.column import NONE
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from h9s._pb import networking_pb2, services_pb2
-from h9s.api.services import SERVICE_NAME_LABEL
+from h9s.api.network.services import SERVICE_NAME_LABEL
 from h9s.cli.describe.description import Description, Section
 from h9s.cli.describe.endpoints import ready_text
 from h9s.cli.describe.related import Related

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from h9s._pb import core_pb2
-from h9s.api import replication
-from h9s.api.pods import Resources, cpu_and_memory_requests, is_terminal
-from h9s.api.resize import on_its_node
+from h9s.api.volumes import replication
+from h9s.api.workloads.pods import Resources, cpu_and_memory_requests, is_terminal
+from h9s.api.workloads.resize import on_its_node
 from h9s.cli.describe.description import Description, Section
 from h9s.placement import taints
 from h9s.presentation.columns.column import age

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from h9s._pb import core_pb2, placement_pb2
-from h9s.api.pods import as_container
+from h9s.api.workloads.pods import as_container
 from h9s.cli.describe.containers import add_container, add_volumes
 from h9s.cli.describe.description import Description, Section, format_time
 from h9s.presentation.columns.column import NONE

@@ -18,10 +18,11 @@ from h9s._pb import (
     services_pb2,
     volumes_pb2,
 )
-from h9s.api import services, storage
 from h9s.api.kinds import ApiObject, M, kind_of
 from h9s.api.labels import Selector
+from h9s.api.network import services
 from h9s.api.objects import is_controlled_by
+from h9s.api.volumes import storage
 from h9s.cli.cluster_status import silent_proxies
 from h9s.errors import ForbiddenError
 

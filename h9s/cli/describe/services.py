@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from h9s._pb import services_pb2
-from h9s.api.services import selects_pods
+from h9s.api.network.services import selects_pods
 from h9s.cli.describe.description import Description
 from h9s.cli.describe.endpoints import endpoint_rows, missing_pods, ready_text, target_text
 from h9s.diagnosis.readiness import no_match_hint

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from h9s._pb import apps_pb2, autoscaling_pb2, core_pb2, policy_pb2, volumes_pb2
-from h9s.api.pods import NODE_LOST, is_on_lost_node, is_terminal, why_lost
+from h9s.api.workloads.pods import NODE_LOST, is_on_lost_node, is_terminal, why_lost
 from h9s.cli.describe.containers import add_pod_template
 from h9s.cli.describe.description import Description, Section, format_time
 from h9s.cli.history.rollouts import newest_replica_set

@@ -15,7 +15,7 @@ from h9s.errors import ForbiddenError
 from h9s.presentation.field_changes import VALUES_HIDDEN, FieldChange, field_changes, hide_secrets
 
 if TYPE_CHECKING:
-    from h9s.client.history import ObjectChange
+    from h9s.client.objects.history import ObjectChange
 
 _SIGNS = {"created": "+", "deleted": "-", "changed": "~"}
 

@@ -14,12 +14,12 @@ from typing import Any
 import click
 from aiohttp import web
 
+from h9s.api.access.oidc import SCOPE_ADVICE
 from h9s.cli.errors import CommandError
 from h9s.cli.login.gateways import Gateways
 from h9s.cli.printers.tables import printable
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import time_limit
-from h9s.conventions.oidc import SCOPE_ADVICE
 
 #: Those of kubelogin, so that one entry at the provider serves both.
 PORTS = (8000, 18000)

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from contextlib import closing
 from typing import Any
 
+from h9s.api.access.oidc import PROVIDER_PATH
 from h9s.cli.errors import CommandError
-from h9s.client.kubeconfig import GATEWAY_NAME
-from h9s.conventions.oidc import PROVIDER_PATH
+from h9s.client.access.kubeconfig import GATEWAY_NAME
 from h9s.errors import UnauthenticatedError, UsageError
 
 _CONNECT_SECONDS, _ANSWER_SECONDS = 3.0, 40.0

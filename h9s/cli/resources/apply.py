@@ -29,9 +29,9 @@ from h9s.cli.resources.commits import commit_in_batches
 from h9s.cli.resources.manifests import Manifest
 from h9s.cli.resources.write import has_changed, written
 from h9s.client import operations
+from h9s.client.objects.served_objects import find_object
+from h9s.client.objects.updates import given_revision, read_merge_write, write_operation
 from h9s.client.operations import creation_order
-from h9s.client.served_objects import find_object
-from h9s.client.updates import given_revision, read_merge_write, write_operation
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import (
     ForbiddenError,

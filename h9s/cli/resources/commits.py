@@ -14,7 +14,7 @@ from h9s.api.manifests.unsupported_fields import WHOLE_KIND
 from h9s.api.objects import from_any, kind_of_any
 from h9s.cli.errors import print_warning
 from h9s.cli.printers.objects import key_name, object_name
-from h9s.client.updates import require_support
+from h9s.client.objects.updates import require_support
 from h9s.errors import H9sError, TimeoutExpiredError, TooLargeError
 
 if TYPE_CHECKING:

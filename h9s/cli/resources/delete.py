@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import from_object
 from h9s.cli.resources.commits import commit_in_batches
+from h9s.cli.resources.object_arguments import Target
 from h9s.cli.resources.read import Query, ReadResult, read_target_or_error, split_fields, watch_object
-from h9s.cli.resources.targets import Target
 from h9s.cli.resources.waiting import first, waiting_for
 from h9s.client import operations
-from h9s.client.updates import read_merge_write
+from h9s.client.objects.updates import read_merge_write
 from h9s.concurrency.bounded import MAX_WATCHES, gather_bounded
 from h9s.errors import ForbiddenError, NotFoundError
 

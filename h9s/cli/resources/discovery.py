@@ -194,7 +194,7 @@ def _is_called(kind: Kind, name: str) -> bool:
 
 def served_kinds(definition: CustomResourceDefinition) -> list[Kind]:
     """Return the kind of a definition in each served version, the preferred one first."""
-    from h9s.api.custom_kinds import kind_of_definition
+    from h9s.api.custom_resources.custom_kinds import kind_of_definition
     from h9s.api.custom_resources.versions import served_kind, served_versions
 
     stored = kind_of_definition(definition)

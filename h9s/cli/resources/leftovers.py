@@ -6,8 +6,8 @@ import os
 from collections.abc import Collection
 from pathlib import Path
 
+from h9s.api.stacks.stack_volumes import END_OF_NAMES
 from h9s.compose import files
-from h9s.conventions.stack_volumes import END_OF_NAMES
 from h9s.errors import InvalidError
 
 _MOST_NAMED = 10

@@ -10,13 +10,13 @@ import click
 
 from h9s._pb import core_pb2
 from h9s._pb.saved_logs_pb2 import FindSavedLogsRequest, SavedLog
-from h9s.api import pods
-from h9s.api.saved_logs import gaps, owners_of
+from h9s.api.workloads import pods
+from h9s.api.workloads.saved_logs import gaps, owners_of
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.printers.tables import printable
+from h9s.cli.resources.object_arguments import Target
 from h9s.cli.resources.pods import NoPodsError, choose_container, find_pods, pod_selector
 from h9s.cli.resources.read import Query, read_target
-from h9s.cli.resources.targets import Target
 from h9s.errors import ForbiddenError, NotFoundError, UnsupportedError
 from h9s.syntax.durations import human_duration
 

@@ -12,11 +12,11 @@ from typing import Any
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_of
 from h9s.api.manifests.codec import UnknownKind, load, to_dict, with_explicit_zeros
-from h9s.api.syncs import SOPS_MARK
+from h9s.api.stacks.syncs import SOPS_MARK
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.resources.files import read_manifest_files, source_name
+from h9s.cli.resources.object_arguments import Target
 from h9s.cli.resources.read import Query
-from h9s.cli.resources.targets import Target
 from h9s.cli.session import Session
 from h9s.errors import InvalidError
 

@@ -9,10 +9,10 @@ import click
 from h9s._pb import apps_pb2, batch_pb2, core_pb2, services_pb2
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.labels import Selector
-from h9s.api.pods import container_names, default_container, is_active
+from h9s.api.workloads.pods import container_names, default_container, is_active
 from h9s.cli.errors import CommandError
+from h9s.cli.resources.object_arguments import Target
 from h9s.cli.resources.read import Query, read_target
-from h9s.cli.resources.targets import Target
 from h9s.errors import UsageError
 
 if TYPE_CHECKING:

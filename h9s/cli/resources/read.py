@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 from h9s.api.fields import FieldSelector
 from h9s.api.kinds import ApiObject, ClassOrKind, Kind, M
 from h9s.api.labels import Selector
-from h9s.cli.resources.targets import Target
-from h9s.client.served_objects import as_served, get_object, is_undefined
+from h9s.cli.resources.object_arguments import Target
+from h9s.client.objects.served_objects import as_served, get_object, is_undefined
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import CompactedError, FutureRevisionError, InvalidError, NotFoundError, UsageError
 

@@ -13,8 +13,8 @@ from h9s.cli.errors import print_warning
 from h9s.cli.printers.tables import printable
 from h9s.cli.resources.commits import commit
 from h9s.client.client import Client
-from h9s.client.settings import read_settings, writes_between
-from h9s.client.updates import read_merge_write
+from h9s.client.cluster.settings import read_settings, writes_between
+from h9s.client.objects.updates import read_merge_write
 from h9s.errors import FieldError, InvalidError, RefusedError
 from h9s.settings.changes import Changes, path_in_document, refusal
 from h9s.settings.document import InForce

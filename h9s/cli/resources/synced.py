@@ -9,16 +9,16 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from h9s._pb.sync_pb2 import SyncObject
-from h9s.api import syncs
-from h9s.api.config_changes import CONFIG_CHANGE, CONFIG_VERSIONS
-from h9s.api.custom_kinds import CustomKinds
+from h9s.api.custom_resources.custom_kinds import CustomKinds
 from h9s.api.kinds import ApiObject, is_custom_group, kind_by, kind_of
 from h9s.api.manifests.codec import to_dict
-from h9s.api.stacks import NEW_IMAGE, ROLLBACK, ROLLBACK_LOG
+from h9s.api.stacks import syncs
+from h9s.api.stacks.stack_labels import NEW_IMAGE, ROLLBACK, ROLLBACK_LOG
+from h9s.api.workloads.config_changes import CONFIG_CHANGE, CONFIG_VERSIONS
+from h9s.api.workloads.pod_templates import REVISION_ANNOTATION
 from h9s.cli.resources.discovery import discover
-from h9s.client.served_objects import find_object
+from h9s.client.objects.served_objects import find_object
 from h9s.concurrency.bounded import gather_bounded
-from h9s.conventions.pod_templates import REVISION_ANNOTATION
 from h9s.errors import ForbiddenError, H9sError
 from h9s.syntax.names import LAST_APPLIED
 

@@ -26,15 +26,17 @@ import click
 
 from h9s._pb.core_pb2 import Pod, PodSpec
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import conditions, pods, replication, storage
+from h9s.api import conditions
+from h9s.api.stacks import stack_volumes
+from h9s.api.stacks.stack_volumes import ARCHIVE, PACK, REPLACE, UNPACK
+from h9s.api.volumes import replication, storage
+from h9s.api.workloads import pods
 from h9s.cli.archives import NoProgramError, RemoteContainer, extract_member, packing
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.printers.tables import printable
 from h9s.cli.resources.leftovers import ClaimListing, not_written
-from h9s.client.updates import read_merge_write
+from h9s.client.objects.updates import read_merge_write
 from h9s.compose import files
-from h9s.conventions import stack_volumes
-from h9s.conventions.stack_volumes import ARCHIVE, PACK, REPLACE, UNPACK
 from h9s.errors import ForbiddenError, NotFoundError, RefusedError, UnavailableError
 from h9s.syntax.quantity import byte_count, format_bytes
 

@@ -8,7 +8,7 @@ from contextlib import aclosing, asynccontextmanager
 from typing import TYPE_CHECKING, TypeVar
 
 from h9s._pb.coordination_pb2 import Lease
-from h9s.api.syncs import NAMESPACE
+from h9s.api.stacks.syncs import NAMESPACE
 from h9s.cli.errors import CommandError, print_warning
 from h9s.concurrency.time_limit import time_limit
 

@@ -14,11 +14,11 @@ from h9s.api.kinds import ApiObject, Kind, M
 from h9s.api.objects import from_object
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.commits import commit, commit_in_batches
-from h9s.cli.resources.targets import Target
+from h9s.cli.resources.object_arguments import Target
 from h9s.cli.session import Session
 from h9s.client import operations
-from h9s.client.served_objects import as_served, get_object
-from h9s.client.updates import STATUS_SUBRESOURCES, given_revision, read_merge_write, write_operation
+from h9s.client.objects.served_objects import as_served, get_object
+from h9s.client.objects.updates import STATUS_SUBRESOURCES, given_revision, read_merge_write, write_operation
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import (
     ConflictError,

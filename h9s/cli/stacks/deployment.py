@@ -23,10 +23,10 @@ from h9s.cli.stacks.building import BuiltImage, build_image
 from h9s.cli.stacks.volumes import StackVolumes
 from h9s.compose import Build, Conversion, Project, convert
 from h9s.errors import H9sError
+from h9s.stacks.deploy_plan import Plan
 from h9s.stacks.deployed import deployed_of
 from h9s.stacks.images import built_images, image_prefix, remove_unused_images
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, service_of
-from h9s.stacks.plan import Plan
 from h9s.stacks.writing import StackWriter
 from h9s.syntax.image_names import short_name
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from h9s._pb import api_pb2
 from h9s._pb.core_pb2 import Pod
 from h9s.api.kinds import Kind
-from h9s.api.pods import is_on_lost_node, is_terminal
+from h9s.api.workloads.pods import is_on_lost_node, is_terminal
 from h9s.cli.errors import print_warning
 from h9s.cli.printers.objects import object_name
 from h9s.cli.resources.commits import commit_in_batches

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.services_pb2 import Service
 from h9s.api.kinds import ApiObject
-from h9s.conventions.stopped_services import is_stopped
+from h9s.api.stacks.stopped_services import is_stopped
 from h9s.diagnosis.snapshot import Snapshot
 from h9s.diagnosis.stacks import mode_of, replicas_of
 from h9s.diagnosis.verdict import Verdict, one_line

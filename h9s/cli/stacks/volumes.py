@@ -14,20 +14,20 @@ import click
 from h9s._pb import api_pb2, meta_pb2
 from h9s._pb.core_pb2 import Pod, PodSpec
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import storage
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.managed_fields.ownership import ApplyOptions, apply_document
 from h9s.api.manifests.codec import to_dict
-from h9s.api.stacks import STACK_LABEL
+from h9s.api.stacks import stack_volumes
+from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.api.stacks.stack_volumes import ARCHIVE, CONTENT, IMAGE_VOLUMES, PENDING
+from h9s.api.volumes import storage
 from h9s.cli.archives import NoProgramError, RemoteContainer
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.printers.tables import printable
 from h9s.cli.resources.leftovers import ClaimListing
 from h9s.cli.resources.transfers import PARENT, Transfer, wait_for_pod
-from h9s.client.updates import read_merge_write, write_operation
+from h9s.client.objects.updates import read_merge_write, write_operation
 from h9s.compose import Conversion, Folder, files
-from h9s.conventions import stack_volumes
-from h9s.conventions.stack_volumes import ARCHIVE, CONTENT, IMAGE_VOLUMES, PENDING
 from h9s.errors import AlreadyExistsError, ConflictError, ForbiddenError, InvalidError, NotFoundError
 from h9s.stacks import data
 from h9s.stacks.deployed import read_deployed

@@ -12,7 +12,7 @@ import click
 
 from h9s._pb.core_pb2 import Event
 from h9s._pb.services_pb2 import Service
-from h9s.api.stacks import ROLLBACK
+from h9s.api.stacks.stack_labels import ROLLBACK
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.printers.tables import printable
 from h9s.cli.resources.last_lines import last_lines

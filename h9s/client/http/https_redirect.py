@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from h9s.conventions.sessions import page_url
+from h9s.api.access.sessions import page_url
 
 _PAGE_REQUEST = re.compile(rb"GET /(ui/?)? HTTP/1\.1\r\n")
 _WANTS_HTML = re.compile(rb"\r\nAccept: text/html", re.IGNORECASE)

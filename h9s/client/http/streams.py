@@ -13,7 +13,7 @@ from typing import Any, Generic, Protocol, TypeVar
 from google.protobuf.message import Message
 
 from h9s._pb import api_pb2
-from h9s.client.transport import Duplex
+from h9s.client.connection.transport import Duplex
 from h9s.errors import H9sError, UnavailableError
 from h9s.syntax.addresses import format_address, is_ip
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from h9s.api import stacks
+from h9s.api.stacks import stack_labels
 from h9s.compose.conversion import extras
 from h9s.compose.conversion.context import Service
 from h9s.compose.conversion.health import convert_health_check
@@ -112,14 +112,14 @@ def _user(service: Service) -> None:
             zip(("runAsUser", "runAsGroup"), map(int, ids), strict=False)
         )
     elif user:
-        service.annotations[stacks.USER] = user
+        service.annotations[stack_labels.USER] = user
     for group in keys.take("group_add", ()):
         if _is_id(group):
             service.pod.setdefault("securityContext", {}).setdefault("supplementalGroups", []).append(
                 int(group)
             )
         elif re.fullmatch(r"[^\s,:]+", str(group)):
-            extras.annotate(service, stacks.GROUPS, str(group))
+            extras.annotate(service, stack_labels.GROUPS, str(group))
         else:
             raise keys.error("group_add", f"{group!r} is neither the name nor the number of a group")
 

@@ -8,14 +8,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from h9s._pb.docker_view_pb2 import DescribedPort
-from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
-from h9s.api.syncs import SOPS_MARK
+from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
+from h9s.api.stacks.stack_names import digest, object_name
+from h9s.api.stacks.syncs import SOPS_MARK
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.routing import Routing
 from h9s.compose.files import SOURCE
 from h9s.compose.project import Model
-from h9s.conventions.stack_names import digest as digest
-from h9s.conventions.stack_names import object_name as object_name
 from h9s.syntax import names
 
 PASSWORD_LABELS = re.compile(r"traefik\..*auth.*\.users", re.IGNORECASE)

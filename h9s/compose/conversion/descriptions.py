@@ -5,12 +5,12 @@ from __future__ import annotations
 import base64
 
 from h9s._pb.docker_view_pb2 import ServiceDescription
+from h9s.api.stacks import docker_view
 from h9s.compose.conversion.context import Service
 from h9s.compose.conversion.networks import docker_name
 from h9s.compose.conversion.proxies import proxy_networks
 from h9s.compose.conversion.traefik.labels import is_enabled, labels_of
 from h9s.compose.conversion.traefik.proxy import Proxy
-from h9s.conventions import docker_view
 
 
 def add_description(service: Service, host: Service) -> None:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 
+from h9s.api.stacks import docker_view
 from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.traefik.proxy import has_socket
 from h9s.compose.project import Model
-from h9s.conventions import docker_view
 
 #: Names of images whose programs need no more than the view, or pass it on.
 _LABEL_READERS = re.compile(r"traefik|prometheus|vmagent|victoria-metrics|(docker-)?socket-proxy")

@@ -6,10 +6,10 @@ import ipaddress
 from collections.abc import Callable
 from typing import TypeVar
 
-from h9s.api import stacks
+from h9s.api.stacks import stack_labels
+from h9s.api.workloads import container_extras
 from h9s.compose.conversion.context import Service
 from h9s.compose.conversion.keys import Keys
-from h9s.conventions import container_extras
 
 T = TypeVar("T")
 
@@ -34,7 +34,7 @@ def convert_ulimits(service: Service) -> None:
         if isinstance(value := limits.take(name), dict):
             value = f"{limits.section(name).take('soft')}:{limits.section(name).take('hard')}"
         limit = checked(limits, name, container_extras.ulimit, f"{name}={value}")
-        annotate(service, stacks.ULIMITS, f"{name}={limit.soft}:{limit.hard}")
+        annotate(service, stack_labels.ULIMITS, f"{name}={limit.soft}:{limit.hard}")
 
 
 def convert_devices(service: Service) -> None:
@@ -42,7 +42,7 @@ def convert_devices(service: Service) -> None:
         source, target, permissions = (entry.take(key, "") for key in ("source", "target", "permissions"))
         text = f"{source}:{target}:{permissions}" if source.startswith("/") else source
         checked(entry, "", container_extras.device, text)
-        annotate(service, stacks.DEVICES, text, "\n")
+        annotate(service, stack_labels.DEVICES, text, "\n")
 
 
 def convert_name_servers(service: Service) -> None:
@@ -76,6 +76,6 @@ def convert_name_servers(service: Service) -> None:
             keys.note("dns", "ignored: the service cannot reach anything outside its networks")
         else:
             try:
-                annotate(service, stacks.DNS, container_extras.name_server(text))
+                annotate(service, stack_labels.DNS, container_extras.name_server(text))
             except ValueError:
                 keys.note("dns", f"{text} is ignored: the cluster's DNS cannot forward queries to it")

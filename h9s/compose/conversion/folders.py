@@ -13,10 +13,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from h9s._pb.docker_view_pb2 import FindProxiesResponse
+from h9s.api.stacks import stack_volumes
 from h9s.compose import files
 from h9s.compose.conversion.context import digest, object_name
 from h9s.compose.project import Model, Project
-from h9s.conventions import stack_volumes
 
 #: Of files that programs fill themselves.
 DATA_ENDINGS = (".json", ".db", ".sqlite", ".sqlite3", ".log", ".txt")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from h9s.api import stacks
+from h9s.api.stacks import stack_labels
 from h9s.compose.conversion.context import Service
 from h9s.compose.conversion.keys import Keys
 
@@ -35,12 +35,12 @@ def convert_health_check(service: Service) -> None:
             keys.take(key)
         return
     if not service.is_for_swarm:
-        service.annotations[stacks.REACH_UNREADY] = "true"
+        service.annotations[stack_labels.REACH_UNREADY] = "true"
     if not test:
         settings = {key: keys.seconds(key) for key in ("interval", "timeout", "start_period")}
         settings |= {"retries": keys.integer("retries"), "restart": int(service.is_for_swarm)}
         given = (f"{key}={value}" for key, value in settings.items() if value)
-        service.annotations[stacks.HEALTH_CHECK] = ",".join(["image", *given])
+        service.annotations[stack_labels.HEALTH_CHECK] = ",".join(["image", *given])
         return
     if test[0] not in ("CMD", "CMD-SHELL"):
         raise keys.error("test", "expected CMD or CMD-SHELL and then a command, or NONE")

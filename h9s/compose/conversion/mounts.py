@@ -9,7 +9,8 @@ import sys
 from collections.abc import Collection
 from pathlib import Path
 
-from h9s.api import smb, stacks
+from h9s.api.stacks import stack_labels, stack_volumes
+from h9s.api.volumes import smb
 from h9s.compose import files
 from h9s.compose.conversion import tmpfs, volumes
 from h9s.compose.conversion.borrowed_volumes import Holdings, Loan
@@ -19,7 +20,6 @@ from h9s.compose.conversion.folders import DATA_ENDINGS, Folder, Folders, shared
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.traefik.proxy import is_socket
 from h9s.compose.project import Model
-from h9s.conventions import stack_volumes
 from h9s.errors import InvalidError
 
 _PROPAGATIONS = {"rslave": "HostToContainer", "slave": "HostToContainer"}
@@ -100,8 +100,8 @@ def _volume(service: Service, entry: Keys, owner: str, target: str, *, read_only
         entry.note("target", text, about=target)
     _mount(service, source, target, read_only=read_only, subPath=sub_path)
     if not options.boolean("nocopy") and can_fill:
-        earlier = service.annotations.get(stacks.FILL_FROM_IMAGE)
-        service.annotations[stacks.FILL_FROM_IMAGE] = f"{earlier}\n{target}" if earlier else target
+        earlier = service.annotations.get(stack_labels.FILL_FROM_IMAGE)
+        service.annotations[stack_labels.FILL_FROM_IMAGE] = f"{earlier}\n{target}" if earlier else target
 
 
 def _bind(service: Service, entry: Keys, target: str, folders: Folders, *, read_only: bool) -> None:

@@ -8,14 +8,14 @@ from collections.abc import Sequence
 from typing import TypeAlias
 
 from h9s._pb.docker_view_pb2 import DescribedPort
-from h9s.api import stacks
+from h9s.api.stacks import stack_labels
+from h9s.api.stacks.stack_names import OWN_NETWORK, SHARED_NETWORK
+from h9s.api.workloads.container_extras import host_name
 from h9s.compose.conversion import extras
 from h9s.compose.conversion.context import Service, Stack, object_name
 from h9s.compose.conversion.extras import checked
 from h9s.compose.project import Model
 from h9s.compose.reading.short_syntax import port_range
-from h9s.conventions.container_extras import host_name
-from h9s.conventions.stack_names import OWN_NETWORK, SHARED_NETWORK
 from h9s.syntax import names
 
 _PROTOCOLS = ("tcp", "udp", "sctp")
@@ -145,7 +145,9 @@ def _ports(service: Service, taken: _Published) -> tuple[list[Model], list[Model
         for number in checked(keys, "expose", port_range, span)[:_MAX_LISTED]:
             targets.setdefault((number, protocol or "tcp"), _port(number, protocol or "tcp"))
             service.described_ports.append(DescribedPort(target=number, protocol=protocol or "tcp"))
-    metadata = {"annotations": {stacks.CLIENT_ADDRESS: stacks.KEEP}} if service.has_proxy_ports else None
+    metadata = (
+        {"annotations": {stack_labels.CLIENT_ADDRESS: stack_labels.KEEP}} if service.has_proxy_ports else None
+    )
     if everywhere:
         spec = {
             "type": "LoadBalancer",
@@ -173,13 +175,16 @@ def _name(service: Service, targets: list[Model], links: list[str]) -> None:
     for network in networks:
         wanted += networks.section(network).take("aliases", ())
     aliases = sorted({alias.lower() for alias in wanted} - {"", service.object_name})
-    if len(aliases) > stacks.MAX_ALIASES:
-        raise keys.error("", f"a service can have at most {stacks.MAX_ALIASES} names")
+    if len(aliases) > stack_labels.MAX_ALIASES:
+        raise keys.error("", f"a service can have at most {stack_labels.MAX_ALIASES} names")
     for alias in aliases:
         if not _ALIAS.fullmatch(alias):
             keys.note("", "the name is ignored: it is not a valid DNS name", about=repr(alias))
-    annotations = {stacks.ALL_PORTS: "true", stacks.ALIASES: ",".join(filter(_ALIAS.fullmatch, aliases))}
-    name, number = stacks.PLACEHOLDER_PORT
+    annotations = {
+        stack_labels.ALL_PORTS: "true",
+        stack_labels.ALIASES: ",".join(filter(_ALIAS.fullmatch, aliases)),
+    }
+    name, number = stack_labels.PLACEHOLDER_PORT
     spec: Model = {"ports": targets[:_MAX_LISTED] or [{"name": name, "port": number}]}
     if service.deploy.choice("endpoint_mode", ("vip", "dnsrr")) == "dnsrr":
         spec |= {"clusterIP": "None", "publishNotReadyAddresses": True}
@@ -205,7 +210,7 @@ def _resolver(service: Service) -> None:
     for entry in keys.take("extra_hosts", ()):
         name, _, address = entry.partition("=")
         if address == "host-gateway":
-            extras.annotate(service, stacks.HOST_GATEWAY, checked(keys, "extra_hosts", host_name, name))
+            extras.annotate(service, stack_labels.HOST_GATEWAY, checked(keys, "extra_hosts", host_name, name))
             continue
         if names.dns_subdomain_problem((name := name.removesuffix(".")).lower()):
             keys.lose(

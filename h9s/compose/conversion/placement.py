@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from h9s.api import host_folders
-from h9s.api.stacks import SERVER_LABEL
+from h9s.api.stacks.stack_labels import SERVER_LABEL
+from h9s.api.volumes import host_folders
 from h9s.compose.conversion.context import Service
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.project import Model

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from h9s._pb.docker_view_pb2 import FindProxiesResponse, StackProxy, StackRecord
+from h9s.api.stacks import docker_view
 from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.folders import Deployed
 from h9s.compose.conversion.networks import docker_name
@@ -13,7 +14,6 @@ from h9s.compose.conversion.shared_network import host_of
 from h9s.compose.conversion.traefik.labels import is_enabled, labels_of, named
 from h9s.compose.conversion.traefik.routers import guards_of
 from h9s.compose.project import Project
-from h9s.conventions import docker_view
 
 
 def mark_proxies(services: Mapping[str, Service]) -> None:

@@ -9,11 +9,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from h9s._pb.docker_view_pb2 import FindProxiesResponse, StackOptions, StackProxy
+from h9s.api.stacks.stack_names import object_name
 from h9s.compose.conversion.traefik.labels import labels_of, named
 from h9s.compose.conversion.traefik.middlewares import items
 from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy, has_socket
 from h9s.compose.project import Project
-from h9s.conventions.stack_names import object_name
 from h9s.errors import InvalidError
 from h9s.syntax.suggestions import suggestion
 

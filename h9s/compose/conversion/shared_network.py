@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from h9s.api import stacks
+from h9s.api.stacks import stack_labels
 from h9s.compose.conversion.context import Service, label_value
 from h9s.compose.conversion.placement import REQUIRED
 from h9s.syntax.suggestions import suggestion
@@ -68,21 +68,21 @@ def _redirect_dependencies(services: Mapping[str, Service], hosts: Mapping[str, 
     for name, service in services.items():
         behind = _reached(waiters, hosts[name].name)
         service.pod.pop("schedulingGates", None)
-        for entry in filter(None, service.annotations.pop(stacks.DEPENDS_ON, "").split(",")):
+        for entry in filter(None, service.annotations.pop(stack_labels.DEPENDS_ON, "").split(",")):
             label, _, condition = entry.partition("=")
             own, other = hosts[name].name, hosts[by_label[label]].name
             if own == other:
-                awaited |= {by_label[label]} if condition == stacks.HEALTHY else set()
+                awaited |= {by_label[label]} if condition == stack_labels.HEALTHY else set()
             elif other in behind:
                 text = "it does not wait for a service that waits for its pod"
                 service.keys.note("depends_on", text, about=by_label[label])
-            elif waits[own].get(other) != stacks.HEALTHY:
+            elif waits[own].get(other) != stack_labels.HEALTHY:
                 waits[own][other] = condition
                 waiters[other].add(own)
     for name, wanted in waits.items():
         if entries := sorted(f"{label_value(other)}={condition}" for other, condition in wanted.items()):
-            services[name].annotations[stacks.DEPENDS_ON] = ",".join(entries)
-            services[name].pod["schedulingGates"] = [{"name": stacks.DEPENDS_ON}]
+            services[name].annotations[stack_labels.DEPENDS_ON] = ",".join(entries)
+            services[name].pod["schedulingGates"] = [{"name": stack_labels.DEPENDS_ON}]
     return awaited
 
 
@@ -98,12 +98,14 @@ def _reached(edges: Mapping[str, set[str]], start: str) -> set[str]:
 def _own_annotations(service: Service, host: Service) -> None:
     """Let what the service's pod says hold for its container alone."""
     own, service.annotations = service.annotations, {}
-    own[stacks.SERVICE_LABEL] = label_value(service.name)
+    own[stack_labels.SERVICE_LABEL] = label_value(service.name)
     if numbers := service.pod.get("securityContext", {}).pop("supplementalGroups", None):
-        own[stacks.GROUPS] = ",".join(filter(None, [*map(str, numbers), own.get(stacks.GROUPS)]))
+        own[stack_labels.GROUPS] = ",".join(filter(None, [*map(str, numbers), own.get(stack_labels.GROUPS)]))
     for key, value in own.items():
-        is_shared = key in (stacks.DEPENDS_ON, stacks.REACH_UNREADY) or not key.startswith("h9s.io/")
-        host.annotations[key if is_shared else stacks.for_container(key, service.object_name)] = value
+        is_shared = key in (stack_labels.DEPENDS_ON, stack_labels.REACH_UNREADY) or not key.startswith(
+            "h9s.io/"
+        )
+        host.annotations[key if is_shared else stack_labels.for_container(key, service.object_name)] = value
 
 
 def _join(guest: Service, host: Service) -> None:
@@ -116,7 +118,7 @@ def _join(guest: Service, host: Service) -> None:
         keys.note("restart", "in the pod of another service, it is restarted whenever it exits")
     if guest.is_for_swarm or "scale" in keys:
         keys.note("network_mode", "it uses the replicas and update settings of that service")
-    guest.annotations.pop(stacks.RESTART, None)
+    guest.annotations.pop(stack_labels.RESTART, None)
     _own_annotations(guest, host)
     host.labels = guest.metadata_of(keys)["labels"] | guest.labels | host.labels
     host.annotations = guest.metadata_of(keys)["annotations"] | host.annotations

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import re
 
-from h9s.api import stacks
+from h9s.api.stacks import stack_labels
+from h9s.api.workloads import container_extras
 from h9s.compose.conversion.context import Service
 from h9s.compose.conversion.extras import annotate, checked
 from h9s.compose.conversion.keys import Keys, quantity_of
-from h9s.conventions import container_extras
 from h9s.syntax import quantity
 
 _SHM = "/dev/shm"
@@ -53,7 +53,7 @@ def _mount(service: Service, keys: Keys, key: str, target: str, options: list[st
             options[index] = f"size={quantity.byte_count(size or '0')}"
             source |= {"sizeLimit": size} if size else {}
     tmpfs = checked(keys, key, container_extras.tmpfs, f"{target}:{','.join(options)}")
-    annotate(service, stacks.TMPFS, f"{tmpfs.path}:{tmpfs.options}".removesuffix(":"), "\n")
+    annotate(service, stack_labels.TMPFS, f"{tmpfs.path}:{tmpfs.options}".removesuffix(":"), "\n")
     volumes = service.pod.setdefault("volumes", [])
     name = f"volume-{len(volumes)}"
     volumes.append({"name": name, "emptyDir": source})

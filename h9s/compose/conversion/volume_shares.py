@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from urllib.parse import unquote
 
-from h9s.api import smb
+from h9s.api.volumes import smb
 from h9s.compose.conversion.context import Stack
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.files import SOURCE

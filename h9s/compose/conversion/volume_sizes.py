@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping
 
-from h9s.api.replication import LARGEST_BYTES
+from h9s.api.volumes.replication import LARGEST_BYTES
 from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.keys import Keys, quantity_of
 from h9s.syntax.quantity import byte_count, format_bytes

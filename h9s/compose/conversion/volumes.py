@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
+from h9s.api.stacks.stack_volumes import FOLDER
+from h9s.api.workloads.single_pods import WRITER_LABEL
 from h9s.compose.conversion.context import Service, Stack, digest, metadata_of, object_name
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.placement import REQUIRED, on_machine_of
 from h9s.compose.conversion.volume_shares import SHARE_TYPES, share_volume
 from h9s.compose.project import Model, Places
-from h9s.conventions.single_pods import WRITER_LABEL
-from h9s.conventions.stack_volumes import FOLDER
 
 _CLAIM = "v1/PersistentVolumeClaim"
 #: A claim must name a size. Local volumes and NFS do not enforce it, and replicated ones grow beyond it.

@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from h9s.api import stacks
+from h9s.api.stacks import stack_labels
+from h9s.api.stacks.stack_volumes import IMAGE_VOLUMES
 from h9s.compose.conversion.context import Service, digest, label_value, metadata_of
 from h9s.compose.conversion.health import has_health_check, is_unchecked
 from h9s.compose.conversion.volumes import unnamed_claim
 from h9s.compose.project import Model
-from h9s.conventions.stack_volumes import IMAGE_VOLUMES
 
 _MODES = ("replicated", "global", "replicated-job", "global-job")
 _RESTART = re.compile(r"(no|always|unless-stopped|on-failure)(?::([0-9]{1,9}))?")
@@ -33,21 +33,21 @@ def add_dependencies(service: Service, services: Mapping[str, Service]) -> None:
             entry.note("required", "it is part of the stack, so the service waits for it", about=name)
         if other is None or not other.replicas:
             continue
-        if condition == stacks.HEALTHY and is_unchecked(other.keys):
+        if condition == stack_labels.HEALTHY and is_unchecked(other.keys):
             entry.note(
                 "condition", f"it waits only until {name} is running, because its health check is turned off"
             )
         wanted.append(f"{label_value(name)}={condition}")
     if wanted:
-        service.annotations[stacks.DEPENDS_ON] = ",".join(sorted(wanted))
-        service.pod["schedulingGates"] = [{"name": stacks.DEPENDS_ON}]
+        service.annotations[stack_labels.DEPENDS_ON] = ",".join(sorted(wanted))
+        service.pod["schedulingGates"] = [{"name": stack_labels.DEPENDS_ON}]
 
 
 def is_task(service: Service, awaited: set[str]) -> bool:
     """Whether it becomes a Job. `awaited`: as for `add_workload`."""
     keys, mode = service.keys, service.deploy.choice("mode", _MODES)
     is_one_off = _restart(service)[0] == "none" and not (keys.peek("ports") or has_health_check(keys))
-    return mode.endswith("-job") or stacks.COMPLETED in awaited or (mode == "replicated" and is_one_off)
+    return mode.endswith("-job") or stack_labels.COMPLETED in awaited or (mode == "replicated" and is_one_off)
 
 
 def add_workload(service: Service, awaited: set[str]) -> None:
@@ -60,7 +60,7 @@ def add_workload(service: Service, awaited: set[str]) -> None:
             "mode",
             "the job runs once, not on each machine; use mode: global, and let it sleep when it is done",
         )
-    if mode.endswith("-job") or stacks.COMPLETED in awaited:
+    if mode.endswith("-job") or stack_labels.COMPLETED in awaited:
         if mode == "global":
             deploy.note(
                 "mode", "it runs once, not on each machine, because other services wait for it to complete"
@@ -69,19 +69,21 @@ def add_workload(service: Service, awaited: set[str]) -> None:
     elif is_task(service, awaited):
         mode = "one-off"
     metadata = service.metadata_of(deploy)
-    metadata["annotations"][stacks.MODE] = mode
+    metadata["annotations"][stack_labels.MODE] = mode
     if service.has_traefik or service.is_proxied:
-        metadata["labels"][stacks.ROUTING_LABEL] = stacks.PROXY if service.has_traefik else stacks.PROXIED
+        metadata["labels"][stack_labels.ROUTING_LABEL] = (
+            stack_labels.PROXY if service.has_traefik else stack_labels.PROXIED
+        )
     claim = unnamed_claim(service.stack, service.name)
     # A task that only prepares something should not wait for the machine of its last run.
     if claim and (mode != "replicated-job" or ("PersistentVolumeClaim", claim) in service.stack.manifests):
         metadata["annotations"][IMAGE_VOLUMES] = claim
     if mode in ("replicated-job", "one-off"):
-        service.annotations.pop(stacks.RESTART, None)
-        if stacks.HEALTHY not in awaited and "healthcheck" not in keys:
+        service.annotations.pop(stack_labels.RESTART, None)
+        if stack_labels.HEALTHY not in awaited and "healthcheck" not in keys:
             # Nobody asks for the health of this task, and a Job that differs would run again.
-            service.annotations.pop(stacks.HEALTH_CHECK, None)
-            service.annotations.pop(stacks.REACH_UNREADY, None)
+            service.annotations.pop(stack_labels.HEALTH_CHECK, None)
+            service.annotations.pop(stack_labels.REACH_UNREADY, None)
         spec = _job(service, restart, attempts)
         # A Job cannot be changed. With a new name it runs again when, and only when, it differs.
         service.stack.add(
@@ -98,7 +100,7 @@ def add_workload(service: Service, awaited: set[str]) -> None:
     spec["minReadySeconds"] = update.seconds("delay")
     action = update.choice("failure_action", ("pause", "continue", "rollback"))
     if action == "rollback" and mode != "global":
-        metadata["annotations"][stacks.ROLLBACK] = stacks.ON_FAILURE
+        metadata["annotations"][stack_labels.ROLLBACK] = stack_labels.ON_FAILURE
         spec["minReadySeconds"] = max(spec["minReadySeconds"], update.seconds("monitor") or _MONITOR_SECONDS)
     elif action != "pause":
         update.note(
@@ -116,7 +118,7 @@ def add_workload(service: Service, awaited: set[str]) -> None:
 def convert_restart(service: Service) -> None:
     """As in Compose, a container that has done its work stays ended, unless `restart` says otherwise."""
     if not service.is_for_swarm and _restart(service)[0] != "any":
-        service.annotations[stacks.RESTART] = stacks.ON_FAILURE
+        service.annotations[stack_labels.RESTART] = stack_labels.ON_FAILURE
 
 
 def _restart(service: Service) -> tuple[str, int | None]:

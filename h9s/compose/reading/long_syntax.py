@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from h9s.api.stacks import STARTED
+from h9s.api.stacks.stack_labels import STARTED
 from h9s.compose.files import admitted
 from h9s.compose.project import SECTIONS, KeyPath, Model, Places
 from h9s.compose.reading import short_syntax as short

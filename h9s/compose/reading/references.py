@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from graphlib import CycleError, TopologicalSorter
 
-from h9s.api.stacks import STARTED
+from h9s.api.stacks.stack_labels import STARTED
 from h9s.compose.project import MAX_PROBLEMS, Model, Places, refuse
 from h9s.syntax.suggestions import suggestion
 

@@ -13,8 +13,9 @@ from fractions import Fraction
 from typing import NamedTuple
 
 from h9s._pb import api_pb2, autoscaling_pb2, core_pb2
-from h9s.api import conditions, pods
+from h9s.api import conditions
 from h9s.api.details import Details, Fault
+from h9s.api.workloads import pods
 from h9s.errors import InvalidError
 from h9s.syntax import quantity
 

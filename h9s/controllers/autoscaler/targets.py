@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from h9s._pb import api_pb2, apps_pb2, autoscaling_pb2
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinitionVersion
-from h9s.api.custom_kinds import version_of
 from h9s.api.custom_resources import scale, versions
+from h9s.api.custom_resources.custom_kinds import version_of
 from h9s.api.kinds import CustomKind
 from h9s.api.labels import Selector
 from h9s.api.managed_fields import record_update

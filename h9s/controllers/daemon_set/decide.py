@@ -14,8 +14,10 @@ from dataclasses import dataclass, replace
 from itertools import islice
 
 from h9s._pb import api_pb2, apps_pb2, core_pb2
-from h9s.api import backups, pods
+from h9s.api.backups import backups
 from h9s.api.labels import Selector
+from h9s.api.workloads import pods
+from h9s.api.workloads.pod_templates import HASH_LABEL, REVISION_LABEL
 from h9s.client import operations
 from h9s.controllers.adoption import adopt_and_release, claim_objects
 from h9s.controllers.controller_revisions import History, count_collision, history_of
@@ -34,7 +36,6 @@ from h9s.controllers.decision import (
 from h9s.controllers.refusals import failed_create, stable_message
 from h9s.controllers.replica_set.decide import seconds_until_next_available
 from h9s.controllers.workloads import guarded
-from h9s.conventions.pod_templates import HASH_LABEL, REVISION_LABEL
 from h9s.errors import H9sError
 
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from h9s._pb import apps_pb2, core_pb2, placement_pb2
+from h9s.api.workloads.pod_templates import REVISION_LABEL
 from h9s.controllers.adoption import pod_for
-from h9s.conventions.pod_templates import REVISION_LABEL
 from h9s.placement import node_affinity, taints
 
 _TOLERATED = (

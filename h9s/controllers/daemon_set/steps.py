@@ -11,9 +11,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from h9s._pb import apps_pb2, core_pb2
-from h9s.api import pods
+from h9s.api.workloads import pods
+from h9s.api.workloads.pod_templates import REVISION_LABEL
 from h9s.controllers.daemon_set.nodes import NodeSuitability
-from h9s.conventions.pod_templates import REVISION_LABEL
 from h9s.syntax import int_or_string
 
 #: The minimum age at which a terminated pod is replaced, so that a pod that fails at once does not cause a

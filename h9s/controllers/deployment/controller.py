@@ -8,8 +8,9 @@ from dataclasses import replace
 from typing import ClassVar
 
 from h9s._pb import apps_pb2, core_pb2
-from h9s.api import pods
 from h9s.api.objects import controller_of
+from h9s.api.workloads import pods
+from h9s.api.workloads.single_pods import is_kept_apart
 from h9s.client.informer import Key
 from h9s.controllers.controller import Watch, keys_of_old_and_new, watch_own
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, earliest
@@ -18,7 +19,6 @@ from h9s.controllers.deployment.decide import ObservedDeployment, decide
 from h9s.controllers.deployment.rollout import is_recreated
 from h9s.controllers.ending_pods import affected_pods, awaited_until, is_ending
 from h9s.controllers.workloads import WorkloadController
-from h9s.conventions.single_pods import is_kept_apart
 
 
 class DeploymentController(WorkloadController):

@@ -13,9 +13,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from h9s._pb import api_pb2, apps_pb2, core_pb2
-from h9s.api import pods
 from h9s.api.labels import Selector
 from h9s.api.objects import controller_of
+from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.controllers.adoption import adopt_and_release, claim_objects
 from h9s.controllers.controller_revisions import count_collision

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from h9s._pb import apps_pb2, meta_pb2
-from h9s.api.config_changes import CONFIG_VERSIONS
 from h9s.api.objects import new_controller_ref
-from h9s.conventions.pod_templates import TEMPLATE_HASH_LABEL, same_template, template_hash
+from h9s.api.workloads.config_changes import CONFIG_VERSIONS
+from h9s.api.workloads.pod_templates import TEMPLATE_HASH_LABEL, same_template, template_hash
 from h9s.syntax import names
 
 REVISION_ANNOTATION = "deployment.kubernetes.io/revision"

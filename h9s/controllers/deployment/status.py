@@ -11,7 +11,8 @@ from collections.abc import Sequence
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import apps_pb2, meta_pb2
-from h9s.api import conditions, stacks
+from h9s.api import conditions
+from h9s.api.stacks import stack_labels
 from h9s.controllers.deployment.revisions import revision_of
 from h9s.controllers.deployment.rollout import MOST_REPLICAS, limits_of
 from h9s.controllers.replica_set.decide import FAILURE
@@ -49,11 +50,11 @@ def observed_status(
         _put(status, failure, moment)
     else:
         conditions.remove(status.conditions, FAILURE)
-    ended = conditions.get(new.status.conditions, stacks.ENDED) if new is not None else None
+    ended = conditions.get(new.status.conditions, stack_labels.ENDED) if new is not None else None
     if ended is not None:
         _put(status, copy.deepcopy(ended), moment)
     else:
-        conditions.remove(status.conditions, stacks.ENDED)
+        conditions.remove(status.conditions, stack_labels.ENDED)
     if _deadline_seconds(deployment) is None:
         conditions.remove(status.conditions, PROGRESSING)
     else:

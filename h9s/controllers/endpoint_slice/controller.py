@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from h9s._pb import core_pb2, services_pb2
-from h9s.api.services import selects_pods, service_keys
+from h9s.api.network.services import selects_pods, service_keys
 from h9s.client.informer import Key
 from h9s.controllers.cluster import ZONE_LABEL, Cluster
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new, watch_own

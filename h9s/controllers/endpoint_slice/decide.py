@@ -13,7 +13,7 @@ from itertools import islice
 
 from h9s._pb import api_pb2, core_pb2, services_pb2
 from h9s.api.kinds import ApiObject
-from h9s.api.services import HEADLESS_LABEL, MANAGED_BY_LABEL, is_headless, selects_pods
+from h9s.api.network.services import HEADLESS_LABEL, MANAGED_BY_LABEL, is_headless, selects_pods
 from h9s.client import operations
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
 from h9s.controllers.endpoint_slice.desired_endpoints import (

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
 from h9s._pb import core_pb2, services_pb2
-from h9s.api import pods
+from h9s.api.workloads import pods
 from h9s.controllers.endpoint_slice.values import (
     IPV4,
     IPV6,

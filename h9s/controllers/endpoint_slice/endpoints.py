@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from h9s._pb import services_pb2
 from h9s.api.kinds import ApiObject
-from h9s.api.services import MANAGED_BY_LABEL, selects_pods
+from h9s.api.network.services import MANAGED_BY_LABEL, selects_pods
 from h9s.client import operations
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
 from h9s.controllers.endpoint_slice.decide import FROM_PODS, labels_of

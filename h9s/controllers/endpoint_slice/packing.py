@@ -15,8 +15,8 @@ from itertools import count
 
 from h9s._pb import services_pb2
 from h9s.api.kinds import ApiObject
+from h9s.api.network.services import MANAGED_BY_LABEL, SERVICE_NAME_LABEL
 from h9s.api.objects import is_controlled_by, new_controller_ref
-from h9s.api.services import MANAGED_BY_LABEL, SERVICE_NAME_LABEL
 from h9s.controllers.endpoint_slice.values import (
     EndpointId,
     EndpointValue,

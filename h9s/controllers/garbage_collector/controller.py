@@ -12,9 +12,9 @@ from dataclasses import replace
 from typing import ClassVar
 
 from h9s._pb import api_pb2, config_pb2, extensions_pb2
-from h9s.api.custom_kinds import kind_of_definition
+from h9s.api.custom_resources.custom_kinds import kind_of_definition
 from h9s.api.kinds import ApiObject, CustomKind, Kind, kind_of
-from h9s.client.cache import custom_key
+from h9s.client.caches.cache import custom_key
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote

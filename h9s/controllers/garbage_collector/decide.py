@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from h9s._pb import api_pb2, config_pb2, meta_pb2
-from h9s.api.custom_kinds import CustomKinds
+from h9s.api.custom_resources.custom_kinds import CustomKinds
 from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, Kind, kind_of, kinds_named
 from h9s.api.manifests.conversion import CONVERTED
 from h9s.client import operations

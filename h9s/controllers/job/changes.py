@@ -8,7 +8,8 @@ from collections.abc import Iterable, Sequence
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, core_pb2, meta_pb2
-from h9s.api import conditions, pods
+from h9s.api import conditions
+from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.client.events import EventSeverity
 from h9s.controllers.decision import BATCH_BYTES, BATCH_SIZE, Decision, EventNote, first_batch, pod_notes

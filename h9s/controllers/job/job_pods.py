@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from h9s._pb import batch_pb2, core_pb2
-from h9s.api import pods
+from h9s.api.workloads import pods
 from h9s.controllers.job.job_spec import (
     FAILURE_COUNT_ANNOTATION,
     IGNORED_COUNT_ANNOTATION,

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from itertools import islice
 
 from h9s._pb import batch_pb2, core_pb2
-from h9s.api import pods
+from h9s.api.workloads import pods
 from h9s.clock import seconds_of
 from h9s.controllers.adoption import pod_for
 from h9s.controllers.decision import earliest

@@ -14,11 +14,11 @@ from typing import ClassVar
 
 from h9s._pb import api_pb2, config_pb2, core_pb2
 from h9s.api.objects import Key, key_of
+from h9s.api.scheduling.rebalancing import NAME, NAMESPACE, PROGRESS, is_moving, ordered_to_move
 from h9s.client import operations
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote, earliest
-from h9s.conventions.rebalancing import NAME, NAMESPACE, PROGRESS, is_moving, ordered_to_move
 from h9s.errors import InvalidError
 from h9s.placement.rebalance import CLASSES, Move, Rebalancer, ready_since
 from h9s.settings.table import Rebalancing

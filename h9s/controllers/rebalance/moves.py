@@ -13,14 +13,14 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from h9s._pb import apps_pb2, core_pb2
-from h9s.api import pods
 from h9s.api.objects import Key, controller_of, is_controlled_by, key_of, new_controller_ref, new_owner_ref
-from h9s.api.priorities import NEVER
+from h9s.api.scheduling.priorities import NEVER
+from h9s.api.scheduling.rebalancing import MOVE, MOVE_FAILED, MOVE_STARTED, MOVED_FROM, has_order
+from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.controllers.adoption import pod_for, with_controller, without_owners
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
-from h9s.conventions.rebalancing import MOVE, MOVE_FAILED, MOVE_STARTED, MOVED_FROM, has_order
 from h9s.errors import H9sError
 
 #: How long a new pod may take to be ready, and to get a node.

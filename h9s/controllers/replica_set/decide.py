@@ -16,9 +16,11 @@ from typing import Generic, TypeVar
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, apps_pb2, core_pb2, meta_pb2
-from h9s.api import conditions, pods, stacks
+from h9s.api import conditions
 from h9s.api.labels import Selector
 from h9s.api.objects import from_object, is_controlled_by
+from h9s.api.stacks import stack_labels
+from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.controllers.adoption import adopt_and_release, claim_objects, pod_for
 from h9s.controllers.decision import BATCH_SIZE, Decision, EventNote, first_batch, pod_notes
@@ -65,11 +67,11 @@ def with_observed_status(
     status.observed_generation = replica_set.metadata.generation
     if ended:
         condition = meta_pb2.Condition(
-            type=stacks.ENDED, status="True", reason="PodsCompleted", message=" ".join(ended)
+            type=stack_labels.ENDED, status="True", reason="PodsCompleted", message=" ".join(ended)
         )
         conditions.set_condition(status.conditions, condition, Timestamp(seconds=int(now)))
     else:
-        conditions.remove(status.conditions, stacks.ENDED)
+        conditions.remove(status.conditions, stack_labels.ENDED)
     if failing:
         condition = meta_pb2.Condition(type=FAILURE, status="True", reason="FailedCreate", message=failing)
         conditions.set_condition(status.conditions, condition, Timestamp(seconds=int(now)))
@@ -142,14 +144,14 @@ def _completed(observed: ObservedReplicaSet[R]) -> list[core_pb2.Pod]:
         if pod.status.phase == pods.SUCCEEDED
         and not pod.metadata.HasField("deletion_timestamp")
         and is_controlled_by(pod, observed.replica_set)
-        and all(stacks.may_end(pod, each.name) for each in pod.spec.containers)
+        and all(stack_labels.may_end(pod, each.name) for each in pod.spec.containers)
     ]
 
 
 def _ended(observed: ObservedReplicaSet[R], active: Sequence[core_pb2.Pod]) -> list[str]:
     """The pods that are not replaced since they have done their work. The status remembers them, so that a
     drain or the removal of their node does not run them again. They go first when there are too many."""
-    known = stacks.ended_pods(observed.replica_set.status.conditions)
+    known = stack_labels.ended_pods(observed.replica_set.status.conditions)
     found = sorted({*known, *(pod.metadata.name for pod in _completed(observed))})
     return found[: max(observed.replica_set.spec.replicas - len(active), 0)]
 

@@ -13,7 +13,8 @@ from itertools import groupby
 from operator import itemgetter
 
 from h9s._pb import core_pb2
-from h9s.api import conditions, pods
+from h9s.api import conditions
+from h9s.api.workloads import pods
 from h9s.clock import seconds_of
 
 DELETION_COST_ANNOTATION = "controller.kubernetes.io/pod-deletion-cost"

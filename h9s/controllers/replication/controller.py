@@ -8,7 +8,9 @@ from typing import ClassVar
 
 from h9s._pb import config_pb2, core_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api import cluster_network, host_folders, pods, replication, storage
+from h9s.api.network import cluster_network
+from h9s.api.volumes import host_folders, replication, storage
+from h9s.api.workloads import pods
 from h9s.client.informer import Index, Key, key_of
 from h9s.clock import now_timestamp
 from h9s.controllers.cluster import Cluster
@@ -17,7 +19,7 @@ from h9s.controllers.decision import NOTHING_TO_DO, Decision
 from h9s.controllers.replication.decide import awaits_release, decide
 from h9s.controllers.replication.observed import Member, ObservedVolume
 from h9s.controllers.replication.sizes import next_size
-from h9s.controllers.storage.changes import operations_to, without_finalizer
+from h9s.controllers.volumes.changes import operations_to, without_finalizer
 
 #: How often a volume that a LimitRange holds back looks again. The cache does not have that kind.
 _LIMITS_SECONDS = 10.0

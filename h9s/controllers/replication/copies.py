@@ -10,11 +10,11 @@ import copy
 from dataclasses import replace
 
 from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
-from h9s.api import replication
-from h9s.api.replication import CLOSED, CLOSING, CURRENT, OPEN, copy_on, peer_of
+from h9s.api.volumes import replication
+from h9s.api.volumes import replication_records as records
+from h9s.api.volumes.replication import CLOSED, CLOSING, CURRENT, OPEN, copy_on, peer_of
 from h9s.controllers.replication import placement
 from h9s.controllers.replication.observed import Member, ObservedVolume, is_broken
-from h9s.conventions import volume_records as records
 
 #: A broken copy is replaced after so long. Without a pause, a bad disk would be filled again and again.
 _BROKEN_SECONDS = 20.0

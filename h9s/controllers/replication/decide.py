@@ -8,15 +8,16 @@ from dataclasses import replace
 
 from h9s._pb import api_pb2, core_pb2, meta_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api import conditions, replication
-from h9s.api.replication import CURRENT, PROVISIONER, UNAVAILABLE, current_nodes
+from h9s.api import conditions
+from h9s.api.volumes import replication
+from h9s.api.volumes.replication import CURRENT, PROVISIONER, UNAVAILABLE, current_nodes
 from h9s.client import operations
 from h9s.controllers.decision import Decision, EventNote, first_batch
 from h9s.controllers.replication import copies, placement, sizes
 from h9s.controllers.replication.observed import ObservedVolume
 from h9s.controllers.replication.summary import seconds_until_advice, summary
-from h9s.controllers.storage import replicated
-from h9s.controllers.storage.changes import operations_to, without_finalizer
+from h9s.controllers.volumes import new_replicated_volumes
+from h9s.controllers.volumes.changes import operations_to, without_finalizer
 from h9s.placement.volume_matching import capacity
 from h9s.syntax.quantity import format_bytes
 
@@ -108,7 +109,7 @@ def _volume_changes(observed: ObservedVolume) -> Iterator[api_pb2.Operation]:
     if observed.volume is not None and status.primary:
         volume, destination = copy.deepcopy(observed.volume), _reachable_destination(observed)
         nodes = [destination] if destination else current_nodes(observed.record) or [status.primary]
-        replicated.place(volume, status.primary, nodes)
+        new_replicated_volumes.place(volume, status.primary, nodes)
         if status.size_bytes > capacity(volume):
             volume.spec.capacity["storage"] = format_bytes(status.size_bytes)
         yield from operations_to(observed.volume, volume)

@@ -10,9 +10,10 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
-from h9s.api import conditions, replication
-from h9s.api.components import NODE_SHUTDOWN, READY
-from h9s.api.replication import CONNECTED, CURRENT
+from h9s.api import conditions
+from h9s.api.cluster.components import NODE_SHUTDOWN, READY
+from h9s.api.volumes import replication
+from h9s.api.volumes.replication import CONNECTED, CURRENT
 
 
 class Member(NamedTuple):

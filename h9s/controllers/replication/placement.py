@@ -6,8 +6,8 @@ import zlib
 from ipaddress import IPv4Network
 
 from h9s._pb import core_pb2
-from h9s.api import replication
-from h9s.api.replication import CURRENT
+from h9s.api.volumes import replication
+from h9s.api.volumes.replication import CURRENT
 from h9s.controllers.cluster import ZONE_LABEL
 from h9s.controllers.replication.observed import ObservedVolume, is_broken
 from h9s.placement import filters, volume_matching

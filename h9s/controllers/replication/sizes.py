@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api import replication, storage
+from h9s.api.volumes import replication, storage
 from h9s.controllers.replication.observed import ObservedVolume
 from h9s.placement.volume_matching import requested_bytes
 from h9s.syntax.quantity import byte_count, format_bytes

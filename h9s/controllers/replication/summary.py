@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections import defaultdict
 
 from h9s._pb.replication_pb2 import VolumeCopy
-from h9s.api import replication
-from h9s.api.replication import (
+from h9s.api.nodes.heartbeats import GIVE_UP_SECONDS, give_up_time
+from h9s.api.volumes import replication
+from h9s.api.volumes import replication_records as records
+from h9s.api.volumes.replication import (
     CONNECTED,
     CREATING,
     CURRENT,
@@ -20,8 +22,6 @@ from h9s.api.replication import (
 from h9s.controllers.decision import format_names
 from h9s.controllers.replication import copies, placement, sizes
 from h9s.controllers.replication.observed import ObservedVolume, is_broken
-from h9s.conventions import volume_records as records
-from h9s.conventions.heartbeats import GIVE_UP_SECONDS, give_up_time
 from h9s.syntax.quantity import format_bytes
 
 

@@ -23,7 +23,7 @@ from h9s._pb import (
     services_pb2,
     volumes_pb2,
 )
-from h9s.client.cache import Cache
+from h9s.client.caches.cache import Cache
 from h9s.controllers.state_metrics import batch, namespaces, networking, nodes, pods, storage, workloads
 from h9s.errors import InvalidError
 from h9s.monitoring.exposition import Exposition

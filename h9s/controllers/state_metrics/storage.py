@@ -5,9 +5,9 @@ from __future__ import annotations
 from h9s._pb import volumes_pb2
 from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s._pb.replication_pb2 import CopyReport, ReplicatedVolume
-from h9s.api import backups
-from h9s.api.replication import CREATING, DEGRADED, DELETING, REPLICATED, UNAVAILABLE, current_nodes
-from h9s.api.storage import moved_class
+from h9s.api.backups import backups
+from h9s.api.volumes.replication import CREATING, DEGRADED, DELETING, REPLICATED, UNAVAILABLE, current_nodes
+from h9s.api.volumes.storage import moved_class
 from h9s.controllers.state_metrics.common import amount, begin, moment
 from h9s.monitoring.exposition import Exposition
 from h9s.presentation.volume_copies import resync_of

@@ -14,8 +14,9 @@ from functools import partial
 from itertools import islice
 
 from h9s._pb import api_pb2, apps_pb2, core_pb2, volumes_pb2
-from h9s.api import pods
 from h9s.api.labels import Selector
+from h9s.api.workloads import pods
+from h9s.api.workloads.pod_templates import template_of_revision
 from h9s.client import operations
 from h9s.controllers.adoption import adopt_and_release, claim_objects
 from h9s.controllers.controller_revisions import History, count_collision, history_of, is_valid_label
@@ -26,7 +27,6 @@ from h9s.controllers.stateful_set import claims, identity
 from h9s.controllers.stateful_set.identity import ordinals, revision_of
 from h9s.controllers.stateful_set.steps import StatefulSetState, Steps, next_steps
 from h9s.controllers.workloads import guarded
-from h9s.conventions.pod_templates import template_of_revision
 from h9s.errors import H9sError
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import copy
 
 from h9s._pb import apps_pb2, core_pb2, meta_pb2, volumes_pb2
+from h9s.api.workloads.pod_templates import REVISION_LABEL
+from h9s.api.workloads.single_pods import POD_NAME_LABEL
 from h9s.controllers.adoption import pod_for
-from h9s.conventions.pod_templates import REVISION_LABEL
-from h9s.conventions.single_pods import POD_NAME_LABEL
 from h9s.syntax import names
 
 POD_INDEX_LABEL = "apps.kubernetes.io/pod-index"

@@ -18,7 +18,7 @@ from itertools import islice
 from operator import itemgetter
 
 from h9s._pb import apps_pb2, core_pb2
-from h9s.api import pods
+from h9s.api.workloads import pods
 from h9s.controllers.decision import BATCH_SIZE
 from h9s.controllers.stateful_set.identity import ordinals, revision_of
 from h9s.syntax import int_or_string

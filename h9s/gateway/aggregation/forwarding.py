@@ -11,18 +11,18 @@ from multidict import CIMultiDict
 
 from h9s._pb.access_pb2 import UserInfo
 from h9s._pb.extensions_pb2 import APIService
+from h9s.api.access.front_proxy import EXTRA_PREFIX, GROUP_HEADER, UID_HEADER, USER_HEADER
 from h9s.client import Client
 from h9s.client.http.endpoints import ready_endpoints, server_name
 from h9s.client.http.exchange import Exchange
 from h9s.concurrency.time_limit import time_limit
-from h9s.conventions.front_proxy import EXTRA_PREFIX, GROUP_HEADER, UID_HEADER, USER_HEADER
 from h9s.errors import NotFoundError, RefusedError, UnavailableError
 from h9s.gateway.aggregation.connections import Connections
 from h9s.gateway.authentication import check
 from h9s.gateway.status import StatusError, bad_request
 from h9s.gateway.streams.byte_streams import run_with
+from h9s.gateway.streams.proxy.destinations import unavailable
 from h9s.gateway.streams.proxy.relay import forwarded_headers, relay, request_head
-from h9s.gateway.streams.proxy.targets import unavailable
 from h9s.gateway.streams.upgrades import wanted_upgrade
 
 #: Until the response begins.

@@ -15,7 +15,7 @@ from weakref import WeakValueDictionary
 
 from h9s._pb import api_pb2
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
-from h9s.api.custom_kinds import DEFINITION
+from h9s.api.custom_resources.custom_kinds import DEFINITION
 from h9s.client import Client
 from h9s.client.operations import key_of
 from h9s.client.results import decode_object

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from h9s._pb.extensions_pb2 import CustomResourceDefinition, CustomResourceDefinitionVersion
-from h9s.api.custom_kinds import kind_of_definition
 from h9s.api.custom_resources import versions
+from h9s.api.custom_resources.custom_kinds import kind_of_definition
 from h9s.gateway.resources import ALL_VERBS, SCALE, STATUS, Resource
 from h9s.syntax.caches import cached_property
 

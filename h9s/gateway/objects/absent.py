@@ -7,8 +7,8 @@ from collections.abc import AsyncGenerator
 
 from aiohttp import web
 
+from h9s.api import resource_versions
 from h9s.clock import Clock
-from h9s.conventions import resource_versions
 from h9s.errors import H9sError
 from h9s.gateway import authentication
 from h9s.gateway.objects.changes import APPLY_PATCH

@@ -13,12 +13,12 @@ from typing import Any, TypeAlias
 from h9s._pb import api_pb2
 from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.extensions_pb2 import CustomObject
+from h9s.api import resource_versions
 from h9s.api.custom_resources import versions
 from h9s.api.kinds import ApiObject
 from h9s.api.kubernetes.documents import item_text, metadata_document, to_document
 from h9s.api.kubernetes.kubernetes_json import compact_json
 from h9s.api.objects import decode
-from h9s.conventions import resource_versions
 from h9s.gateway.custom.resources import CustomResource
 from h9s.gateway.encoding.tables import RowCells
 from h9s.gateway.resources import Resource

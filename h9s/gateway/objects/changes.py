@@ -5,12 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from h9s._pb.extensions_pb2 import CustomObject
-from h9s.api import managed_fields
+from h9s.api import managed_fields, resource_versions
 from h9s.api.custom_resources import objects as custom_objects
 from h9s.api.kinds import ApiObject
 from h9s.api.kubernetes.documents import from_document, keep_unchanged, to_stored_version
 from h9s.api.patch import json_patch, merge_patch, strategic_merge_patch
-from h9s.conventions import resource_versions
 from h9s.errors import FieldError, InvalidError
 from h9s.gateway.custom.resources import CustomResource
 from h9s.gateway.objects.cache import SerializedObject

@@ -8,11 +8,11 @@ from contextlib import aclosing, suppress
 from aiohttp import web
 
 from h9s._pb import api_pb2
+from h9s.api import resource_versions
 from h9s.api.objects import decode
-from h9s.api.priorities import SYSTEM_CLASSES
+from h9s.api.scheduling.priorities import SYSTEM_CLASSES
 from h9s.client import operations
 from h9s.clock import Clock
-from h9s.conventions import resource_versions
 from h9s.errors import NotFoundError
 from h9s.gateway.custom.conversion import convert
 from h9s.gateway.objects.cache import SerializationCache, SerializedObject

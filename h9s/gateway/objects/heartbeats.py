@@ -1,4 +1,4 @@
-"""Adds what `conventions.heartbeats` shows to the answers of reads.
+"""Adds what `api.nodes.heartbeats` shows to the answers of reads.
 
 The Leases of nodes are only in requests for their namespace. A stored Lease of the same name comes first.
 """
@@ -12,8 +12,8 @@ from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.core_pb2 import Node
 from h9s.api.fields import FieldSelector
 from h9s.api.labels import Selector
+from h9s.api.nodes import heartbeats
 from h9s.api.objects import to_any
-from h9s.conventions import heartbeats
 from h9s.errors import NotFoundError
 from h9s.gateway.objects.options import ListOptions
 from h9s.gateway.objects.rendering import time_sliced

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from h9s._pb import api_pb2
+from h9s.api import resource_versions
 from h9s.api.kubernetes.documents import stored_field_selector
-from h9s.conventions import resource_versions
 from h9s.gateway.custom.resources import CustomResource
 from h9s.gateway.custom.selection import ServedSelector, split_selector
 from h9s.gateway.request import ApiRequest

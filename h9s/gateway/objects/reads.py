@@ -10,9 +10,9 @@ from dataclasses import replace
 from aiohttp import web
 
 from h9s._pb import api_pb2
+from h9s.api import resource_versions
 from h9s.clock import Clock
 from h9s.concurrency.tasks import cancel_and_wait
-from h9s.conventions import resource_versions
 from h9s.errors import CompactedError, FutureRevisionError, NotFoundError
 from h9s.gateway.custom.conversion import convert
 from h9s.gateway.objects import heartbeats

@@ -9,11 +9,11 @@ import orjson
 
 from h9s._pb import core_pb2
 from h9s._pb.extensions_pb2 import CustomObject
-from h9s.api import resize
 from h9s.api.custom_resources import objects as custom_objects
 from h9s.api.custom_resources import scale as custom_scale
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.kubernetes.scale import scale_document, scale_metadata
+from h9s.api.workloads import resize
 from h9s.errors import FieldError
 from h9s.gateway.custom.resources import CustomResource
 from h9s.gateway.objects.cache import SerializedObject

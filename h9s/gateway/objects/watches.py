@@ -1,7 +1,7 @@
 """Watches: each is one gRPC watch, which moves to another apiserver without the client's notice.
 
 Events are sent in the order of their resourceVersions, initial events too. So a client can resume after any
-event, on any gateway (see `h9s.conventions.resource_versions`).
+event, on any gateway (see `h9s.api.resource_versions`).
 """
 
 from __future__ import annotations
@@ -17,12 +17,13 @@ import orjson
 from aiohttp import web
 
 from h9s._pb import api_pb2
+from h9s.api import resource_versions
 from h9s.api.fields import FieldRequirement
 from h9s.api.kinds import is_unknown_kind
+from h9s.api.nodes import heartbeats
 from h9s.clock import Clock
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.concurrency.time_limit import time_limit
-from h9s.conventions import heartbeats, resource_versions
 from h9s.errors import (
     CompactedError,
     ForbiddenError,

@@ -17,7 +17,7 @@ from aiohttp import web
 
 from h9s._pb import api_pb2, core_pb2
 from h9s.api.kinds import ApiObject, Kind
-from h9s.client.updates import read_merge_write, require_support, write_operation
+from h9s.client.objects.updates import read_merge_write, require_support, write_operation
 from h9s.clock import Clock
 from h9s.errors import FieldError, NotFoundError
 from h9s.gateway.bodies import parse_json, parse_yaml

@@ -5,7 +5,7 @@ from __future__ import annotations
 from aiohttp import web
 
 from h9s._pb.cluster_backups_pb2 import BackupTarget, ClusterBackup
-from h9s.conventions.backup_removal import removal_of
+from h9s.api.backups.backup_removal import removal_of
 from h9s.gateway.own_api.answers import Row, send_items
 from h9s.gateway.request import ApiRequest
 

@@ -9,7 +9,7 @@ from aiohttp import web
 
 from h9s.api.fields import FieldRequirement
 from h9s.api.kinds import ApiObject
-from h9s.client.history import Point
+from h9s.client.objects.history import Point
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.stacks import STACK, of_stack
 from h9s.diagnosis.verdict import Subject, diagnosis_document, subject_of

@@ -13,9 +13,10 @@ from aiohttp import web
 
 from h9s._pb.core_pb2 import Node, Pod
 from h9s.api.managed_fields import record_update
-from h9s.client import Client, draining
-from h9s.client.drains import DrainOptions
-from h9s.client.updates import read_merge_write, write_operation
+from h9s.client import Client
+from h9s.client.nodes import drain_steps
+from h9s.client.nodes.drain_selection import DrainOptions
+from h9s.client.objects.updates import read_merge_write, write_operation
 from h9s.clock import Clock
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import (
@@ -67,7 +68,7 @@ async def serve(request: ApiRequest, *, clock: Clock) -> web.StreamResponse:
             return
         if uids is not None:
             raise RefusedError(f"somebody has uncordoned {name} during its drain")
-        draining.cordon(cordoned := copy.deepcopy(node))
+        drain_steps.cordon(cordoned := copy.deepcopy(node))
         record_update(cordoned, node, manager=writing.field_manager or "drain", now=clock.wall())
         await client.commit([write_operation(cordoned, patch=True)], dry_run=options.dry_run)
 
@@ -84,19 +85,19 @@ async def serve(request: ApiRequest, *, clock: Clock) -> web.StreamResponse:
 async def _advance(client: Client, name: str, uids: list[str] | None, options: DrainOptions) -> Document:
     """Try once to evict each pod that is left, and return the status."""
     # Pods that came after the first request stay, since one that tolerates the cordon would return forever.
-    members = await draining.pods_on(client, name)
-    chosen = draining.choose_pods(
+    members = await drain_steps.pods_on(client, name)
+    chosen = drain_steps.choose_pods(
         name, [it for it in members if uids is None or it.metadata.uid in uids], options
     )
-    copies = await draining.check_copies(client, name, options)
+    copies = await drain_steps.check_copies(client, name, options)
     left = list(
         filter(None, await gather_bounded(_evict(client, it, options) for it in chosen.pods_to_evict))
     )
     warnings, switching = [*filter(None, [copies.warning]), *chosen.warnings], ""
     if not left and (copies.spared or copies.last):
-        switching = await draining.claims_switching_over(client, name, options)
+        switching = await drain_steps.claims_switching_over(client, name, options)
         if not switching:
-            warnings += await draining.release_node(client, name, options)
+            warnings += await drain_steps.release_node(client, name, options)
     return {"drained": not (left or switching), "pods": left, "switching": switching, "warnings": warnings}
 
 

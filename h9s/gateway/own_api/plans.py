@@ -10,12 +10,13 @@ from aiohttp import web
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.maintenance_pb2 import Maintenance, MaintenanceSpec
 from h9s._pb.plans_pb2 import PlanFinding, PlanResponse
-from h9s.api.maintenance import DRILL, REBOOT
-from h9s.client import Client, draining
-from h9s.client.drains import DrainOptions, plan_eviction
-from h9s.client.maintenance import evictions_for, predicted
-from h9s.client.maintenance_checks import plan_turns
-from h9s.client.updates import write_operation
+from h9s.api.machines.maintenance import DRILL, REBOOT
+from h9s.client import Client
+from h9s.client.machines.maintenance_checks import plan_turns
+from h9s.client.machines.maintenance_plans import evictions_for, predicted
+from h9s.client.nodes import drain_steps
+from h9s.client.nodes.drain_selection import DrainOptions, plan_eviction
+from h9s.client.objects.updates import write_operation
 from h9s.errors import H9sError, RefusedError
 from h9s.gateway.own_api.answers import Document, Row, send_items
 from h9s.gateway.request import ApiRequest
@@ -65,15 +66,15 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
 
 async def _plan_drain(client: Client, name: str, result: PlanResponse) -> Document:
     """Add the outcome of a drain to `result`, and return the other fields of the status."""
-    draining.cordon(node := await client.get(Node, name))
-    chosen = plan_eviction(await draining.pods_on(client, name), _DRAIN)
+    drain_steps.cordon(node := await client.get(Node, name))
+    chosen = plan_eviction(await drain_steps.pods_on(client, name), _DRAIN)
     changes = [write_operation(node, patch=True), *map(_DRAIN.removal, chosen.pods_to_evict)]
     plan = await client.plan(changes, without_nodes=[name])
-    off = draining.problems_when_off(plan)
+    off = drain_steps.problems_when_off(plan)
     for each in off:
         each.message += f" (once {name} is turned off)"
     _add_loss(result, plan, [*plan.change.findings, *off])
-    copies = await draining.check_copies(client, name, _DRAIN)
+    copies = await drain_steps.check_copies(client, name, _DRAIN)
     result.notes.extend(filter(None, [copies.warning]))
     at_risk = _at_risk(chosen.pods_to_evict, _DRAIN)
     last = sorted(f"{each.spec.claim_namespace}/{each.spec.claim_name}" for each in copies.last)

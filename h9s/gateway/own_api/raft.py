@@ -11,7 +11,7 @@ from datetime import datetime
 from aiohttp import web
 
 from h9s.client import Client
-from h9s.client.replicas import ask_replicas
+from h9s.client.cluster.replicas import ask_replicas
 from h9s.client.retry import is_retriable
 from h9s.clock import Clock
 from h9s.diagnosis.servers import RECENT_SECONDS

@@ -6,7 +6,7 @@ from aiohttp import web
 
 from h9s._pb.saved_logs_pb2 import FindSavedLogsRequest, ReadSavedLogRequest, SavedLog
 from h9s.api.kubernetes.times import format_time
-from h9s.api.saved_logs import gaps
+from h9s.api.workloads.saved_logs import gaps
 from h9s.errors import InvalidError, UsageError
 from h9s.gateway.own_api.answers import Document, Row, metadata_filter, send_items
 from h9s.gateway.own_api.history.queries import selected_fields

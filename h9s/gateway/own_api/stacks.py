@@ -9,8 +9,8 @@ from aiohttp import web
 
 from h9s._pb import api_pb2
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api.stacks import STACK_LABEL
-from h9s.client.history import Point
+from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.client.objects.history import Point
 from h9s.concurrency.bounded import gather_bounded
 from h9s.diagnosis.reading import Reader
 from h9s.errors import H9sError

@@ -10,7 +10,7 @@ from aiohttp import WSCloseCode, web
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, core_pb2
-from h9s.api import pods
+from h9s.api.workloads import pods
 from h9s.errors import FieldError, H9sError, InvalidError
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.status import StatusError, bad_request, invalid

@@ -8,8 +8,8 @@ from typing import Any
 
 from h9s._pb import api_pb2
 from h9s.client.client import Client
+from h9s.client.connection.transport import Duplex
 from h9s.client.http.streams import PodConnection
-from h9s.client.transport import Duplex
 
 _MAX_PORT = 65535
 

@@ -9,8 +9,8 @@ import orjson
 from aiohttp import web
 
 from h9s._pb import api_pb2
+from h9s.client.connection.transport import Duplex
 from h9s.client.http.streams import CallWriter
-from h9s.client.transport import Duplex
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import H9sError, UnavailableError
 from h9s.gateway.request import ApiRequest

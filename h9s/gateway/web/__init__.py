@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from aiohttp import web
 
+from h9s.api.access.oidc import PROVIDER_PATH
+from h9s.api.access.sessions import PAGE_PATH
 from h9s.client import Client
-from h9s.conventions.oidc import PROVIDER_PATH
-from h9s.conventions.sessions import PAGE_PATH
 from h9s.gateway.web import provider, sessions
 from h9s.gateway.web.files import Files
 

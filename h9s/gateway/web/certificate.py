@@ -1,4 +1,4 @@
-"""Follows the certificate for the page's name (`conventions.page_name`)."""
+"""Follows the certificate for the page's name (`api.ingress.page_name`)."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from typing import NamedTuple, NoReturn, TypeVar
 
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.networking_pb2 import Ingress
+from h9s.api.ingress.page_name import NAMESPACE, PAGE_INGRESS, PAGE_SECRET, certified_names
 from h9s.client import Client
 from h9s.client.informer import Informer
-from h9s.conventions.page_name import NAMESPACE, PAGE_INGRESS, PAGE_SECRET, certified_names
 from h9s.errors import H9sError, UsageError
 from h9s.pki import ROLE_ADMIN, Credential, Identity
 

@@ -10,8 +10,8 @@ from aiohttp import web
 from google.protobuf import json_format
 
 from h9s._pb.access_pb2 import AskProviderRequest, AskProviderResponse
+from h9s.api.access.oidc import PROVIDER_PATH
 from h9s.client import Client
-from h9s.conventions.oidc import PROVIDER_PATH
 from h9s.errors import RefusedError, UnauthenticatedError, UnsupportedError
 from h9s.gateway.authentication import describe
 from h9s.gateway.bodies import parse_json, read_body

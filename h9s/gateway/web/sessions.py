@@ -6,8 +6,8 @@ import orjson
 from aiohttp import web
 
 from h9s._pb.access_pb2 import RequestInfo
+from h9s.api.access.sessions import PAGE_PATH
 from h9s.client import Client
-from h9s.conventions.sessions import PAGE_PATH
 from h9s.errors import UnauthenticatedError, UnsupportedError
 from h9s.gateway.authentication import bearer_token, describe
 from h9s.gateway.bodies import parse_json, read_body

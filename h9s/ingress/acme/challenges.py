@@ -14,9 +14,9 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NoReturn
 
 from h9s._pb import coordination_pb2, core_pb2, meta_pb2
+from h9s.api.ingress.acme import CHALLENGE_LEASE, NAMESPACE
 from h9s.client import Client
-from h9s.client.object_watches import ObjectReader
-from h9s.conventions.acme import CHALLENGE_LEASE, NAMESPACE
+from h9s.client.caches.object_watches import ObjectReader
 from h9s.errors import ConflictError, H9sError
 
 logger = logging.getLogger(__name__)

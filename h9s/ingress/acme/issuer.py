@@ -14,15 +14,15 @@ from typing import NamedTuple, NoReturn
 
 from h9s._pb import config_pb2, core_pb2
 from h9s._pb.acme_pb2 import AcmeState
+from h9s.api.ingress.acme import ACME_LABEL, DNS_SECRET, NAMESPACE, ORDER_LEASE
+from h9s.api.ingress.acme_dns import DnsSettings, settings_in
+from h9s.api.ingress.routing.rules import Key, Problem, served_ingresses
 from h9s.client import Client
+from h9s.client.caches.object_watches import ObjectWatches
 from h9s.client.election import CONTROL_LOOP_TIMINGS, LeaderElection
 from h9s.client.events import EventRecorder
 from h9s.client.informer import Informer
-from h9s.client.object_watches import ObjectWatches
 from h9s.concurrency.time_limit import is_set_within
-from h9s.conventions.acme import ACME_LABEL, DNS_SECRET, NAMESPACE, ORDER_LEASE
-from h9s.conventions.acme_dns import DnsSettings, settings_in
-from h9s.conventions.routing.rules import Key, Problem, served_ingresses
 from h9s.errors import ForbiddenError, H9sError
 from h9s.ingress.acme.authority import Connect
 from h9s.ingress.acme.dns01.prover import Prover, removal_time

@@ -16,10 +16,10 @@ from functools import partial
 
 from h9s._pb import config_pb2
 from h9s._pb.acme_pb2 import AcmeOrder, AcmeState, AcmeUse
+from h9s.api.ingress.acme_dns import DnsSettings
 from h9s.client import Client
 from h9s.client.events import EventRecorder, EventSeverity
 from h9s.concurrency.time_limit import time_limit
-from h9s.conventions.acme_dns import DnsSettings
 from h9s.errors import ForbiddenError, H9sError
 from h9s.ingress import metrics
 from h9s.ingress.acme.authority import (

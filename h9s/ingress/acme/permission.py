@@ -6,8 +6,8 @@ import asyncio
 import logging
 
 from h9s._pb import core_pb2
+from h9s.api.ingress.acme import ACME_LABEL, NAMESPACE
 from h9s.client import Client
-from h9s.conventions.acme import ACME_LABEL, NAMESPACE
 from h9s.errors import H9sError
 
 logger = logging.getLogger(__name__)

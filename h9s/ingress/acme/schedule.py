@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from h9s._pb.acme_pb2 import AcmeFailure, AcmeState
-from h9s.conventions.routing.rules import Problem
+from h9s.api.ingress.routing.rules import Problem
 from h9s.ingress.acme.tls_secrets import Stored
 from h9s.ingress.acme.wanted import Wanted, digest
 from h9s.ingress.certificate_list import is_among

@@ -11,9 +11,9 @@ from google.protobuf.message import DecodeError
 
 from h9s._pb import api_pb2, config_pb2, meta_pb2
 from h9s._pb.acme_pb2 import AcmeFailure, AcmeState
+from h9s.api.ingress.acme import ACCOUNT_PREFIX, NAMESPACE
 from h9s.client import Client
 from h9s.client import operations as ops
-from h9s.conventions.acme import ACCOUNT_PREFIX, NAMESPACE
 from h9s.ingress.acme.schedule import DAY, HOUR, ORDER_WINDOW, WEEK
 from h9s.ingress.acme.wanted import digest
 from h9s.monitoring.certificates import date_of

@@ -11,9 +11,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from h9s._pb import api_pb2, config_pb2
+from h9s.api.ingress.acme import HOSTS_ANNOTATION, ISSUED_ANNOTATION, TLS_TYPE, certificate_digest, is_issued
+from h9s.api.ingress.routing.rules import Key
 from h9s.client import operations as ops
-from h9s.conventions.acme import HOSTS_ANNOTATION, ISSUED_ANNOTATION, TLS_TYPE, certificate_digest, is_issued
-from h9s.conventions.routing.rules import Key
 from h9s.errors import InvalidError
 from h9s.ingress.acme.authority import AuthorityError
 from h9s.ingress.certificates import CERTIFICATE, KEY, BadCertificateError, bundle_of, names_of

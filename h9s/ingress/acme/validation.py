@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
+from h9s.api.ingress.acme_dns import DnsSettings
+from h9s.api.ingress.routing.rules import Key
 from h9s.client import Client
-from h9s.conventions.acme_dns import DnsSettings
-from h9s.conventions.routing.rules import Key
 from h9s.ingress.acme import challenges
 from h9s.ingress.acme.authority import DNS_01, HTTP_01, PENDING, AuthorityError, Authorization, Session
 from h9s.ingress.acme.dns01.prover import Prover

@@ -10,12 +10,12 @@ from typing import NamedTuple
 
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.networking_pb2 import Ingress
+from h9s.api.access.confinement import INGRESS_HOSTS, hosts_set_aside, is_confined
+from h9s.api.ingress.acme import NAMESPACE, wants_certificates
+from h9s.api.ingress.acme_dns import SECRET, DnsSettings
+from h9s.api.ingress.ingress_classes import canary_annotation
+from h9s.api.ingress.routing.rules import Key, Problem
 from h9s.client.informer import key_of
-from h9s.conventions.acme import NAMESPACE, wants_certificates
-from h9s.conventions.acme_dns import SECRET, DnsSettings
-from h9s.conventions.confinement import INGRESS_HOSTS, hosts_set_aside, is_confined
-from h9s.conventions.ingress_classes import canary_annotation
-from h9s.conventions.routing.rules import Key, Problem
 from h9s.syntax.addresses import is_ip
 
 #: Let's Encrypt's limit for one certificate.

@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from typing import NamedTuple
 
 from h9s._pb import core_pb2, probes_pb2
-from h9s.api import backups
+from h9s.api.backups import backups
 from h9s.errors import H9sError, RefusedError
 from h9s.kubelet.pods import container_roles
 from h9s.kubelet.probes.handlers import Target, run_command

@@ -16,8 +16,9 @@ from weakref import WeakValueDictionary
 from h9s._pb import core_pb2
 from h9s._pb.cluster_backups_pb2 import BackupJobRequest, BackupJobResponse, BackupPart
 from h9s._pb.volumes_pb2 import PersistentVolume
-from h9s.api import backups, storage
-from h9s.api.pods import is_active
+from h9s.api.backups import backups
+from h9s.api.volumes import storage
+from h9s.api.workloads.pods import is_active
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.errors import DiskFullError, RefusedError
 from h9s.kubelet.backups.hooks import between_hooks

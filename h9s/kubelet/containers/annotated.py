@@ -1,4 +1,4 @@
-"""What the annotations of `h9s.api.stacks` ask for a container. Pure."""
+"""What the annotations of `h9s.api.stacks.stack_labels` ask for a container. Pure."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from h9s._pb import core_pb2
-from h9s.api import stacks
-from h9s.conventions import container_extras
+from h9s.api.stacks import stack_labels
+from h9s.api.workloads import container_extras
 from h9s.errors import InvalidError
 
 T = TypeVar("T")
@@ -20,34 +20,34 @@ def value_of(pod: core_pb2.Pod, container: core_pb2.Container, annotation: str) 
     if not annotations or any(each.name == container.name for each in pod.spec.ephemeral_containers):
         return ""
     is_main = any(each.name == container.name for each in pod.spec.containers)
-    if is_main or stacks.for_container(annotation, container.name) in annotations:
-        return stacks.container_annotation(annotations, annotation, container.name)
+    if is_main or stack_labels.for_container(annotation, container.name) in annotations:
+        return stack_labels.container_annotation(annotations, annotation, container.name)
     return ""
 
 
 def extras_of(pod: core_pb2.Pod, container: core_pb2.Container) -> container_extras.Extras:
     """Raises InvalidError."""
     return container_extras.Extras(
-        _entries(pod, container, stacks.ULIMITS, ",", container_extras.ulimit),
-        _entries(pod, container, stacks.DEVICES, "\n", container_extras.device),
-        _entries(pod, container, stacks.TMPFS, "\n", container_extras.tmpfs),
+        _entries(pod, container, stack_labels.ULIMITS, ",", container_extras.ulimit),
+        _entries(pod, container, stack_labels.DEVICES, "\n", container_extras.device),
+        _entries(pod, container, stack_labels.TMPFS, "\n", container_extras.tmpfs),
         name_servers(pod),
     )
 
 
 def groups_of(pod: core_pb2.Pod, container: core_pb2.Container) -> tuple[str, ...]:
     """Names or numbers of further groups."""
-    return _entries(pod, container, stacks.GROUPS, ",", str)
+    return _entries(pod, container, stack_labels.GROUPS, ",", str)
 
 
 def name_servers(pod: core_pb2.Pod) -> tuple[str, ...]:
     """The pod's own servers for names outside the cluster. Raises InvalidError."""
-    return _of_all(pod, stacks.DNS, container_extras.name_server)
+    return _of_all(pod, stack_labels.DNS, container_extras.name_server)
 
 
 def gateway_names(pod: core_pb2.Pod) -> tuple[str, ...]:
     """The names that stand for the pod's machine. Raises InvalidError."""
-    return _of_all(pod, stacks.HOST_GATEWAY, container_extras.host_name)
+    return _of_all(pod, stack_labels.HOST_GATEWAY, container_extras.host_name)
 
 
 def _of_all(pod: core_pb2.Pod, annotation: str, read: Callable[[str], str]) -> tuple[str, ...]:

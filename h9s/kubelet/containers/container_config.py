@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from h9s._pb import core_pb2
-from h9s.api import pods, stacks
+from h9s.api.stacks import stack_labels
+from h9s.api.workloads import pods
 from h9s.errors import InvalidError
 from h9s.kubelet.containers import etc_files
 from h9s.kubelet.containers.annotated import extras_of
@@ -160,7 +161,7 @@ def container_config(
         tty=container.tty,
         spec_hash=spec_hash(container),
         grace_seconds=grace_seconds(pod),
-        health_check=stacks.health_check(pod, container.name),
+        health_check=stack_labels.health_check(pod, container.name),
         stop_signal=container.lifecycle.stop_signal,
         hostname=etc_files.hostname(pod, domain=domain),
     )
@@ -170,7 +171,9 @@ def _marked_for_filling(
     pod: core_pb2.Pod, container: core_pb2.Container, mounts: tuple[Mount, ...]
 ) -> tuple[Mount, ...]:
     """Never a read-only one: the pod may have no right to write there."""
-    paths = stacks.container_annotation(pod.metadata.annotations, stacks.FILL_FROM_IMAGE, container.name)
+    paths = stack_labels.container_annotation(
+        pod.metadata.annotations, stack_labels.FILL_FROM_IMAGE, container.name
+    )
     return tuple(
         replace(mount, fill_from_image=True)
         if mount.container_path in paths.splitlines() and not mount.read_only

@@ -13,8 +13,8 @@ from types import MappingProxyType
 from typing import TypeVar
 
 from h9s._pb import config_pb2, core_pb2, services_pb2
-from h9s.api import pods
-from h9s.api.services import has_cluster_ip
+from h9s.api.network.services import has_cluster_ip
+from h9s.api.workloads import pods
 from h9s.errors import InvalidError
 from h9s.kubelet.containers.resource_fields import Allocatable, resource_value
 from h9s.kubelet.containers.run_options import ContainerConfigError, PodWarning, missing_reference

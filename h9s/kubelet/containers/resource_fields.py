@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from fractions import Fraction
 
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import pods
+from h9s.api.workloads import pods
 from h9s.errors import InvalidError
 from h9s.syntax import quantity
 

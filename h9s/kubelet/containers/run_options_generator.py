@@ -16,11 +16,12 @@ from pathlib import Path
 from typing import NoReturn, TypeVar
 
 from h9s._pb import config_pb2, core_pb2, volumes_pb2
-from h9s.api import pods, token_volume
-from h9s.api.config_changes import CONFIG_CHANGE
-from h9s.api.host_folders import FOLDER_MISSING
+from h9s.api.access import token_volume
 from h9s.api.kinds import M
-from h9s.client.object_watches import ObjectReader
+from h9s.api.volumes.host_folders import FOLDER_MISSING
+from h9s.api.workloads import pods
+from h9s.api.workloads.config_changes import CONFIG_CHANGE
+from h9s.client.caches.object_watches import ObjectReader
 from h9s.errors import H9sError, InvalidError, NotFoundError, UnsupportedError
 from h9s.kubelet.containers import environment as env
 from h9s.kubelet.containers import etc_files

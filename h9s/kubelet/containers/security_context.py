@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from h9s._pb import core_pb2, security_pb2
-from h9s.api import stacks
+from h9s.api.stacks import stack_labels
 from h9s.kubelet.containers import annotated
 
 _MAX_ID_DIGITS = 10
@@ -54,7 +54,7 @@ def security_of(pod: core_pb2.Pod, container: core_pb2.Container) -> Security:
     return Security(
         user=_first("run_as_user", own, shared),
         group=_first("run_as_group", own, shared),
-        named_user=annotated.value_of(pod, container, stacks.USER),
+        named_user=annotated.value_of(pod, container, stack_labels.USER),
         named_groups=annotated.groups_of(pod, container),
         non_root=bool(_first("run_as_non_root", own, shared)),
         supplemental_groups=tuple(dict.fromkeys(groups)),

@@ -12,11 +12,11 @@ from typing import NoReturn, Protocol
 
 from h9s._pb import api_pb2, core_pb2, services_pb2
 from h9s.api.kinds import ApiObject
+from h9s.api.network.services import ServicesByPod
 from h9s.api.objects import from_any, to_any
-from h9s.api.services import ServicesByPod
+from h9s.client.caches.shared_informers import CheckpointFile, SharedInformers
 from h9s.client.client import Client
 from h9s.client.informer import Index
-from h9s.client.shared_informers import CheckpointFile, SharedInformers
 from h9s.concurrency.time_limit import is_set_within
 from h9s.errors import UnavailableError
 

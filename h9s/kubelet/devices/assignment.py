@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from h9s._pb import core_pb2
-from h9s.api import devices
+from h9s.api.nodes import devices
 from h9s.syntax import quantity
 
 

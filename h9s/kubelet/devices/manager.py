@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
 from h9s._pb import core_pb2
-from h9s.api.devices import GPU, PREFIX
+from h9s.api.nodes.devices import GPU, PREFIX
 from h9s.client.events import EventSeverity
 from h9s.files.checkpoint import json_checkpoint
 from h9s.kubelet.containers.run_options import DeviceError

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from h9s.api import devices
+from h9s.api.nodes import devices
 from h9s.errors import UsageError
 from h9s.syntax import names
 

@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Generator
 from contextlib import aclosing, asynccontextmanager
 from typing import Any
 
-from h9s.conventions.stack_volumes import END_OF_NAMES, LIST, PACK
+from h9s.api.stacks.stack_volumes import END_OF_NAMES, LIST, PACK
 from h9s.kubelet.docker import pause_image
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.sandboxes import force_remove

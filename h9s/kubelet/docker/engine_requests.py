@@ -7,7 +7,7 @@ from dataclasses import replace
 from ipaddress import IPv4Interface
 from typing import Any
 
-from h9s.conventions.container_extras import Extras
+from h9s.api.workloads.container_extras import Extras
 from h9s.kubelet.containers.security_context import Security
 from h9s.kubelet.docker import health, labels
 from h9s.kubelet.oom_scores import container_score

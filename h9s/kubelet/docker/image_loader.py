@@ -6,7 +6,7 @@ import logging
 from collections.abc import AsyncIterable
 from contextlib import aclosing, suppress
 
-from h9s.api.loaded_images import DIGEST
+from h9s.api.images.loaded_images import DIGEST
 from h9s.concurrency.time_limit import time_limit
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.images import inspect_image, raise_if_failed

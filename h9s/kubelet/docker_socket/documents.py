@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import Any, TypeAlias
 
 from h9s._pb.docker_view_pb2 import DockerContainer, DockerNode, DockerService, DockerViewPart
-from h9s.api.stacks import SERVER_LABEL
+from h9s.api.stacks.stack_labels import SERVER_LABEL
 
 Document: TypeAlias = dict[str, Any]
 

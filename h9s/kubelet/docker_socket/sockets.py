@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from h9s._pb.core_pb2 import Container, Pod
-from h9s.api import pods
+from h9s.api.stacks.docker_view import DOCKER_SOCKET
+from h9s.api.workloads import pods
 from h9s.concurrency.tasks import cancel_and_wait
-from h9s.conventions.docker_view import DOCKER_SOCKET
 from h9s.errors import H9sError
 from h9s.kubelet.containers.annotated import value_of
 from h9s.kubelet.containers.run_options import ContainerConfigError, VolumeError

@@ -13,9 +13,9 @@ from contextlib import suppress
 from typing import NoReturn
 
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import pods
-from h9s.api.components import DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE
+from h9s.api.cluster.components import DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE
 from h9s.api.objects import controller_of
+from h9s.api.workloads import pods
 from h9s.concurrency.periods import until_beat
 from h9s.concurrency.time_limit import is_set_within, time_limit
 from h9s.errors import H9sError

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any, cast
 
-from h9s.api.loaded_images import CHUNK_BYTES, DIGEST
+from h9s.api.images.loaded_images import CHUNK_BYTES, DIGEST
 from h9s.errors import InvalidError
 from h9s.kubelet.images.formats import CUT_SHORT, GZIP, NO_ARCHIVE, ZSTD, damaged
 

@@ -13,7 +13,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from h9s.api.loaded_images import fallback_tag
+from h9s.api.images.loaded_images import fallback_tag
 from h9s.errors import InvalidError
 from h9s.files.checkpoint import json_checkpoint
 from h9s.kubelet.images.archive import engine_archive, read_images

@@ -7,7 +7,7 @@ import zlib
 from collections.abc import Generator
 from pathlib import Path
 
-from h9s.api.loaded_images import CHUNK_BYTES
+from h9s.api.images.loaded_images import CHUNK_BYTES
 from h9s.errors import InvalidError
 
 GZIP, ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"

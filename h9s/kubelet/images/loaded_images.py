@@ -15,10 +15,10 @@ from weakref import WeakValueDictionary
 
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.images_pb2 import LoadedImage, LoadedImageReport, PlatformImage
-from h9s.api import loaded_images
-from h9s.api.image_pins import LOADED_LABEL
+from h9s.api.images import loaded_images
+from h9s.api.images.image_pins import LOADED_LABEL
+from h9s.api.images.loaded_images import FAILED, FETCHING, KEPT, LOADED, LOADING
 from h9s.api.kinds import is_unknown_kind
-from h9s.api.loaded_images import FAILED, FETCHING, KEPT, LOADED, LOADING
 from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.concurrency.time_limit import is_set_within

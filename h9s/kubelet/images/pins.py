@@ -20,15 +20,16 @@ from weakref import WeakValueDictionary
 
 from h9s._pb.core_pb2 import Container, Pod
 from h9s._pb.image_pins_pb2 import ImagePin, PinnedImage
-from h9s.api import image_pins, pods
-from h9s.api.image_pins import ALWAYS, NEVER, covers, entry_of
+from h9s.api.images import image_pins
+from h9s.api.images.image_pins import ALWAYS, NEVER, covers, entry_of
 from h9s.api.kinds import is_unknown_kind
 from h9s.api.objects import Key, eventual_controller_of
-from h9s.api.stacks import NEW_IMAGE
+from h9s.api.stacks.stack_labels import NEW_IMAGE
+from h9s.api.stacks.stack_volumes import is_helper
+from h9s.api.workloads import pods
+from h9s.client.objects.updates import read_merge_write
 from h9s.client.retry import is_retriable
-from h9s.client.updates import read_merge_write
 from h9s.concurrency.time_limit import is_set_within, time_limit
-from h9s.conventions.stack_volumes import is_helper
 from h9s.errors import H9sError
 from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.context import NodeContext

@@ -7,7 +7,7 @@ import logging
 from typing import NoReturn
 
 from h9s._pb import images_pb2
-from h9s.api.loaded_images import report_of
+from h9s.api.images.loaded_images import report_of
 from h9s.client.client import Client
 from h9s.client.informer import Collection
 from h9s.client.retry import Backoff, RetryPolicy

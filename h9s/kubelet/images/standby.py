@@ -10,11 +10,11 @@ from typing import NoReturn
 
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.image_pins_pb2 import PinnedImage, StandbyImage, StandbyImageSet, StandbyImageSetStatus
-from h9s.api import image_pins
-from h9s.api.image_pins import FAILED, PRESENT, PULLING
+from h9s.api.images import image_pins
+from h9s.api.images.image_pins import FAILED, PRESENT, PULLING
 from h9s.api.kinds import is_unknown_kind
 from h9s.api.objects import Key
-from h9s.client.object_watches import ObjectWatches
+from h9s.client.caches.object_watches import ObjectWatches
 from h9s.concurrency.time_limit import is_set_within
 from h9s.errors import H9sError, InvalidError, RefusedError
 from h9s.kubelet.containers.pull_credentials import Login, logins_of

@@ -16,7 +16,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import IO
 
-from h9s.api.loaded_images import CHUNK_BYTES, DIGEST, size_text
+from h9s.api.images.loaded_images import CHUNK_BYTES, DIGEST, size_text
 from h9s.clock import Clock
 from h9s.errors import DiskFullError, H9sError, InternalError, InvalidError
 from h9s.files.durable import sync_paths

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterable, Sequence
 from contextlib import AsyncExitStack, aclosing
 
 from h9s._pb import images_pb2
-from h9s.api import loaded_images
+from h9s.api.images import loaded_images
 from h9s.errors import InvalidError
 from h9s.kubelet.images.archive import ArchivedImage, read_images, verify_layers
 from h9s.kubelet.images.formats import HEAD_BYTES, compression_of, decompressed

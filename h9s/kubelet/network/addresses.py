@@ -10,7 +10,7 @@ import hashlib
 from collections.abc import Collection
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 
-from h9s.conventions.node_addresses import TUNNEL_PREFIX
+from h9s.api.nodes.node_addresses import TUNNEL_PREFIX
 
 #: The first bytes of hardware addresses: locally administered, of pods and of machines, and of bridges.
 _OF_ADDRESS, _OF_BRIDGE = "0a:68", "0a:69"

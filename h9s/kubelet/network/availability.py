@@ -6,7 +6,7 @@ import os
 import socket
 import struct
 
-from h9s.api.cluster_network import NODE_FEATURES, VXLAN, WIREGUARD
+from h9s.api.network.cluster_network import NODE_FEATURES, VXLAN, WIREGUARD
 from h9s.kubelet.volumes.linux_mounts import CAP_NET_ADMIN, CAP_SYS_ADMIN, has_capability
 from h9s.network import wireguard
 from h9s.network.nftables import Nftables, NftablesError

@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from ipaddress import IPv4Interface, IPv4Network
 
-from h9s.api.cluster_network import WIREGUARD
+from h9s.api.network.cluster_network import WIREGUARD
 from h9s.clock import Clock
 from h9s.kubelet.network import addresses, host_ports, nftables_rules, peer_routes, tunnel_peers
 from h9s.kubelet.network.host_devices import HostDevices

@@ -16,13 +16,13 @@ from pathlib import Path
 from typing import NoReturn
 
 from h9s._pb import core_pb2, network_pb2
-from h9s.api import cluster_network
-from h9s.api.cluster_network import DIRECT, WIREGUARD
+from h9s.api.network import cluster_network
+from h9s.api.network.cluster_network import DIRECT, WIREGUARD
+from h9s.api.nodes.node_addresses import SOURCE_ADDRESSES, WIREGUARD_KEY
 from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.clock import SystemClock
 from h9s.concurrency.time_limit import is_set_within
-from h9s.conventions.node_addresses import SOURCE_ADDRESSES, WIREGUARD_KEY
 from h9s.errors import ConflictError, H9sError, NotFoundError
 from h9s.kubelet.network import addresses
 from h9s.kubelet.network.network_file import NETWORK_FILE, NetworkFile

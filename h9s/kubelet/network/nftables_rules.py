@@ -11,8 +11,8 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network, collapse_addresses
 
-from h9s.api.cluster_network import DIRECT, WIREGUARD
-from h9s.conventions import client_addresses
+from h9s.api.network import client_addresses
+from h9s.api.network.cluster_network import DIRECT, WIREGUARD
 from h9s.kubelet.network import addresses
 from h9s.kubelet.network.peer_routes import OVERLAY_PORT, ClusterRanges, NodeRange, Peer
 from h9s.kubelet.network.tunnel_peers import tunnelled_addresses

@@ -18,10 +18,10 @@ import dns.message
 
 from h9s._pb import core_pb2, meta_pb2
 from h9s.api import conditions
-from h9s.api.components import READY
+from h9s.api.cluster.components import READY
+from h9s.api.network.path_probe import POD_NETWORK_READY, probe_address
 from h9s.client.informer import Collection
 from h9s.clock import Clock
-from h9s.conventions.path_probe import POD_NETWORK_READY, probe_address
 from h9s.kubelet.containers import cluster_dns
 from h9s.kubelet.containers.etc_files import ClusterNames
 from h9s.kubelet.network import addresses

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from h9s._pb import meta_pb2
-from h9s.conventions.path_probe import POD_NETWORK_READY
+from h9s.api.network.path_probe import POD_NETWORK_READY
 
 _NAMES_SHOWN = 3
 _MANUAL = "(docs/networking/firewalls.md)"

@@ -14,9 +14,9 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 
 from h9s._pb import core_pb2
 from h9s.api import conditions
-from h9s.api.cluster_network import DIRECT, VXLAN, WIREGUARD
-from h9s.api.stacks import SERVER_LABEL
-from h9s.conventions import node_addresses
+from h9s.api.network.cluster_network import DIRECT, VXLAN, WIREGUARD
+from h9s.api.nodes import node_addresses
+from h9s.api.stacks.stack_labels import SERVER_LABEL
 from h9s.kubelet.network import addresses
 
 #: The protocol number that marks h9s's routes.

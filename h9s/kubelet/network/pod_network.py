@@ -16,9 +16,9 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 from typing import NoReturn, TypeVar
 
+from h9s.api.network.path_probe import probe_address
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import is_set_within
-from h9s.conventions.path_probe import probe_address
 from h9s.errors import H9sError
 from h9s.kubelet.network import addresses
 from h9s.kubelet.network.host_network import (

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from h9s._pb import network_pb2
-from h9s.api.cluster_network import NAME
+from h9s.api.network.cluster_network import NAME
 from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.errors import H9sError

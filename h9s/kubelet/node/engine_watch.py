@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import NoReturn
 
 from h9s._pb import meta_pb2
-from h9s.api.components import RUNTIME_READY, RUNTIME_UNAVAILABLE
+from h9s.api.cluster.components import RUNTIME_READY, RUNTIME_UNAVAILABLE
 from h9s.concurrency.periods import sleep_until_next
 from h9s.concurrency.time_limit import time_limit
 from h9s.kubelet.context import NodeContext

@@ -20,12 +20,12 @@ from pathlib import Path
 import click
 
 from h9s import pki
-from h9s.client.configuration import load_checked, with_generation
+from h9s.api.backups import generations
+from h9s.client.daemons.configuration import load_checked, with_generation
 from h9s.client.joining import JoinClient
 from h9s.client.retry import DEFAULT_POLICY, RetryPolicy
 from h9s.clock import Clock
 from h9s.config import ClientConfig
-from h9s.conventions import generations
 from h9s.errors import H9sError, UsageError
 from h9s.monitoring.certificates import CertificateInfo, date_of
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from h9s._pb import placement_pb2
-from h9s.conventions.node_labels import may_node_set
+from h9s.api.nodes.node_labels import may_node_set
 from h9s.errors import UsageError
 from h9s.placement.taints import EFFECTS
 from h9s.syntax import names

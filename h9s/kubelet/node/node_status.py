@@ -14,24 +14,18 @@ from typing import NoReturn
 
 import h9s
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import (
-    backups,
-    conditions,
-    host_folders,
-    loaded_images,
-    replication,
-    scrape_ports,
-    smb,
-    snapshots,
-    stacks,
-    storage,
-    token_volume,
-)
-from h9s.api.components import PRESSURE_FEATURE, RUNTIME_READY
-from h9s.api.pods import OWN_RESOURCES_FEATURE
+from h9s.api import conditions
+from h9s.api.access import token_volume
+from h9s.api.backups import backups
+from h9s.api.cluster.components import PRESSURE_FEATURE, RUNTIME_READY
+from h9s.api.images import loaded_images
+from h9s.api.network import client_addresses
+from h9s.api.nodes import scrape_ports
+from h9s.api.stacks import docker_view, stack_labels
+from h9s.api.volumes import host_folders, replication, smb, snapshots, storage
+from h9s.api.workloads.pods import OWN_RESOURCES_FEATURE
 from h9s.client.retry import is_retriable
 from h9s.concurrency.time_limit import is_set_within
-from h9s.conventions import client_addresses, docker_view
 from h9s.errors import (
     AdmissionError,
     AlreadyExistsError,
@@ -92,7 +86,7 @@ def node_status(
             loaded_images.NODE_FEATURE,
             PRESSURE_FEATURE,
             RUNTIME_READY,
-            stacks.NODE_FEATURE,
+            stack_labels.NODE_FEATURE,
             replication.NODE_FEATURE,
             smb.NODE_FEATURE,
             backups.NODE_FEATURE,

@@ -1,6 +1,6 @@
 """Moves a worker into a cluster that was restored from a backup of its own, once that has stopped.
 
-The worker gets a certificate of the new generation (`conventions.generations`), and there is no way back. Its
+The worker gets a certificate of the new generation (`api.backups.generations`), and there is no way back. Its
 other daemons find that certificate in the file that they share.
 """
 
@@ -11,11 +11,11 @@ import logging
 from dataclasses import replace
 from typing import NoReturn
 
-from h9s.client.certificate_renewal import CertificateRenewal
+from h9s.api.backups import generations
+from h9s.client.access.certificate_renewal import CertificateRenewal
 from h9s.client.client import Client
-from h9s.client.grpc_transport import UNHURRIED_OPTIONS, GrpcTransport
-from h9s.client.transport import RENEW_CERTIFICATE, STATUS
-from h9s.conventions import generations
+from h9s.client.connection.grpc_transport import UNHURRIED_OPTIONS, GrpcTransport
+from h9s.client.connection.transport import RENEW_CERTIFICATE, STATUS
 from h9s.errors import H9sError
 from h9s.pki import Identity, make_csr
 

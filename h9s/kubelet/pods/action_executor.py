@@ -8,9 +8,9 @@ from dataclasses import replace
 from typing import Any, TypeAlias
 
 from h9s._pb import core_pb2
-from h9s.api import pods
 from h9s.api.details import Details, Fault
-from h9s.api.stacks import STACK_LABEL
+from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.api.workloads import pods
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.kubelet import metrics
 from h9s.kubelet.containers.container_config import container_config, sandbox_config, size_of, spec_hash

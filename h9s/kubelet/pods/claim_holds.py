@@ -7,8 +7,8 @@ from collections.abc import Iterable, Mapping
 from typing import TypeAlias
 
 from h9s._pb import core_pb2
-from h9s.api import host_folders, storage
-from h9s.conventions.stack_volumes import STOPPED, TRANSFER, is_helper
+from h9s.api.stacks.stack_volumes import STOPPED, TRANSFER, is_helper
+from h9s.api.volumes import host_folders, storage
 
 #: (namespace, name).
 ClaimKey: TypeAlias = tuple[str, str]

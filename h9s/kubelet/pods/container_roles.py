@@ -6,7 +6,7 @@ Names are unique over all of them. A sidecar is an init container with `restartP
 from __future__ import annotations
 
 from h9s._pb import core_pb2
-from h9s.api.pods import all_containers
+from h9s.api.workloads.pods import all_containers
 
 
 def find(pod: core_pb2.Pod, name: str) -> core_pb2.Container | None:

@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import resize
+from h9s.api.workloads import resize
 from h9s.files.checkpoint import Checkpoint
 from h9s.kubelet.pods import sizes
 from h9s.kubelet.pods.observed import ObservedContainer

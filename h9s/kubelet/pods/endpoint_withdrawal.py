@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import NoReturn, Protocol
 
 from h9s._pb import core_pb2
-from h9s.api import pods
+from h9s.api.workloads import pods
 from h9s.client.client import Client
 from h9s.errors import H9sError
 from h9s.kubelet.containers.container_config import grace_seconds

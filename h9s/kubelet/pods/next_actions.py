@@ -10,9 +10,10 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from h9s._pb import core_pb2
-from h9s.api import pods, resize, stacks
 from h9s.api.details import CHECK_NAMES, Check
 from h9s.api.objects import controller_of
+from h9s.api.stacks import stack_labels
+from h9s.api.workloads import pods, resize
 from h9s.kubelet.containers.container_config import grace_seconds, spec_hash
 from h9s.kubelet.pods import container_roles, node_shutdown
 from h9s.kubelet.pods.actions import (
@@ -59,7 +60,7 @@ def compute_pod_actions(
     if node_shutdown.was_terminated(pod):
         return _after_the_restart(pod, observed, sync_state, now)
     if is_finished(pod, sync_state, now):
-        may_end = any(stacks.may_end(pod, each.name) for each in pod.spec.containers)
+        may_end = any(stack_labels.may_end(pod, each.name) for each in pod.spec.containers)
         if may_end and not observed.running and not pods.is_terminal(pod):
             # Until the API knows the end, only the sandbox tells that nobody has stopped the pod.
             return PodActions(wake_at=now + _HELD_BACK_SECONDS)

@@ -7,9 +7,9 @@ meanwhile, unless nobody would replace it elsewhere: then it waits for the node'
 from __future__ import annotations
 
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import pods
-from h9s.api.components import NODE_SHUTDOWN
+from h9s.api.cluster.components import NODE_SHUTDOWN
 from h9s.api.objects import controller_of
+from h9s.api.workloads import pods
 from h9s.kubelet.containers.container_config import grace_seconds
 from h9s.kubelet.pods.observed import ObservedPod
 from h9s.kubelet.pods.restart_policy import is_finished

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from typing import NamedTuple
 
 from h9s._pb import core_pb2
-from h9s.api import pods
+from h9s.api.workloads import pods
 from h9s.kubelet.pods.claim_holds import claims_of, hold_on
 from h9s.kubelet.pods.observed import ObservedPod
 from h9s.kubelet.pods.sync_state import PodSyncState, remember

@@ -11,10 +11,11 @@ import logging
 from dataclasses import dataclass, replace
 
 from h9s._pb import core_pb2
-from h9s.api import conditions, pods, resize
+from h9s.api import conditions
 from h9s.api.details import Check, Details
+from h9s.api.workloads import pods, resize
+from h9s.api.workloads.single_pods import runs_once
 from h9s.concurrency.time_limit import is_set_within
-from h9s.conventions.single_pods import runs_once
 from h9s.kubelet import metrics
 from h9s.kubelet.containers.run_options import REFERENCE_FAILURES
 from h9s.kubelet.pods import resizing

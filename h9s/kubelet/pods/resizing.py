@@ -7,8 +7,8 @@ from collections.abc import Iterable
 
 from h9s._pb import core_pb2
 from h9s._pb.core_pb2 import ResourceRequirements
-from h9s.api import pods, resize
-from h9s.api.pods import Resources
+from h9s.api.workloads import pods, resize
+from h9s.api.workloads.pods import Resources
 from h9s.kubelet.containers.container_config import spec_hash
 from h9s.kubelet.pods.actions import Waiting
 from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod, State

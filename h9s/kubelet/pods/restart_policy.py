@@ -11,7 +11,8 @@ import copy
 from dataclasses import replace
 
 from h9s._pb import core_pb2
-from h9s.api import pods, stacks
+from h9s.api.stacks import stack_labels
+from h9s.api.workloads import pods
 from h9s.clock import seconds_of
 from h9s.kubelet.containers.container_config import spec_hash
 from h9s.kubelet.pods import container_roles
@@ -34,7 +35,9 @@ def restart_policy(pod: core_pb2.Pod, container: core_pb2.Container) -> str:
 
 def _policy_after_exit(pod: core_pb2.Pod, container: core_pb2.Container) -> str:
     policy = restart_policy(pod, container)
-    may_end = policy == "Always" and not container.restart_policy and stacks.may_end(pod, container.name)
+    may_end = (
+        policy == "Always" and not container.restart_policy and stack_labels.may_end(pod, container.name)
+    )
     return "OnFailure" if may_end else policy
 
 

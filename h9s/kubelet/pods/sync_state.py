@@ -12,7 +12,8 @@ from dataclasses import dataclass, field, replace
 from types import MappingProxyType
 
 from h9s._pb import core_pb2
-from h9s.api import pods, stacks
+from h9s.api.stacks import stack_labels
+from h9s.api.workloads import pods
 from h9s.clock import seconds_of
 from h9s.kubelet.pods.actions import Waiting
 from h9s.kubelet.pods.backoff import Backoff, BackoffPolicy, advance
@@ -215,7 +216,7 @@ def remember(
             last = newest
         elif last is not None and last.state is State.RUNNING:
             last = _vanished(last, now)
-        if last is not None and last.state is State.EXITED and stacks.may_end(pod, container.name):
+        if last is not None and last.state is State.EXITED and stack_labels.may_end(pod, container.name):
             has_sandbox = observed.sandbox is not None and observed.sandbox.id == last.sandbox_id
             last = replace(last, was_stopped=last.id in sync_state.stops or not has_sandbox)
         sync_state = sync_state.with_container(container.name, replace(known, last=last))

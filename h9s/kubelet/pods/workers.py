@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable
 from contextlib import aclosing
 from typing import NoReturn
 
-from h9s.api import pods
+from h9s.api.workloads import pods
 from h9s.concurrency.time_limit import time_limit
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.pods.pod_worker import PodWorker

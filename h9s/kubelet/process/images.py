@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from h9s.api.details import Fault
-from h9s.conventions.stack_volumes import END_OF_NAMES, LIST, PACK
+from h9s.api.stacks.stack_volumes import END_OF_NAMES, LIST, PACK
 from h9s.kubelet.runtime import ImagePullError
 from h9s.syntax.image_names import SANDBOX_REPOSITORY
 

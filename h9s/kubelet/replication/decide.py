@@ -1,6 +1,6 @@
 """Decides a node's next step for one replicated volume, and the verdict of its fence handler. Pure.
 
-`h9s.conventions.volume_records` has the rules of the record. A node adds three of its own:
+`h9s.api.volumes.replication_records` has the rules of the record. A node adds three of its own:
 
 - It notes a record on its disk before it acts on it, and never acts on an older one.
 - It disconnects before it commits that it is alone, and does not connect while that commit may still arrive.
@@ -16,8 +16,9 @@ from typing import TypeAlias
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.replication_pb2 import CopyReport, RememberedStatus, ReplicatedVolume, VolumeCopy
-from h9s.api import replication
-from h9s.api.replication import (
+from h9s.api.volumes import replication
+from h9s.api.volumes import replication_records as records
+from h9s.api.volumes.replication import (
     CLOSED,
     CLOSING,
     CONSISTENT,
@@ -31,7 +32,6 @@ from h9s.api.replication import (
     current_nodes,
     peer_of,
 )
-from h9s.conventions import volume_records as records
 from h9s.kubelet.replication import turns
 from h9s.kubelet.replication.observed import (
     FEEDING,

@@ -15,7 +15,7 @@ import shlex
 import shutil
 from pathlib import Path
 
-from h9s.api import replication
+from h9s.api.volumes import replication
 from h9s.kubelet.replication import drbd, fencing, metadata, stack
 from h9s.kubelet.replication.drbd import StepError, run
 from h9s.kubelet.replication.files import MIB

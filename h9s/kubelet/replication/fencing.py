@@ -20,7 +20,7 @@ from typing import NoReturn
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.client import operations
 from h9s.client.client import Client
-from h9s.client.configuration import with_generation
+from h9s.client.daemons.configuration import with_generation
 from h9s.clock import SystemClock, now_timestamp, system_random
 from h9s.config import ClientConfig
 from h9s.errors import ConflictError, H9sError

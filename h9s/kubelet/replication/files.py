@@ -32,7 +32,7 @@ from typing import NamedTuple
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 
 from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
-from h9s.api.replication import Offer
+from h9s.api.volumes.replication import Offer
 from h9s.errors import DiskFullError
 from h9s.files.durable import PRIVATE, sync_paths
 

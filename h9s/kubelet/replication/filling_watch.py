@@ -11,7 +11,7 @@ from typing import NoReturn
 
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api.replication import CANNOT_GROW, RAN_FULL
+from h9s.api.volumes.replication import CANNOT_GROW, RAN_FULL
 from h9s.client.events import EventRecorder
 from h9s.clock import Clock
 from h9s.kubelet.replication import filling

@@ -11,13 +11,13 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
-from h9s.api import replication
-from h9s.api.replication import Offer
+from h9s.api.volumes import replication
+from h9s.api.volumes.replication import Offer
 from h9s.clock import system_random
 from h9s.concurrency.time_limit import is_set_within
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.eviction.policy import Signal
-from h9s.kubelet.replication import drbd, fence_trial, fencing, guard, stack, support
+from h9s.kubelet.replication import drbd, fence_trial, fencing, firewall, stack, support
 from h9s.kubelet.replication.files import MIB, CopyFiles
 from h9s.kubelet.replication.initialization import Initializer
 from h9s.kubelet.replication.observed import Device, Step
@@ -124,7 +124,7 @@ class ReplicationHost:
                 try:
                     await self._keep_table()
                 except* (OSError, NftablesError) as errors:
-                    logger.warning("the table %s cannot be written: %s", guard.TABLE, errors.exceptions[0])
+                    logger.warning("the table %s cannot be written: %s", firewall.TABLE, errors.exceptions[0])
                 await asyncio.sleep(_RETRY_SECONDS)
 
     async def before(self, step: Step) -> None:
@@ -236,13 +236,13 @@ class ReplicationHost:
             await asyncio.to_thread(fencing.install_helper, self._store.root, client_config=config, node=node)
 
     async def _keep_table(self) -> NoReturn:
-        table = ManagedTable(guard.TABLE, lambda: guard.ruleset(*self._guarded))
+        table = ManagedTable(firewall.TABLE, lambda: firewall.ruleset(*self._guarded))
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(table.run())
                 while True:
                     self._must_guard.clear()
-                    await table.change(lambda: guard.renewal(*self._guarded))
+                    await table.change(lambda: firewall.renewal(*self._guarded))
                     if not self._must_guard.is_set():
                         self._is_guarded.set()
                     await self._must_guard.wait()
@@ -272,4 +272,4 @@ async def detach_all(data_dir: Path) -> None:
     await fence_trial.clean_up()
     fencing.remove_helper(store.root)
     with closing(Nftables()) as nftables:
-        nftables.run(removal(guard.TABLE))
+        nftables.run(removal(firewall.TABLE))

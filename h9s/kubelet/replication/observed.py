@@ -9,7 +9,7 @@ from typing import NamedTuple
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api.replication import CONNECTED, ESTABLISHED, UP_TO_DATE
+from h9s.api.volumes.replication import CONNECTED, ESTABLISHED, UP_TO_DATE
 
 STAND_ALONE = "StandAlone"
 #: The connection of the side that sets the pace of a resync or a comparison.

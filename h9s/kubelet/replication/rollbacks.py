@@ -13,11 +13,11 @@ from typing import NamedTuple
 
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api.volumes import replication_records
 from h9s.client import operations
 from h9s.client.election import NAMESPACE
-from h9s.client.updates import read_merge_write
+from h9s.client.objects.updates import read_merge_write
 from h9s.clock import now_timestamp
-from h9s.conventions import volume_records
 from h9s.errors import ForbiddenError
 from h9s.files.checkpoint import json_checkpoint
 from h9s.kubelet.context import NodeContext
@@ -37,7 +37,7 @@ class RollbackGuard:
 
     def __init__(self, context: NodeContext) -> None:
         self._context, self._client, self._node = context, context.client, context.settings.node_name
-        self._name = f"{volume_records.DISK_LEASE_PREFIX}{self._node}"
+        self._name = f"{replication_records.DISK_LEASE_PREFIX}{self._node}"
         self._file = json_checkpoint(
             context.data_dir / "replicated" / "counter.json",
             lambda found: _Counter(str(found["disk"]), int(found["value"])),
@@ -91,7 +91,7 @@ class RollbackGuard:
     async def _check(self) -> Lease:
         if self._is_behind(lease := await self._lease()):
             for record in (await self._client.list(ReplicatedVolume)).items:
-                if volume_records.rolled_back(record, self._node, now_timestamp(self._context.clock)):
+                if replication_records.rolled_back(record, self._node, now_timestamp(self._context.clock)):
                     await self._give_up(record.metadata.name)
             message = (
                 "the disk of this machine was rolled back: its copies of replicated volumes are replaced, "
@@ -108,7 +108,7 @@ class RollbackGuard:
 
         async def write(record: ReplicatedVolume | None) -> None:
             now = now_timestamp(self._context.clock)
-            if record is not None and (changed := volume_records.rolled_back(record, self._node, now)):
+            if record is not None and (changed := replication_records.rolled_back(record, self._node, now)):
                 self._given_up[name] = changed.status.epoch
                 await self._client.commit([operations.update_status(changed)])
 

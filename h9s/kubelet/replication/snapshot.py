@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from h9s.api.replication import UP_TO_DATE
+from h9s.api.volumes.replication import UP_TO_DATE
 from h9s.errors import H9sError, RefusedError, UnsupportedError
 from h9s.kubelet.replication import support
 from h9s.kubelet.replication.files import DATA

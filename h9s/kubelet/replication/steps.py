@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
-from h9s.api.replication import CURRENT, copy_on, peer_of
-from h9s.conventions.volume_records import ROLLED_BACK
+from h9s.api.volumes.replication import CURRENT, copy_on, peer_of
+from h9s.api.volumes.replication_records import ROLLED_BACK
 from h9s.kubelet.replication import decide, drbd, fencing, files, metadata
 from h9s.kubelet.replication.drbd import StepError, run
 from h9s.kubelet.replication.files import CopyFiles

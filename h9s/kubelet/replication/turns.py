@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api.replication import copy_on, current_nodes
+from h9s.api.volumes.replication import copy_on, current_nodes
 from h9s.kubelet.replication.observed import FEEDING, RESYNCING, Device
 
 #: So little is not worth a pause, and the next one begins while it ends.

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api.replication import INCONSISTENT
+from h9s.api.volumes.replication import INCONSISTENT
 from h9s.clock import Clock, now_timestamp
 from h9s.kubelet.replication import decide
 from h9s.kubelet.replication.observed import (

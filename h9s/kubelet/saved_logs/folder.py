@@ -19,7 +19,7 @@ from typing import NamedTuple
 from google.protobuf.message import DecodeError
 
 from h9s._pb.saved_logs_pb2 import SavedLogHeader
-from h9s.api.saved_logs import KEEP_SECONDS, NODE_BYTES
+from h9s.api.workloads.saved_logs import KEEP_SECONDS, NODE_BYTES
 from h9s.files.durable import replacing
 
 logger = logging.getLogger(__name__)

@@ -19,8 +19,8 @@ from h9s._pb.saved_logs_pb2 import (
     SavedLog,
     SavedLogHeader,
 )
-from h9s.api import pods, saved_logs
 from h9s.api.labels import Selector
+from h9s.api.workloads import pods, saved_logs
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import NotFoundError, RefusedError

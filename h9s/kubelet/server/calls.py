@@ -10,9 +10,9 @@ import grpc
 import grpc.aio
 
 from h9s._pb import api_pb2
-from h9s.client.grpc_errors import TRAILER
+from h9s.api.backups import generations
+from h9s.client.connection.grpc_errors import TRAILER
 from h9s.config import ClientConfig
-from h9s.conventions import generations
 from h9s.errors import ForbiddenError, H9sError, UnauthenticatedError
 from h9s.pki import ROLE_ADMIN, ROLE_NODE, ROLE_REPLICA, Identity
 

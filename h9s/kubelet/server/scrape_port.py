@@ -7,7 +7,7 @@ import socket
 from ipaddress import ip_address
 from pathlib import Path
 
-from h9s.api.scrape_ports import KUBELET_PORT, spare_port
+from h9s.api.nodes.scrape_ports import KUBELET_PORT, spare_port
 from h9s.syntax.addresses import is_ip
 
 #: These fail without their port, and after a reboot they may start later than h9s.

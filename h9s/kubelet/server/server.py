@@ -19,12 +19,13 @@ import grpc.aio
 from prometheus_client import generate_latest
 
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2, host_folders_pb2_grpc
-from h9s.api import pods, storage
-from h9s.api.stacks import IMAGE_ID_PATH
-from h9s.client.grpc_transport import SERVER_OPTIONS
+from h9s.api.stacks import stack_volumes
+from h9s.api.stacks.stack_labels import IMAGE_ID_PATH
+from h9s.api.volumes import storage
+from h9s.api.workloads import pods
+from h9s.client.connection.grpc_transport import SERVER_OPTIONS
 from h9s.clock import Clock
 from h9s.config import ClientConfig
-from h9s.conventions import stack_volumes
 from h9s.errors import (
     H9sError,
     InvalidError,

@@ -7,8 +7,8 @@ import logging
 from collections.abc import Sequence
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api.pods import container_statuses
-from h9s.api.replication import is_replicated
+from h9s.api.volumes.replication import is_replicated
+from h9s.api.workloads.pods import container_statuses
 from h9s.client.client import Client
 from h9s.errors import H9sError
 from h9s.kubelet.replication.files import CopyFiles

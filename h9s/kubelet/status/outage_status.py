@@ -10,8 +10,10 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import conditions, pods, stacks
-from h9s.api.components import RUNTIME_UNAVAILABLE
+from h9s.api import conditions
+from h9s.api.cluster.components import RUNTIME_UNAVAILABLE
+from h9s.api.stacks import stack_labels
+from h9s.api.workloads import pods
 from h9s.kubelet.pods import container_roles
 from h9s.kubelet.pods.observed import STARTING, ObservedPod, ObservedSandbox, State
 from h9s.kubelet.pods.sync_state import PodSyncState, ProbeResult, as_reported
@@ -29,7 +31,7 @@ def last_seen(pod: core_pb2.Pod, observed: ObservedPod) -> ObservedPod:
     runs = list(observed.running)
     for status in pods.container_statuses(pod.status) if observed.is_empty else ():
         if (run := as_reported(status)) is not None and run.state is State.RUNNING:
-            is_checked = stacks.health_check(pod, status.name) is not None
+            is_checked = stack_labels.health_check(pod, status.name) is not None
             runs.append(replace(run, health=STARTING if is_checked and not status.ready else ""))
     sandbox = ObservedSandbox("", 0, ready=True, address=pod.status.pod_ip)
     return ObservedPod(observed.identity, (sandbox,), tuple(runs))

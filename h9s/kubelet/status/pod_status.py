@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import conditions, pods, resize, stacks
-from h9s.api.components import NODE_SHUTDOWN
-from h9s.conventions import docker_view
+from h9s.api import conditions
+from h9s.api.cluster.components import NODE_SHUTDOWN
+from h9s.api.stacks import docker_view, stack_labels
+from h9s.api.workloads import pods, resize
 from h9s.kubelet.pods import container_roles, node_shutdown
 from h9s.kubelet.pods.actions import Waiting
 from h9s.kubelet.pods.observed import ObservedPod
@@ -173,7 +174,7 @@ def _resize_conditions(
 
 
 def _image_details(pod: core_pb2.Pod, observed: ObservedPod) -> Iterable[meta_pb2.Condition]:
-    runs = observed.running if stacks.STACK_LABEL in pod.metadata.labels else ()
+    runs = observed.running if stack_labels.STACK_LABEL in pod.metadata.labels else ()
     if lines := sorted(
         " ".join((it.name, *it.exposed_ports, it.health)).strip()
         for it in runs
@@ -206,7 +207,7 @@ def _containers_ready(
         reason = "PodCompleted" if phase == pods.SUCCEEDED else "PodFailed"
         return meta_pb2.Condition(type="ContainersReady", status="False", reason=reason)
     sidecars = [status for status in preparing if container_roles.is_sidecar(pod, status.name)]
-    needed = [each for each in working if not (has_succeeded(each) and stacks.may_end(pod, each.name))]
+    needed = [each for each in working if not (has_succeeded(each) and stack_labels.may_end(pod, each.name))]
     unready = [status.name for status in (*sidecars, *(needed or working)) if not status.ready]
     if not unready:
         return meta_pb2.Condition(type="ContainersReady", status="True")

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from h9s._pb import core_pb2
-from h9s.api import stacks
 from h9s.api.details import Check
+from h9s.api.stacks import stack_labels
 from h9s.kubelet.pods.observed import STARTING, UNHEALTHY, ObservedContainer, State
 from h9s.kubelet.pods.sync_state import ContainerHealth, HookKind, HookState, PodSyncState, ProbeResult
 
@@ -51,7 +51,7 @@ def failed_check(
         return Check.STARTUP
     if container.HasField("liveness_probe") and health.liveness is ProbeResult.FAILURE:
         return Check.LIVENESS
-    if run.health == UNHEALTHY and (stacks.health_check(pod, container.name) or {}).get("restart"):
+    if run.health == UNHEALTHY and (stack_labels.health_check(pod, container.name) or {}).get("restart"):
         return Check.HEALTH
     return None
 

@@ -21,7 +21,7 @@ from typing import NoReturn, Protocol
 from weakref import WeakValueDictionary
 
 from h9s._pb.volumes_pb2 import PersistentVolume
-from h9s.api import replication
+from h9s.api.volumes import replication
 from h9s.concurrency.time_limit import is_set_within, time_limit
 from h9s.errors import DiskFullError, RefusedError
 from h9s.kubelet.context import NodeContext

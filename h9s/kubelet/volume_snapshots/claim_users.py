@@ -23,10 +23,11 @@ from typing import BinaryIO, NoReturn
 from urllib.parse import quote, unquote
 from weakref import WeakValueDictionary
 
-from h9s.api import pods, storage
+from h9s.api.stacks.stack_volumes import is_helper
+from h9s.api.volumes import storage
+from h9s.api.workloads import pods
 from h9s.concurrency.tasks import shielded
 from h9s.concurrency.time_limit import time_limit
-from h9s.conventions.stack_volumes import is_helper
 from h9s.errors import RefusedError
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.pods.claim_holds import ClaimKey, Hold

@@ -17,9 +17,9 @@ from typing import Any, Protocol
 
 from h9s._pb import volumes_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
-from h9s.api import host_folders, replication, snapshots, storage
-from h9s.api.snapshots import Order
-from h9s.client.object_watches import ObjectReader
+from h9s.api.volumes import host_folders, replication, snapshots, storage
+from h9s.api.volumes.snapshots import Order
+from h9s.client.caches.object_watches import ObjectReader
 from h9s.client.retry import is_retriable
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import ConflictError, DiskFullError, H9sError, NotFoundError, RefusedError

@@ -9,8 +9,8 @@ from typing import Any, NoReturn
 
 from h9s._pb import volumes_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
-from h9s.api import snapshots
 from h9s.api.revisions import may_be_restored
+from h9s.api.volumes import snapshots
 from h9s.client.client import Client
 from h9s.client.informer import Informer, follow_new_kind
 from h9s.errors import H9sError, NotFoundError

@@ -12,9 +12,9 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppres
 from pathlib import Path
 
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
-from h9s.api import replication, storage
+from h9s.api.stacks.stack_volumes import TOP
+from h9s.api.volumes import replication, storage
 from h9s.client.client import Client
-from h9s.conventions.stack_volumes import TOP
 from h9s.errors import DiskFullError, RefusedError
 from h9s.kubelet.images.threads import in_thread
 from h9s.kubelet.pods.claim_holds import ClaimKey

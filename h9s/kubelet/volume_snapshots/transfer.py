@@ -9,7 +9,7 @@ import grpc.aio
 
 from h9s._pb import core_pb2, snapshots_pb2_grpc
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot, FetchSnapshotRequest, FetchSnapshotResponse
-from h9s.api import snapshots
+from h9s.api.volumes import snapshots
 from h9s.client.client import Client
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import DamagedError, ForbiddenError, H9sError, UnavailableError

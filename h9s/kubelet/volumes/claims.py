@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import Protocol
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import host_folders, replication, snapshots, storage
 from h9s.api.details import Details, Fault
 from h9s.api.kinds import M
 from h9s.api.objects import is_controlled_by
-from h9s.api.storage import nfs_export
-from h9s.client.object_watches import ObjectReader
+from h9s.api.volumes import host_folders, replication, snapshots, storage
+from h9s.api.volumes.storage import nfs_export
+from h9s.client.caches.object_watches import ObjectReader
 from h9s.errors import H9sError
 from h9s.kubelet.containers.run_options import VolumeError, missing_reference
 from h9s.kubelet.volumes import local_path

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from h9s._pb import volumes_pb2
-from h9s.api import host_folders, storage
+from h9s.api.volumes import host_folders, storage
 from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.errors import ConflictError, H9sError, InvalidError, NotFoundError

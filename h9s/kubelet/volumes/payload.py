@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from h9s._pb import core_pb2, meta_pb2, volumes_pb2
-from h9s.api import pods
+from h9s.api.workloads import pods
 from h9s.errors import InvalidError
 from h9s.kubelet.containers.environment import Referenced, TokenSpec
 from h9s.kubelet.containers.resource_fields import Allocatable, resource_value

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from h9s._pb import config_pb2, volumes_pb2
-from h9s.api import smb
+from h9s.api.volumes import smb
 from h9s.kubelet.containers.run_options import VolumeError, missing_reference
 from h9s.kubelet.volumes.nfs import Export
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import NoReturn, Protocol
 
 from h9s._pb import access_pb2, config_pb2, core_pb2
-from h9s.api.token_volume import ROOT_CA_KEY
+from h9s.api.access.token_volume import ROOT_CA_KEY
 from h9s.client.client import Client
 from h9s.concurrency.periods import sleep_until_next
 from h9s.concurrency.time_limit import time_limit

@@ -8,8 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from h9s._pb import core_pb2
-from h9s.api import pods, stacks
-from h9s.conventions import stack_volumes
+from h9s.api.stacks import stack_labels, stack_volumes
+from h9s.api.workloads import pods
 from h9s.kubelet.containers.run_options import VolumeError
 from h9s.kubelet.pods import container_roles
 from h9s.kubelet.runtime import RuntimeFailureError
@@ -43,14 +43,18 @@ def with_image_volumes(
         folder = stack_volumes.folder_in_claim(container.name, path)
         container.volume_mounts.add(name=volume, mount_path=path, sub_path=folder)
     annotations = pod.metadata.annotations
-    filled = stacks.container_annotation(annotations, stacks.FILL_FROM_IMAGE, container.name).splitlines()
-    annotations[stacks.for_container(stacks.FILL_FROM_IMAGE, container.name)] = "\n".join([*filled, *paths])
+    filled = stack_labels.container_annotation(
+        annotations, stack_labels.FILL_FROM_IMAGE, container.name
+    ).splitlines()
+    annotations[stack_labels.for_container(stack_labels.FILL_FROM_IMAGE, container.name)] = "\n".join(
+        [*filled, *paths]
+    )
     return pod, container
 
 
 def lenders(pod: core_pb2.Pod, container: str) -> Iterator[tuple[str, str, bool]]:
     """Whose unnamed volumes the container gets: the pod's volume, the other container, and if read-only."""
-    text = stacks.container_annotation(pod.metadata.annotations, stack_volumes.VOLUMES_FROM, container)
+    text = stack_labels.container_annotation(pod.metadata.annotations, stack_volumes.VOLUMES_FROM, container)
     for line in text.splitlines():
         claim, _, other = line.removesuffix(":ro").partition("/")
         if (volume := stack_volumes.volume_of_claim(pod.spec, claim)) and other.replace("-", "").isalnum():

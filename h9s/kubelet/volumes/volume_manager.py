@@ -20,9 +20,10 @@ from pathlib import Path
 from types import MappingProxyType
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import pods, token_volume
-from h9s.api.storage import nfs_export
-from h9s.client.object_watches import ObjectReader
+from h9s.api.access import token_volume
+from h9s.api.volumes.storage import nfs_export
+from h9s.api.workloads import pods
+from h9s.client.caches.object_watches import ObjectReader
 from h9s.errors import InvalidError
 from h9s.kubelet.containers.environment import Referenced, expand, names_in
 from h9s.kubelet.containers.resource_fields import Allocatable

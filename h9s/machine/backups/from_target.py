@@ -13,21 +13,22 @@ import click
 
 from h9s._pb.cluster_backups_pb2 import BackupTargetSpec, ClusterBackup
 from h9s._pb.core_pb2 import Node
-from h9s.api import backups, loaded_images
+from h9s.api.backups import backups
+from h9s.api.backups.generations import restored_id
+from h9s.api.images import loaded_images
 from h9s.apiserver.rpc.join_token_file import format_tokens, load_tokens
 from h9s.backups import records
 from h9s.backups.new_cluster import choose_backup, without_machines
 from h9s.backups.state import CA, CA_KEY, JOIN_TOKENS, SECRET_KEYS, read_state
 from h9s.cli.printers.tables import printable
-from h9s.client.join_tokens import JoinTokens, require_valid_pair
+from h9s.client.machines.join_tokens import JoinTokens, require_valid_pair
 from h9s.clock import Clock, wall_ms
-from h9s.conventions.generations import restored_id
-from h9s.host.layout import Layout
-from h9s.host.settings import MachineSettings
 from h9s.machine.backups.restored_settings import write_restored_server
 from h9s.machine.identity import MachineIdentity
 from h9s.machine.joining.server_files import Cluster, new_cluster_id, save_identity
 from h9s.machine.joining.tokens import with_random_ones
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 from h9s.pki import Credential
 from h9s.restic.credentials import access_to
 from h9s.restic.process import in_memory

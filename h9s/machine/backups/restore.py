@@ -11,22 +11,22 @@ import random
 from pathlib import Path
 
 from h9s._pb import backup_pb2
+from h9s.api.backups.generations import restored_id
 from h9s.apiserver.commands.restore import read_state_snapshot
 from h9s.apiserver.commands.verify import described
 from h9s.apiserver.rpc.join_token_file import format_tokens
 from h9s.apiserver.secret_encryption import format_keys, load_keys
-from h9s.client.join_tokens import JoinTokens, require_valid_pair
+from h9s.client.machines.join_tokens import JoinTokens, require_valid_pair
 from h9s.clock import Clock, wall_ms
-from h9s.conventions.generations import restored_id
 from h9s.errors import DamagedError, RefusedError, UsageError, usage_error_from_os
 from h9s.files.state_snapshot import read_keys
-from h9s.host.layout import Layout
-from h9s.host.settings import MachineSettings
 from h9s.machine.backups.restored_settings import write_restored_server
 from h9s.machine.identity import MachineIdentity
 from h9s.machine.joining.server_files import Cluster, new_cluster_id, save_identity
 from h9s.machine.joining.tokens import with_random_ones
 from h9s.machine.state_snapshots.keys import decrypt_keys
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 from h9s.pki import Credential, read_pem
 
 logger = logging.getLogger(__name__)

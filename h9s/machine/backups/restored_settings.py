@@ -17,28 +17,28 @@ from h9s._pb.network_pb2 import ClusterNetwork
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.services_pb2 import Service
 from h9s.api import conditions
-from h9s.api.cluster_settings import NAME, machine_reports
-from h9s.api.components import CONTROL_PLANE_LABEL, INGRESS_CONTROLLER_READY
+from h9s.api.cluster.cluster_settings import NAME, machine_reports
+from h9s.api.cluster.components import CONTROL_PLANE_LABEL, INGRESS_CONTROLLER_READY
+from h9s.api.ingress.ingress_classes import DEFAULT_CLASS, announced_classes
 from h9s.api.kinds import M, kind_of
+from h9s.api.machines.machine_defaults import ACME_FIELDS, as_options, replaced
 from h9s.api.manifests import json_mapping
-from h9s.api.services import load_balancer_address
-from h9s.api.stacks import SERVER_LABEL
+from h9s.api.network.services import load_balancer_address
+from h9s.api.network.virtual_ips import LEASE_PREFIX, held_addresses
+from h9s.api.stacks.stack_labels import SERVER_LABEL
 from h9s.apiserver.commit.object_metadata import new_uid
 from h9s.backups.new_cluster import with_objects
 from h9s.cli.printers.tables import printable
 from h9s.client.election import NAMESPACE
 from h9s.clock import Clock
-from h9s.conventions.ingress_classes import DEFAULT_CLASS, announced_classes
-from h9s.conventions.machine_defaults import ACME_FIELDS, as_options, replaced
-from h9s.conventions.virtual_ips import LEASE_PREFIX, held_addresses
-from h9s.host.layout import Layout
-from h9s.host.settings import MachineSettings
 from h9s.machine.checks.preflight import vip_error
 from h9s.machine.identity import SERVER
 from h9s.machine.joining.addresses import find_address
 from h9s.machine.joining.defaults import take_defaults, warn
 from h9s.machine.joining.server_files import Cluster, ServerFiles
 from h9s.machine.own_settings import server_report, shared_settings
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 from h9s.store.keyspace import KeyspaceView
 from h9s.store.snapshot import StateSnapshot
 from h9s.syntax.addresses import is_ip

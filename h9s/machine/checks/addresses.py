@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from h9s._pb import core_pb2
 from h9s.api import conditions
-from h9s.api.components import READY
-from h9s.api.stacks import SERVER_LABEL
+from h9s.api.cluster.components import READY
+from h9s.api.stacks.stack_labels import SERVER_LABEL
 from h9s.diagnosis.verdict import Verdict, fault, warning
 from h9s.machine.checks.machine_files import MachineFiles
 from h9s.machine.checks.servers import ServerAnswer

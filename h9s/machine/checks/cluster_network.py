@@ -6,10 +6,17 @@ from collections.abc import Iterable, Iterator
 from ipaddress import ip_address
 
 from h9s._pb import core_pb2, network_pb2
-from h9s.api.cluster_network import DIRECT, EVERY_NETWORK, NAME, WIREGUARD, hindrances, trusted_networks
+from h9s.api.network.cluster_network import (
+    DIRECT,
+    EVERY_NETWORK,
+    NAME,
+    WIREGUARD,
+    hindrances,
+    trusted_networks,
+)
 from h9s.client.client import Client
 from h9s.diagnosis.verdict import Verdict, fault, warning
-from h9s.host.settings import MachineSettings
+from h9s.machine_parts.settings import MachineSettings
 from h9s.network import wireguard
 
 _EDIT = f"`howbectl edit clusternetwork {NAME}`"

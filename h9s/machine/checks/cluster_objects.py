@@ -10,7 +10,7 @@ from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s._pb.core_pb2 import Node
 from h9s._pb.maintenance_pb2 import Maintenance
 from h9s._pb.volumes_pb2 import PersistentVolume
-from h9s.api import maintenance
+from h9s.api.machines import maintenance
 from h9s.client.client import Client
 from h9s.diagnosis.maintenance import of_maintenance
 from h9s.diagnosis.reading import Reader

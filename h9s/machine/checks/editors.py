@@ -10,15 +10,15 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from h9s._pb import core_pb2, rbac_pb2
-from h9s.api.certificate_requests import CLIENT_SIGNER
-from h9s.api.pods import is_terminal
+from h9s.api.access.certificate_requests import CLIENT_SIGNER
+from h9s.api.access.confinement import CONFINED
+from h9s.api.workloads.pods import is_terminal
 from h9s.apiserver.admission.security.policy import BASELINE, PRIVILEGED, Standard, policy_of
 from h9s.apiserver.admission.security.standards import violations
 from h9s.apiserver.auth.attributes import ANY, Attributes
 from h9s.apiserver.auth.rules import Grants, Rule
 from h9s.apiserver.auth.user_info import MASTERS
 from h9s.client import Client
-from h9s.conventions.confinement import CONFINED
 from h9s.diagnosis.verdict import Verdict, warning
 
 _WORKLOADS = {

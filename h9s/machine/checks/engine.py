@@ -13,11 +13,11 @@ from h9s.clock import Clock
 from h9s.concurrency.time_limit import time_limit
 from h9s.diagnosis.verdict import Verdict, fault, warning
 from h9s.errors import H9sError
-from h9s.host import desktop
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.engine_answers import is_in_swarm, is_snap, live_restore_problem
 from h9s.kubelet.network.availability import unavailable_reason
 from h9s.kubelet.runtime_choice import DEFAULT_ENGINE
+from h9s.machine_parts import desktop
 
 #: An engine that is absent refuses at once, so only a slow one needs this time.
 _TIMEOUT_SECONDS = 60.0

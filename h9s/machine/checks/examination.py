@@ -9,16 +9,14 @@ from dataclasses import dataclass
 
 from h9s import __version__
 from h9s._pb import core_pb2
-from h9s.client.cluster_settings import read_cluster_settings, read_machine_reports
-from h9s.client.kubeconfig import LOCAL_API_HOST
+from h9s.client.access.kubeconfig import LOCAL_API_HOST
+from h9s.client.cluster.cluster_settings import read_cluster_settings, read_machine_reports
 from h9s.client.retry import RetryPolicy
 from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.diagnosis.verdict import Verdict, fault
 from h9s.errors import H9sError
-from h9s.host.layout import APISERVER, GATEWAY, MACHINE_CONTROLLER
-from h9s.host.probes import missing_gateway
-from h9s.local.layout import default_state_dir
+from h9s.local_cluster.layout import default_state_dir
 from h9s.machine import clones
 from h9s.machine.checks import control_plane
 from h9s.machine.checks.addresses import left_behind, local_findings, separation
@@ -66,6 +64,8 @@ from h9s.machine.checks.servers import (
 from h9s.machine.checks.supervised import hang_findings, last_lines, read_log, restarting, supervised_findings
 from h9s.machine.launchers import own_version
 from h9s.machine.pace import slowness
+from h9s.machine_parts.layout import APISERVER, GATEWAY, MACHINE_CONTROLLER
+from h9s.machine_parts.probes import missing_gateway
 from h9s.network.local_address import is_local
 from h9s.programs.hangs.records import HangRecords
 

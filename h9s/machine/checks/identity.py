@@ -10,9 +10,9 @@ from shlex import quote
 from h9s.apiserver.data.data_dir import ROLLED_BACK, SET_ASIDE
 from h9s.clock import Clock
 from h9s.diagnosis.verdict import Verdict, warning
-from h9s.host.layout import HOWBELET
 from h9s.kubelet.replication import files as copies
 from h9s.machine.checks.machine_files import MachineFiles
+from h9s.machine_parts.layout import HOWBELET
 from h9s.virtual_ip.arp import find_users
 
 _DEVICES = Path("/sys/class/net")

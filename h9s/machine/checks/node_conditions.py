@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from h9s._pb import core_pb2
 from h9s.api import conditions
-from h9s.api.components import INGRESS_CONTROLLER_READY, PROCESS_HUNG, READY, SERVICE_PROXY_READY
+from h9s.api.cluster.components import INGRESS_CONTROLLER_READY, PROCESS_HUNG, READY, SERVICE_PROXY_READY
 from h9s.diagnosis.nodes import bad_conditions, of_condition
 from h9s.diagnosis.verdict import Verdict, fault, warning
 

@@ -15,21 +15,21 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 
-from h9s.api.cluster_network import WIREGUARD
+from h9s.api.network.cluster_network import WIREGUARD
 from h9s.apiserver.settings import Settings, new_network
 from h9s.clock import Clock, SystemClock
 from h9s.diagnosis.verdict import Verdict, fault
 from h9s.errors import UsageError
-from h9s.host import layout as parts
-from h9s.host.layout import Layout
-from h9s.host.plan import CONTROL_PLANE, PROGRAMS, kinds_of
-from h9s.host.settings import MachineSettings
 from h9s.kubelet.network.peer_routes import OVERLAY_PORT
 from h9s.machine.checks.engine import EngineFacts, ask_engine, engine_address, engine_findings
 from h9s.machine.checks.kernel import KernelFacts, kernel_findings, look_at_kernel
 from h9s.machine.checks.listeners import TCP, UDP, Listener, find_listeners
 from h9s.machine.checks.processes import is_of_ingress
 from h9s.machine.identity import SERVER, WORKER, Role
+from h9s.machine_parts import layout as parts
+from h9s.machine_parts.inventory import CONTROL_PLANE, PROGRAMS, kinds_of
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 from h9s.network import wireguard
 from h9s.virtual_ip.address_check import interface_of, virtual_ip_error
 

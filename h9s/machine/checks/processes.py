@@ -8,14 +8,14 @@ from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 
-from h9s.host.layout import INGRESS, Layout
-from h9s.host.plan import PROGRAMS
 from h9s.machine.supervisor.state import TITLE
+from h9s.machine_parts.inventory import PROGRAMS
+from h9s.machine_parts.layout import INGRESS, Layout
 
 _PROGRAMS = {program.command for program in PROGRAMS.values() if program.command}
 _SUPERVISORS = (("h9s", "server"), ("h9s", "agent"))
 _PATH_OPTIONS = ("--config", "--client-config")
-#: The settings of a local cluster, in its state directory (`h9s.local.layout`).
+#: The settings of a local cluster, in its state directory (`h9s.local_cluster.layout`).
 _LOCAL_SETTINGS = "cluster.yaml"
 
 

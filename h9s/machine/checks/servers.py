@@ -8,18 +8,20 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from h9s._pb import cluster_pb2
+from h9s.api.backups.generations import OUTDATED, REPLACED
 from h9s.cli.cluster_status import ClusterView
 from h9s.client.client import Client
-from h9s.client.configuration import with_generation
-from h9s.client.control_plane import load_members
-from h9s.client.grpc_transport import UNHURRIED_OPTIONS, GrpcTransport
+from h9s.client.cluster.control_plane import load_members
+from h9s.client.connection.grpc_transport import UNHURRIED_OPTIONS, GrpcTransport
+from h9s.client.daemons.configuration import with_generation
 from h9s.client.retry import DEFAULT_POLICY, RetryPolicy
 from h9s.clock import Clock, system_random
 from h9s.config import ClientConfig
-from h9s.conventions.generations import OUTDATED, REPLACED
 from h9s.diagnosis.servers import RECENT_SECONDS
 from h9s.errors import H9sError, TimeoutExpiredError, UsageError
-from h9s.host.layout import (
+from h9s.machine.checks.connections import is_listening
+from h9s.machine.pace import slowness
+from h9s.machine_parts.layout import (
     BACKUPS,
     CONTROLLER_MANAGER,
     GATEWAY,
@@ -29,9 +31,7 @@ from h9s.host.layout import (
     SCHEDULER,
     Layout,
 )
-from h9s.host.probes import leader_of
-from h9s.machine.checks.connections import is_listening
-from h9s.machine.pace import slowness
+from h9s.machine_parts.probes import leader_of
 
 #: How long a server may take to answer a usual machine, in seconds.
 ANSWER_SECONDS = 1.5

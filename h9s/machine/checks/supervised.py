@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from h9s.diagnosis.hangs import of_hangs
 from h9s.diagnosis.verdict import Verdict, fault, listed, warning
-from h9s.host.plan import PROGRAMS
 from h9s.machine.supervisor.state import SupervisorState
+from h9s.machine_parts.inventory import PROGRAMS
 from h9s.programs.hangs.records import Hang
 from h9s.programs.hangs.standstill import Trouble
 from h9s.programs.runner import run_blocking

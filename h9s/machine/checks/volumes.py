@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from h9s._pb.core_pb2 import Node
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
-from h9s.api import replication, storage
 from h9s.api.kinds import ApiObject
+from h9s.api.volumes import replication, storage
 from h9s.diagnosis.copies import Copies
 from h9s.diagnosis.snapshot import Snapshot
 from h9s.diagnosis.verdict import Verdict, warning

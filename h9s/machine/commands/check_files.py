@@ -6,9 +6,9 @@ import asyncio
 
 import click
 
-from h9s.host.layout import Layout
 from h9s.machine.upgrade.closing_ingresses import check_ingresses
 from h9s.machine.upgrade.compatibility import require_compatible
+from h9s.machine_parts.layout import Layout
 
 
 @click.command()

@@ -12,13 +12,13 @@ import click
 from click.core import ParameterSource
 
 from h9s.errors import UsageError
-from h9s.host.layout import SUPERVISOR
-from h9s.host.layout import Layout as MachineLayout
-from h9s.host.probes import await_leader
-from h9s.local.bring_up import open_client
-from h9s.local.layout import REPLICA_IDS, Layout, default_state_dir
-from h9s.local.manager import LocalCluster, exclusive, existing_cluster
+from h9s.local_cluster.bring_up import open_client
+from h9s.local_cluster.layout import REPLICA_IDS, Layout, default_state_dir
+from h9s.local_cluster.manager import LocalCluster, exclusive, existing_cluster
 from h9s.machine.supervisor.state import SupervisorState, load_supervisor
+from h9s.machine_parts.layout import SUPERVISOR
+from h9s.machine_parts.layout import Layout as MachineLayout
+from h9s.machine_parts.probes import await_leader
 from h9s.programs.hangs.signals import HANG_SIGNAL, require_hang_signal
 
 #: Stands for the apiserver that leads now.

@@ -11,11 +11,11 @@ import click
 from h9s.cli.printers.tables import printable
 from h9s.clock import SystemClock
 from h9s.errors import UsageError
-from h9s.host.layout import Layout
 from h9s.machine import environment
 from h9s.machine.checks.examination import examine
 from h9s.machine.checks.finding import Check
 from h9s.machine.checks.machine_files import read_machine_files
+from h9s.machine_parts.layout import Layout
 
 _STATE_WIDTH, _NAME_WIDTH = 9, 14
 

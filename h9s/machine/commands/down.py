@@ -8,10 +8,10 @@ from pathlib import Path
 import click
 
 from h9s.errors import UsageError
-from h9s.host.layout import Layout as MachineLayout
-from h9s.local import layout
-from h9s.local.manager import take_down
-from h9s.local.summary import down_summary
+from h9s.local_cluster import layout
+from h9s.local_cluster.manager import take_down
+from h9s.local_cluster.summary import down_summary
+from h9s.machine_parts.layout import Layout as MachineLayout
 
 
 @click.command("down")

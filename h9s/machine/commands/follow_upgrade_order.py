@@ -10,7 +10,7 @@ import click
 
 from h9s.errors import H9sError, NotFoundError
 from h9s.machine.upgrade.machine import MachineUpgrade, load_upgrade
-from h9s.machine.upgrade.order import Answer, Order, fetch_wheel, read_order, send_answer
+from h9s.machine.upgrade.upgrade_request import Answer, Order, fetch_wheel, read_order, send_answer
 
 
 @click.command()

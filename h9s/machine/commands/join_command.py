@@ -6,9 +6,9 @@ import asyncio
 
 import click
 
-from h9s.host.layout import Layout
-from h9s.host.settings import load_settings
 from h9s.machine.join_commands import cluster_has_defaults, join_commands
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import load_settings
 
 
 @click.command()

@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from h9s._pb.cluster_backups_pb2 import BackupTargetSpec
-from h9s.api import backups
+from h9s.api.backups import backups
 from h9s.backups import prune
 from h9s.backups.state import NAME_TAG
 from h9s.cli.options import DURATION

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import click
 
-from h9s.local.layout import Layout
-from h9s.local.restarts import kill_for_a_while, start_after_a_while
+from h9s.local_cluster.layout import Layout
+from h9s.local_cluster.restarts import kill_for_a_while, start_after_a_while
 
 
 @click.command()

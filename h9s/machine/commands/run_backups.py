@@ -10,11 +10,11 @@ import click
 
 from h9s.backups.__main__ import main
 from h9s.clock import SystemClock
-from h9s.host.certificates import write_missing_clients
-from h9s.host.layout import BACKUPS
-from h9s.local.layout import Layout, default_state_dir
-from h9s.local.machines import machines
-from h9s.local.manager import existing_cluster
+from h9s.local_cluster.layout import Layout, default_state_dir
+from h9s.local_cluster.machines import machines
+from h9s.local_cluster.manager import existing_cluster
+from h9s.machine_parts.certificates import write_missing_clients
+from h9s.machine_parts.layout import BACKUPS
 
 
 @click.command("run-backups")

@@ -8,13 +8,13 @@ from typing import Any
 
 import click
 
-from h9s.api.backups import url_problem
-from h9s.api.cluster_network import TRANSPORTS
-from h9s.host.settings import STATE_METRICS, STORAGE_CLASSES
+from h9s.api.backups.backups import url_problem
+from h9s.api.network.cluster_network import TRANSPORTS
 from h9s.machine.backups.from_target import TargetBackup
 from h9s.machine.identity import SERVER
 from h9s.machine.options import configuration_of, shared_options
 from h9s.machine.start import start
+from h9s.machine_parts.settings import STATE_METRICS, STORAGE_CLASSES
 from h9s.restic.credentials import ask_for_missing, credential_options, read_files
 from h9s.restic.process import require_program
 

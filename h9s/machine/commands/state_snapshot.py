@@ -11,16 +11,16 @@ import click
 from h9s.cli.cluster_status import format_size
 from h9s.cli.printers.tables import align
 from h9s.client import Client
-from h9s.client.configuration import with_generation
+from h9s.client.daemons.configuration import with_generation
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
 from h9s.files.state_snapshot import StateSnapshotSummary
-from h9s.host.layout import Layout
-from h9s.host.settings import load_settings
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.state_snapshots.create import create_state_snapshot
 from h9s.machine.state_snapshots.files import list_state_snapshots, new_path
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import load_settings
 
 
 @click.command("state-snapshot")

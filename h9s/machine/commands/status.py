@@ -11,16 +11,15 @@ from pathlib import Path
 import click
 
 from h9s._pb import coordination_pb2, core_pb2
+from h9s.api.network.virtual_ips import VIRTUAL_IP_LABEL, held_addresses
 from h9s.client.client import Client
+from h9s.client.cluster.gateways import list_gateways
 from h9s.client.election import NAMESPACE
-from h9s.client.gateways import list_gateways
 from h9s.client.retry import RetryPolicy
 from h9s.clock import Clock, SystemClock
-from h9s.conventions.virtual_ips import VIRTUAL_IP_LABEL, held_addresses
 from h9s.errors import H9sError, UsageError
-from h9s.host.layout import HOWBELET, Layout
-from h9s.local.layout import Layout as LocalLayout
-from h9s.local.layout import default_state_dir
+from h9s.local_cluster.layout import Layout as LocalLayout
+from h9s.local_cluster.layout import default_state_dir
 from h9s.machine import clones
 from h9s.machine.checks.local_hangs import cure, find_local_hangs
 from h9s.machine.checks.machine_status import (
@@ -51,6 +50,7 @@ from h9s.machine.checks.servers import (
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.pace import slowness
 from h9s.machine.supervisor.state import SupervisorState, load_supervisor
+from h9s.machine_parts.layout import HOWBELET, Layout
 from h9s.presentation.columns.nodes import node_status
 from h9s.programs.hangs.records import HangRecords
 from h9s.programs.hangs.standstill import Trouble

@@ -5,8 +5,8 @@ from __future__ import annotations
 import click
 
 from h9s.clock import SystemClock
-from h9s.host.layout import Layout
 from h9s.machine.supervisor.stop_pods import stop_pods
+from h9s.machine_parts.layout import Layout
 
 
 @click.command()

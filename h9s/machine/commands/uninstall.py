@@ -8,12 +8,12 @@ import sys
 import click
 
 from h9s.clock import SystemClock
-from h9s.host.layout import Layout
 from h9s.machine import clones, environment
-from h9s.machine.adoption.record import adopted_paths
 from h9s.machine.identity import WORKER, MachineIdentity
 from h9s.machine.installation import Installation
+from h9s.machine.takeover.record import adopted_paths
 from h9s.machine.uninstall import Uninstallation
+from h9s.machine_parts.layout import Layout
 from h9s.programs.progress import Progress
 
 

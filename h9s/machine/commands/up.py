@@ -11,14 +11,14 @@ import click
 
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
-from h9s.host.kubeconfigs.user_context import UserContext
-from h9s.host.layout import DEFAULT_BASE_PORT
 from h9s.ingress.acme.settings import acme_options
 from h9s.ingress.settings import class_option, request_options
-from h9s.local.bring_up import bring_up
-from h9s.local.layout import Layout, context_name, default_state_dir
-from h9s.local.settings import DEFAULT_WORKERS, RUNTIMES, RequestedSettings
-from h9s.local.summary import up_summary
+from h9s.local_cluster.bring_up import bring_up
+from h9s.local_cluster.layout import Layout, context_name, default_state_dir
+from h9s.local_cluster.settings import DEFAULT_WORKERS, RUNTIMES, RequestedSettings
+from h9s.local_cluster.summary import up_summary
+from h9s.machine_parts.kubeconfigs.user_context import UserContext
+from h9s.machine_parts.layout import DEFAULT_BASE_PORT
 from h9s.programs.progress import Progress
 
 

@@ -13,17 +13,15 @@ import click
 from h9s._pb.cluster_pb2 import Replica
 from h9s._pb.core_pb2 import Node
 from h9s._pb.maintenance_pb2 import Maintenance
-from h9s.api.stacks import SERVER_LABEL
+from h9s.api.stacks.stack_labels import SERVER_LABEL
 from h9s.client import Client
-from h9s.client.certificate_renewal import CertificateRenewal
-from h9s.client.configuration import load_checked
+from h9s.client.access.certificate_renewal import CertificateRenewal
+from h9s.client.cluster.gateways import GatewayWatch
+from h9s.client.daemons.configuration import load_checked
 from h9s.client.events import EventRecorder
-from h9s.client.gateways import GatewayWatch
 from h9s.client.informer import Informer, follow_new_kind
 from h9s.clock import SystemClock, system_random
 from h9s.errors import H9sError, UsageError
-from h9s.host.layout import HOWBELET, INGRESS, MACHINE_CONTROLLER, Layout
-from h9s.host.settings import MachineSettings, load_settings
 from h9s.ingress.acme.permission import allow_acme
 from h9s.machine.controller.admin_config import AdminConfigUpdater
 from h9s.machine.controller.firewall_updater import FirewallUpdater
@@ -46,7 +44,9 @@ from h9s.machine.maintenance.system import System
 from h9s.machine.repair import repair_when_needed
 from h9s.machine.state_snapshots.schedule import ScheduledStateSnapshots
 from h9s.machine.supervisor.watchdog import WATCHDOG
-from h9s.machine.upgrade.order_watch import OrderWatch
+from h9s.machine.upgrade.request_watch import OrderWatch
+from h9s.machine_parts.layout import HOWBELET, INGRESS, MACHINE_CONTROLLER, Layout
+from h9s.machine_parts.settings import MachineSettings, load_settings
 from h9s.monitoring.metrics import serve_metrics
 from h9s.programs.daemon import raise_file_limit, run_daemon
 from h9s.programs.hangs.pulse import SUPERVISION

@@ -9,11 +9,11 @@ from typing import NoReturn
 
 from h9s.client.client import Client
 from h9s.errors import H9sError
-from h9s.host.layout import Layout
 from h9s.machine.firewall.cluster_watch import ClusterWatch
 from h9s.machine.firewall.commands import exclusive
 from h9s.machine.firewall.firewall import Firewall, FirewallError
 from h9s.machine.firewall.needs import Machine, Needs, needs_of
+from h9s.machine_parts.layout import Layout
 
 logger = logging.getLogger(__name__)
 

@@ -12,14 +12,14 @@ from typing import NoReturn
 from h9s._pb.core_pb2 import Node
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api import conditions
-from h9s.api.components import PROCESS_HUNG
+from h9s.api.cluster.components import PROCESS_HUNG
+from h9s.api.machines.hangs import hang_condition
 from h9s.client.client import Client
 from h9s.client.events import EventRecorder
-from h9s.client.updates import change_status
+from h9s.client.objects.updates import change_status
 from h9s.clock import now_timestamp
 from h9s.concurrency.periods import sleep_until_next
 from h9s.concurrency.time_limit import time_limit
-from h9s.conventions.hangs import hang_condition
 from h9s.errors import H9sError, NotFoundError
 from h9s.programs.hangs.records import Hang, HangRecords
 from h9s.programs.hangs.standstill import Trouble

@@ -11,18 +11,18 @@ from typing import NoReturn
 
 from h9s._pb.cluster_settings_pb2 import MachineDefaults, MachineReport
 from h9s._pb.core_pb2 import Node
-from h9s.api.cluster_settings import REPORT_ANNOTATION
+from h9s.api.cluster.cluster_settings import REPORT_ANNOTATION
 from h9s.api.kinds import SETTINGS_LEVEL
+from h9s.api.machines.machine_defaults import with_report
 from h9s.api.manifests import json_mapping
 from h9s.client.client import Client
-from h9s.client.cluster_settings import read_cluster_settings
-from h9s.client.updates import RACES
-from h9s.conventions.machine_defaults import with_report
+from h9s.client.cluster.cluster_settings import read_cluster_settings
+from h9s.client.objects.updates import RACES
 from h9s.errors import H9sError, UsageError
-from h9s.host.layout import Layout
-from h9s.host.settings import MachineSettings
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.own_settings import server_report, shared_settings
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 
 logger = logging.getLogger(__name__)
 

@@ -9,8 +9,8 @@ from typing import NoReturn
 
 from h9s.clock import Clock
 from h9s.concurrency.periods import sleep_until_next
-from h9s.host.layout import SUPERVISOR
 from h9s.machine.supervisor.watchdog import Watchdog
+from h9s.machine_parts.layout import SUPERVISOR
 from h9s.programs.hangs.pulse import BEAT_SECONDS, Supervision
 from h9s.programs.hangs.threads import read_activity
 from h9s.programs.hangs.watch import HangWatch

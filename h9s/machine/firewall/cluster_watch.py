@@ -7,7 +7,7 @@ import logging
 from typing import Any, NoReturn
 
 from h9s._pb import core_pb2, network_pb2, services_pb2
-from h9s.api import cluster_network
+from h9s.api.network import cluster_network
 from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.errors import H9sError

@@ -8,18 +8,18 @@ import fcntl
 from collections.abc import AsyncIterator, Iterable
 
 from h9s.client.client import Client
-from h9s.client.configuration import with_generation
+from h9s.client.daemons.configuration import with_generation
 from h9s.clock import SystemClock, system_random
 from h9s.concurrency.time_limit import time_limit
 from h9s.config import ClientConfig
-from h9s.host.layout import HOWBELET, MACHINE_CONTROLLER, Layout
-from h9s.host.settings import MachineSettings
 from h9s.machine.firewall.cluster_watch import ClusterWatch
 from h9s.machine.firewall.firewall import Firewall, FirewallError, find_program, run_command
 from h9s.machine.firewall.firewalld import Firewalld
 from h9s.machine.firewall.needs import Machine, Needs, needs_of
 from h9s.machine.firewall.ufw import Ufw
 from h9s.machine.identity import SERVER, MachineIdentity
+from h9s.machine_parts.layout import HOWBELET, MACHINE_CONTROLLER, Layout
+from h9s.machine_parts.settings import MachineSettings
 from h9s.network.route_table import main_routes
 
 _ANSWER_SECONDS = 15.0

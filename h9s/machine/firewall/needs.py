@@ -8,12 +8,13 @@ from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 
 from h9s._pb import core_pb2, network_pb2
-from h9s.api import cluster_network, replication, scrape_ports
-from h9s.api.pods import is_terminal
-from h9s.conventions import node_addresses
-from h9s.host import layout
-from h9s.host.plan import CONTROL_PLANE
-from h9s.host.settings import MachineSettings
+from h9s.api.network import cluster_network
+from h9s.api.nodes import node_addresses, scrape_ports
+from h9s.api.volumes import replication
+from h9s.api.workloads.pods import is_terminal
+from h9s.machine_parts import layout
+from h9s.machine_parts.inventory import CONTROL_PLANE
+from h9s.machine_parts.settings import MachineSettings
 from h9s.syntax.addresses import is_ip
 
 VXLAN_PORT, WIREGUARD_PORT = 8472, 8473

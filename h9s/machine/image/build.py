@@ -14,13 +14,13 @@ from docker.models.containers import Container
 
 from h9s.clock import Clock
 from h9s.errors import H9sError
-from h9s.host.images.engine import open_engine
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.images import Images
 from h9s.machine.checks.engine import engine_address
 from h9s.machine.image.packages import PYTHON, add_packages
 from h9s.machine.image.root import ImageRoot
 from h9s.machine.image.system import add_system
+from h9s.machine_parts.images.engine import open_engine
 from h9s.syntax.image_names import parse_reference
 
 #: The base that stands for this machine's Python; Docker calls an empty image so.

@@ -6,7 +6,7 @@ import importlib.util
 import tarfile
 from pathlib import Path, PurePosixPath
 
-from h9s.host.images.archive import RootArchive
+from h9s.machine_parts.images.archive import RootArchive
 
 _COMPILED = "__pycache__"
 

@@ -10,7 +10,7 @@ from ipaddress import ip_address
 from pyroute2 import IPRoute
 
 from h9s.errors import UsageError
-from h9s.host.settings import MachineSettings
+from h9s.machine_parts.settings import MachineSettings
 from h9s.network.links import Links
 from h9s.network.source_address import source_towards
 

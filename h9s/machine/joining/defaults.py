@@ -14,19 +14,19 @@ import click
 from h9s._pb.cluster_settings_pb2 import MachineDefaults
 from h9s._pb.machine_pb2 import MachineConfiguration
 from h9s.api.kinds import SETTINGS_LEVEL
+from h9s.api.machines.machine_defaults import FIELDS, as_options, only
 from h9s.client.client import Client
-from h9s.client.cluster_settings import read_cluster_settings
-from h9s.conventions.machine_defaults import FIELDS, as_options, only
+from h9s.client.cluster.cluster_settings import read_cluster_settings
 from h9s.diagnosis.verdict import Verdict
 from h9s.errors import UsageError, usage_error_from_os
 from h9s.files.durable import replace_file
-from h9s.host.layout import Layout
-from h9s.host.settings import MachineSettings
 from h9s.machine.checks.preflight import ingress_findings, vip_error
 from h9s.machine.configuration_file import save_options
 from h9s.machine.identity import SERVER, Role
 from h9s.machine.joining.addresses import find_address
 from h9s.machine.pace import slowness
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 
 #: How long the first server of a new cluster may take to store its defaults after its apiserver answers.
 _FOUNDING_SECONDS, _INTERVAL_SECONDS = 30.0, 0.25

@@ -16,8 +16,8 @@ from enum import Enum
 from h9s.client.joining import fetch_certificate
 from h9s.clock import Clock
 from h9s.errors import TimeoutExpiredError, UnavailableError
-from h9s.host.settings import MachineSettings
 from h9s.machine.checks.connections import is_listening
+from h9s.machine_parts.settings import MachineSettings
 from h9s.network.local_address import is_local
 
 logger = logging.getLogger(__name__)

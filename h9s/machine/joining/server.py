@@ -13,19 +13,17 @@ from functools import partial
 
 from h9s import pki
 from h9s._pb import apiserver_pb2, cluster_pb2, network_pb2
-from h9s.api.cluster_network import DIRECT
+from h9s.api.network.cluster_network import DIRECT
 from h9s.apiserver.data.data_dir import new_incarnation
 from h9s.apiserver.rpc.join_token_file import format_tokens
 from h9s.apiserver.secret_encryption import format_keys, new_key
 from h9s.client.client import Client
-from h9s.client.join_tokens import SERVER, JoinTokens, require_valid_pair
 from h9s.client.joining import JoinClient
+from h9s.client.machines.join_tokens import SERVER, JoinTokens, require_valid_pair
 from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.diagnosis.verdict import fault
 from h9s.errors import AlreadyExistsError, RefusedError
-from h9s.host.layout import Layout
-from h9s.host.settings import MachineSettings
 from h9s.machine.checks.clocks import refuse_wrong_clock
 from h9s.machine.checks.cluster_network import (
     first_transport,
@@ -42,6 +40,8 @@ from h9s.machine.joining.first_server import founds_cluster, other_servers
 from h9s.machine.joining.server_files import Cluster, ServerFiles, new_cluster_id, save_identity
 from h9s.machine.joining.timeout import NAME_IS_FREE_SECONDS, UNLIMITED, retry_on
 from h9s.machine.joining.tokens import require_token, with_random_ones
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 
 logger = logging.getLogger(__name__)
 

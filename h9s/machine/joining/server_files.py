@@ -22,11 +22,11 @@ from h9s.apiserver.settings import Settings
 from h9s.clock import Clock
 from h9s.errors import UsageError
 from h9s.files.durable import sync_paths, write_private
-from h9s.host.certificates import issue_replica, write_client
-from h9s.host.layout import Layout
-from h9s.host.plan import MachineSpec, plan
-from h9s.host.settings import MachineSettings
 from h9s.machine.identity import SERVER, MachineIdentity
+from h9s.machine_parts.certificates import issue_replica, write_client
+from h9s.machine_parts.inventory import MachineSpec, plan
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 from h9s.store.snapshot import StateSnapshot
 
 

@@ -10,13 +10,15 @@ from typing import Any
 import yaml
 
 from h9s.apiserver.settings import Settings
-from h9s.client.control_plane import load_members, store_members
+from h9s.client.cluster.control_plane import load_members, store_members
 from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.files.durable import replace_file
 from h9s.files.yaml_files import read_yaml
-from h9s.host.certificates import write_missing_clients
-from h9s.host.layout import (
+from h9s.machine.gateway_files import GatewayFiles
+from h9s.machine_parts.certificates import write_missing_clients
+from h9s.machine_parts.inventory import MachineSpec
+from h9s.machine_parts.layout import (
     BACKUPS,
     CONTROLLER_MANAGER,
     GATEWAY,
@@ -26,9 +28,7 @@ from h9s.host.layout import (
     SCHEDULER,
     Layout,
 )
-from h9s.host.plan import MachineSpec
-from h9s.host.settings import MachineSettings
-from h9s.machine.gateway_files import GatewayFiles
+from h9s.machine_parts.settings import MachineSettings
 from h9s.monitoring.certificates import CertificateInfo
 from h9s.pki import Credential, read_pem, renew
 from h9s.raft.transport.connections import split_address

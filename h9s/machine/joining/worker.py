@@ -7,15 +7,13 @@ import random
 from dataclasses import replace
 from functools import partial
 
-from h9s.api.cluster_network import WIREGUARD
+from h9s.api.network.cluster_network import WIREGUARD
 from h9s.client.client import Client
-from h9s.client.control_plane import load_members, store_members
+from h9s.client.cluster.control_plane import load_members, store_members
 from h9s.client.joining import JoinClient
 from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.errors import AlreadyExistsError, usage_error_from_os
-from h9s.host.layout import HOWBELET, Layout
-from h9s.host.settings import MachineSettings
 from h9s.machine.checks.clocks import refuse_wrong_clock
 from h9s.machine.checks.cluster_network import read_network, wireguard_findings
 from h9s.machine.checks.finding import refuse
@@ -25,6 +23,8 @@ from h9s.machine.joining.addresses import joined_apis
 from h9s.machine.joining.defaults import await_defaults, take_defaults
 from h9s.machine.joining.timeout import NAME_IS_FREE_SECONDS, UNLIMITED, retry_on
 from h9s.machine.joining.tokens import require_token
+from h9s.machine_parts.layout import HOWBELET, Layout
+from h9s.machine_parts.settings import MachineSettings
 
 
 async def join_as_worker(

@@ -14,14 +14,14 @@ from h9s._pb.cluster_pb2 import ClusterStatusResponse
 from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.core_pb2 import Node
 from h9s._pb.maintenance_pb2 import Maintenance
-from h9s.api import maintenance
+from h9s.api.backups import generations
+from h9s.api.machines import maintenance
 from h9s.client import operations
 from h9s.client.client import Client
 from h9s.client.informer import Informer, follow_new_kind
-from h9s.client.maintenance import plan_absence
+from h9s.client.machines.maintenance_plans import plan_absence
 from h9s.client.retry import is_retriable
 from h9s.concurrency.time_limit import is_set_within
-from h9s.conventions import generations
 from h9s.diagnosis.reading import Reader
 from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError
 from h9s.machine.maintenance.decide import Decision, decide, uncordons

@@ -11,12 +11,19 @@ from h9s._pb.api_pb2 import Operation
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.maintenance_pb2 import MachineAnswer, Maintenance, MaintenanceStatus
 from h9s._pb.plans_pb2 import PlanResponse
-from h9s.api import maintenance as words
-from h9s.api import pods
+from h9s.api.backups import generations
+from h9s.api.machines import maintenance as words
+from h9s.api.nodes import drain_guards
 from h9s.api.objects import controller_of
+from h9s.api.workloads import pods
 from h9s.client import operations
-from h9s.client.maintenance import eviction_refusal, evictions_for, plan_refusal, predicted, restart_sequence
-from h9s.conventions import drain_guards, generations
+from h9s.client.machines.maintenance_plans import (
+    eviction_refusal,
+    evictions_for,
+    plan_refusal,
+    predicted,
+    restart_sequence,
+)
 from h9s.diagnosis.verdict import Subject, count, is_deleted, listed, one_line
 from h9s.machine.maintenance.observed import WORKLOADS, Observed
 from h9s.presentation import plans

@@ -12,11 +12,11 @@ from typing import Any, NoReturn
 
 from h9s._pb.core_pb2 import Node
 from h9s._pb.maintenance_pb2 import DrillResult, Maintenance
+from h9s.api.volumes.last_copies import ready_names
 from h9s.client.client import Client
 from h9s.client.http.exchange import get
 from h9s.concurrency.bounded import gather_bounded
 from h9s.concurrency.time_limit import time_limit
-from h9s.conventions.last_copies import ready_names
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.verdict import Subject
 from h9s.errors import H9sError

@@ -10,9 +10,9 @@ from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.maintenance_pb2 import Maintenance
 from h9s._pb.plans_pb2 import PlanResponse
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api import replication
 from h9s.api.objects import controller_of
-from h9s.conventions.last_copies import has_data
+from h9s.api.volumes import replication
+from h9s.api.volumes.last_copies import has_data
 from h9s.diagnosis.alerts import problem_of
 from h9s.diagnosis.rules import listed_objects, top_level
 from h9s.diagnosis.servers import SERVER

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import NoReturn
 
 from h9s._pb.maintenance_pb2 import MachineAnswer, Maintenance
-from h9s.api import maintenance as words
+from h9s.api.machines import maintenance as words
 from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.concurrency.time_limit import is_set_within

@@ -15,12 +15,14 @@ from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.services_pb2 import Service
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
-from h9s.api import pods, replication, stacks
+from h9s.api.machines.upgrades import NAMESPACE
+from h9s.api.network.services import selects_pod
+from h9s.api.network.virtual_ips import held_addresses
 from h9s.api.objects import controller_of
-from h9s.api.services import selects_pod
-from h9s.conventions.last_copies import has_data
-from h9s.conventions.upgrades import NAMESPACE
-from h9s.conventions.virtual_ips import held_addresses
+from h9s.api.stacks import stack_labels
+from h9s.api.volumes import replication
+from h9s.api.volumes.last_copies import has_data
+from h9s.api.workloads import pods
 from h9s.diagnosis.rules import listed_objects, top_level
 from h9s.diagnosis.snapshot import Snapshot
 from h9s.diagnosis.verdict import Subject, subject_of
@@ -162,7 +164,7 @@ def to_watch(order: Maintenance, snapshot: Snapshot) -> dict[Subject, Watched]:
 
 
 def _service_probe(service: Service, virtual: Mapping[str, str]) -> Probe | None:
-    placeholder = stacks.PLACEHOLDER_PORT if stacks.has_all_ports(service) else None
+    placeholder = stack_labels.PLACEHOLDER_PORT if stack_labels.has_all_ports(service) else None
     ports = (each for each in service.spec.ports if (each.name, each.port) != placeholder)
     port = next((each.port for each in ports if each.protocol == "TCP"), 0)
     if not port or service.spec.cluster_ip in ("", "None"):

@@ -14,17 +14,17 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from h9s._pb.maintenance_pb2 import MachineAnswer
-from h9s.api.maintenance import DRILL
+from h9s.api.machines.maintenance import DRILL
 from h9s.errors import H9sError
-from h9s.host.layout import HOWBELET, INGRESS, PROXY, Layout
-from h9s.host.plan import kinds_of
-from h9s.host.probes import fetch
-from h9s.host.settings import MachineSettings
 from h9s.machine import systemd
 from h9s.machine.checks import next_kernel
 from h9s.machine.checks.listeners import TCP, Listener, find_listeners
 from h9s.machine.maintenance import cut
 from h9s.machine.volume_copies import read_notes
+from h9s.machine_parts.inventory import kinds_of
+from h9s.machine_parts.layout import HOWBELET, INGRESS, PROXY, Layout
+from h9s.machine_parts.probes import fetch
+from h9s.machine_parts.settings import MachineSettings
 from h9s.network.nftables import Nftables, NftablesError
 from h9s.virtual_ip.virtual_addresses import VirtualAddresses
 

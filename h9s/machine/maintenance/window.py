@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.maintenance_pb2 import Maintenance
-from h9s.api.maintenance import REBOOT
+from h9s.api.machines.maintenance import REBOOT
 from h9s.settings.table import RebootWindow
 from h9s.syntax import cron_schedules
 

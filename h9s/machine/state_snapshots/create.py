@@ -27,9 +27,9 @@ from h9s.files.state_snapshot import (
     encode_frame,
     encode_keys,
 )
-from h9s.host.layout import Layout
 from h9s.machine.state_snapshots.files import unfinished
 from h9s.machine.state_snapshots.keys import KeyEncryption
+from h9s.machine_parts.layout import Layout
 from h9s.pki import read_pem
 from h9s.raft.log.disk_space import free_bytes_of
 

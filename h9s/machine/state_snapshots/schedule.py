@@ -17,10 +17,10 @@ from prometheus_client import Gauge
 from h9s.client.client import Client
 from h9s.clock import Clock
 from h9s.errors import H9sError
-from h9s.host.layout import Layout
-from h9s.host.settings import StateSnapshotSettings
 from h9s.machine.state_snapshots.create import create_state_snapshot
 from h9s.machine.state_snapshots.files import list_state_snapshots, new_path, remove_abandoned, remove_old
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import StateSnapshotSettings
 from h9s.monitoring.metrics import REGISTRY
 
 log = logging.getLogger(__name__)

@@ -13,15 +13,15 @@ import signal
 from dataclasses import replace
 
 from h9s._pb import core_pb2
+from h9s.api.machines.machine_names import OWN
 from h9s.client.client import Client
-from h9s.client.configuration import load_checked
-from h9s.client.control_plane import load_members
+from h9s.client.cluster.control_plane import load_members
+from h9s.client.daemons.configuration import load_checked
 from h9s.clock import SystemClock, system_random
 from h9s.concurrency.time_limit import time_limit
-from h9s.conventions.machine_names import OWN
 from h9s.errors import H9sError
-from h9s.host.forking import fork
-from h9s.host.layout import HOWBELET, Layout
+from h9s.machine_parts.forking import fork
+from h9s.machine_parts.layout import HOWBELET, Layout
 
 logger = logging.getLogger(__name__)
 

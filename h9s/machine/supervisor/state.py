@@ -8,7 +8,7 @@ from pathlib import Path
 
 from h9s.errors import UsageError
 from h9s.files.durable import ORDINARY, replacing
-from h9s.host.layout import BACKUPS, NOTIFIER
+from h9s.machine_parts.layout import BACKUPS, NOTIFIER
 
 #: The first word in the command line of a supervised process. The names of its components follow.
 TITLE = "h9s:"

@@ -8,8 +8,8 @@ import signal
 from h9s.clock import Clock
 from h9s.concurrency.waiting import becomes_true
 from h9s.errors import TimeoutExpiredError
-from h9s.host.layout import HOWBELET, Layout
 from h9s.machine.supervisor.state import load_supervisor
+from h9s.machine_parts.layout import HOWBELET, Layout
 
 _TIMEOUT_SECONDS = 80.0
 

@@ -1,7 +1,8 @@
 """Starts, restarts and stops the components of a machine.
 
-The supervisor forks them (`h9s.host.forking`), so it uses neither threads nor gRPC. Some share a process
-to save memory. If that process fails, each of them gets its own, so that one cannot keep the others down.
+The supervisor forks them (`h9s.machine_parts.forking`), so it uses neither threads nor gRPC. Some share a
+process to save memory. If that process fails, each of them gets its own, so that one cannot keep the others
+down.
 
 A process that hangs shows its stacks, and is then killed and restarted (`h9s.programs.hangs`). The supervisor
 itself is watched by the machine controller and by systemd (`watchdog`).
@@ -24,12 +25,12 @@ from pathlib import Path
 
 from h9s import __version__
 from h9s.clock import Clock
-from h9s.host.forking import fork_components, name_process
-from h9s.host.layout import APISERVER, HOWBELET, MACHINE_CONTROLLER
-from h9s.host.plan import Component
 from h9s.kubelet import oom_scores
 from h9s.machine.supervisor.state import TITLE, ComponentState, SupervisorState
 from h9s.machine.supervisor.watchdog import WATCHDOG, Watchdog
+from h9s.machine_parts.forking import fork_components, name_process
+from h9s.machine_parts.inventory import Component
+from h9s.machine_parts.layout import APISERVER, HOWBELET, MACHINE_CONTROLLER
 from h9s.programs.hangs.pulse import SUPERVISION, Pulse, Supervision
 from h9s.programs.hangs.records import HangRecords
 from h9s.programs.hangs.signals import STACKS_SECONDS, STACKS_SIGNAL, show_stacks_on_signal

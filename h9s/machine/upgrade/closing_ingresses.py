@@ -9,16 +9,16 @@ from __future__ import annotations
 from h9s._pb.core_pb2 import Namespace, Node
 from h9s._pb.networking_pb2 import Ingress, IngressClass
 from h9s._pb.services_pb2 import Service
+from h9s.api.ingress.ingress_classes import announced_classes
+from h9s.api.ingress.ingress_ports import ingress_ports
+from h9s.api.ingress.routing.protections import UNAPPLIED
+from h9s.api.ingress.routing.rules import rules_of
 from h9s.api.objects import key_of
 from h9s.client.client import Client
 from h9s.clock import SystemClock
-from h9s.conventions.ingress_classes import announced_classes
-from h9s.conventions.ingress_ports import ingress_ports
-from h9s.conventions.routing.guards import UNAPPLIED
-from h9s.conventions.routing.rules import rules_of
 from h9s.errors import RefusedError
-from h9s.host.layout import Layout
 from h9s.machine.checks.servers import client_configs, find_leader, load_client_config, open_client
+from h9s.machine_parts.layout import Layout
 
 #: Clusters below this feature level have servers of a version that ignores other controllers' guards.
 _GUARDS_LEVEL = 15

@@ -13,9 +13,9 @@ from h9s import __version__
 from h9s._pb import log_pb2
 from h9s.apiserver.settings import Settings
 from h9s.errors import RefusedError
-from h9s.host.layout import Layout
-from h9s.host.settings import load_settings
 from h9s.machine.identity import SERVER, MachineIdentity
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import load_settings
 from h9s.programs.runner import run_blocking
 from h9s.raft.log import records
 from h9s.raft.log.storage import FileStorage

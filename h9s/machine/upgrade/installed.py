@@ -8,10 +8,10 @@ from pathlib import Path
 
 from h9s.errors import RefusedError, UsageError
 from h9s.files.durable import replace_file
-from h9s.host.layout import Layout
 from h9s.machine.installation import Installation
 from h9s.machine.launchers import kept_wheel
 from h9s.machine.supervisor.state import load_supervisor
+from h9s.machine_parts.layout import Layout
 
 
 class InstalledVersions:

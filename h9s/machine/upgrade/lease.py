@@ -15,11 +15,11 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 from h9s._pb import coordination_pb2, meta_pb2
+from h9s.api.machines.upgrades import NAMESPACE, RESERVATION, UPGRADE, is_held
 from h9s.client import operations
 from h9s.client.client import Client
-from h9s.client.updates import read_merge_write
+from h9s.client.objects.updates import read_merge_write
 from h9s.concurrency.time_limit import time_limit
-from h9s.conventions.upgrades import NAMESPACE, RESERVATION, UPGRADE, is_held
 from h9s.errors import AlreadyExistsError, ConflictError, H9sError, RefusedError
 
 logger = logging.getLogger(__name__)

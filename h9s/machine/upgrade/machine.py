@@ -12,10 +12,6 @@ from h9s._pb import cluster_pb2, core_pb2
 from h9s.client.client import Client
 from h9s.clock import Clock, SystemClock
 from h9s.errors import H9sError, RefusedError, TimeoutExpiredError, UnavailableError, UsageError
-from h9s.host.layout import BACKUPS, NOTIFIER, Layout
-from h9s.host.plan import PROGRAMS
-from h9s.host.probes import fetch
-from h9s.host.settings import MachineSettings, load_settings
 from h9s.machine import environment, systemd
 from h9s.machine.checks.servers import client_configs, find_leader, load_client_config, open_client
 from h9s.machine.identity import SERVER, MachineIdentity
@@ -33,6 +29,10 @@ from h9s.machine.upgrade.readiness import (
     missing_replica,
 )
 from h9s.machine.volume_copies import name_of, read_notes
+from h9s.machine_parts.inventory import PROGRAMS
+from h9s.machine_parts.layout import BACKUPS, NOTIFIER, Layout
+from h9s.machine_parts.probes import fetch
+from h9s.machine_parts.settings import MachineSettings, load_settings
 from h9s.programs.progress import Progress, Step
 from h9s.syntax.addresses import format_address
 

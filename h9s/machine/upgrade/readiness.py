@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from h9s._pb import cluster_pb2, core_pb2
 from h9s.api import conditions
-from h9s.api.components import HOWBELET_RESTARTING, READY
+from h9s.api.cluster.components import HOWBELET_RESTARTING, READY
 from h9s.machine.supervisor.state import SupervisorState
 
 #: A component that has ended so often since the supervisor started does not work.

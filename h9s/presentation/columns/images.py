@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from h9s._pb import image_pins_pb2, images_pb2
-from h9s.api.loaded_images import platforms_text, size_text
+from h9s.api.images.loaded_images import platforms_text, size_text
 from h9s.presentation.columns.column import AGE, NAME, Column, joined
 
 COLUMNS: dict[type[Any], tuple[Column, ...]] = {

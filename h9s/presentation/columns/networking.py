@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from h9s._pb import network_pb2, networking_pb2, services_pb2
-from h9s.api.cluster_network import DIRECT, trusted_networks
+from h9s.api.network.cluster_network import DIRECT, trusted_networks
 from h9s.presentation.columns.column import AGE, NAME, NONE, UNSET, Column, joined, label_text, selector_text
 
 _HTTP, _HTTPS = "80", "443"

@@ -7,9 +7,9 @@ from typing import Any
 
 from h9s._pb import core_pb2
 from h9s.api import conditions
-from h9s.api.components import SERVICE_PROXY_READY
-from h9s.api.pods import Resources, cpu_and_memory_requests, is_terminal
-from h9s.api.resize import on_its_node
+from h9s.api.cluster.components import SERVICE_PROXY_READY
+from h9s.api.workloads.pods import Resources, cpu_and_memory_requests, is_terminal
+from h9s.api.workloads.resize import on_its_node
 from h9s.presentation.columns.column import AGE, NAME, NONE, UNKNOWN, Column, age, joined
 from h9s.syntax import quantity
 

@@ -9,7 +9,8 @@ from __future__ import annotations
 from typing import Any
 
 from h9s._pb import core_pb2, pod_classes_pb2
-from h9s.api import conditions, pods
+from h9s.api import conditions
+from h9s.api.workloads import pods
 from h9s.presentation.columns.column import AGE, NAME, NONE, Cell, Column, container_columns, label_text
 from h9s.syntax.durations import human_duration
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
-from h9s.api import snapshots
+from h9s.api.volumes import snapshots
 from h9s.presentation.columns.column import AGE, NAME, NONE, Column, joined
 
 

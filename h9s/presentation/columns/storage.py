@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from h9s._pb import replication_pb2, volumes_pb2
-from h9s.api import storage
+from h9s.api.volumes import storage
 from h9s.presentation import volume_copies
 from h9s.presentation.columns.column import AGE, NAME, NONE, UNSET, Column, joined
 from h9s.syntax.quantity import format_bytes

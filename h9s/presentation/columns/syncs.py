@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from h9s._pb.sync_pb2 import Sync
-from h9s.api import syncs
+from h9s.api.stacks import syncs
 from h9s.presentation.columns.column import AGE, NAME, NONE, Column
 
 COLUMNS: dict[type[Any], tuple[Column, ...]] = {

@@ -17,9 +17,9 @@ from pathlib import Path
 from typing import NoReturn, TypeAlias
 
 from h9s._pb import core_pb2, network_pb2, networking_pb2, services_pb2
-from h9s.api.services import service_of
-from h9s.api.stacks import has_all_ports
-from h9s.client.shared_informers import SharedInformers
+from h9s.api.network.services import service_of
+from h9s.api.stacks.stack_labels import has_all_ports
+from h9s.client.caches.shared_informers import SharedInformers
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import is_set_within
 from h9s.network import own_name_servers

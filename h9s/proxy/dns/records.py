@@ -30,7 +30,7 @@ from dns.rdatatype import AAAA, CNAME, PTR, SRV, A, RdataType
 from dns.reversename import from_address
 
 from h9s._pb import services_pb2
-from h9s.api import stacks
+from h9s.api.stacks import stack_labels
 
 #: The records at each name, by type. No tuple is empty or has duplicates.
 Records: TypeAlias = dict[Name, dict[RdataType, tuple[Rdata, ...]]]
@@ -91,7 +91,7 @@ def slice_records(
     name = service_name(service, domain)
     aliases = _aliases(service, name)
     further = aliases if is_headless else []
-    if stacks.has_all_ports(service):
+    if stack_labels.has_all_ports(service):
         further = [*further, *filter(None, (_try_below(each, "tasks") for each in (name, *aliases)))]
     everybody = _Collector()
     for endpoint in _published(service, endpoint_slice):
@@ -140,7 +140,7 @@ def dashed(address: str) -> str:
 
 def _aliases(service: services_pb2.Service, name: Name) -> list[Name]:
     """The Service's further names. They are below its namespace, so it cannot take those of another."""
-    found = (_try_below(name.parent(), *alias.split(".")) for alias in stacks.aliases(service))
+    found = (_try_below(name.parent(), *alias.split(".")) for alias in stack_labels.aliases(service))
     return [each for each in found if each is not None]
 
 

@@ -16,11 +16,12 @@ from typing import NamedTuple, TypeVar
 from h9s._pb.core_pb2 import Namespace, Pod
 from h9s._pb.networking_pb2 import NetworkPolicy
 from h9s._pb.services_pb2 import Service
-from h9s.api import backups, stacks
+from h9s.api.access.confinement import is_confined
+from h9s.api.backups import backups
+from h9s.api.stacks import stack_labels
+from h9s.api.stacks.shared_networks import allowed_networks, effective_labels
+from h9s.api.stacks.stack_names import OWN_NETWORK, SHARED_NETWORK, object_name
 from h9s.client.informer import Key, key_of
-from h9s.conventions.confinement import is_confined
-from h9s.conventions.shared_networks import allowed_networks, effective_labels
-from h9s.conventions.stack_names import OWN_NETWORK, SHARED_NETWORK, object_name
 from h9s.proxy.policy.pods import PodInfo, pod_info
 
 K = TypeVar("K")
@@ -97,7 +98,7 @@ class SharedNames:
         if old is not None:
             _put(self._isolated, old.metadata.namespace, key_of(old), None)
         if new is not None and f"{new.metadata.name}-".startswith(f"{backups.COPY_POLICY}-"):
-            stack = new.spec.pod_selector.match_labels.get(stacks.STACK_LABEL, "")
+            stack = new.spec.pod_selector.match_labels.get(stack_labels.STACK_LABEL, "")
             _put(self._isolated, new.metadata.namespace, key_of(new), stack)
 
     def knows(self, name: str) -> bool:
@@ -183,7 +184,9 @@ def _put(index: dict[K, dict[Key, V]], under: K, key: Key, value: V | None) -> N
 
 
 def _member(namespace: str, labels: Mapping[str, str]) -> _Member:
-    return _Member(namespace, labels.get(stacks.STACK_LABEL, ""), labels.get(stacks.SERVICE_LABEL, ""))
+    return _Member(
+        namespace, labels.get(stack_labels.STACK_LABEL, ""), labels.get(stack_labels.SERVICE_LABEL, "")
+    )
 
 
 def _selected(service: Service) -> _Member:
@@ -191,11 +194,11 @@ def _selected(service: Service) -> _Member:
 
 
 def _is_of_stack(service: Service) -> bool:
-    return stacks.has_all_ports(service) and bool(_selected(service).stack)
+    return stack_labels.has_all_ports(service) and bool(_selected(service).stack)
 
 
 def _names(service: Service) -> set[str]:
-    names = [service.metadata.name, *stacks.aliases(service)]
+    names = [service.metadata.name, *stack_labels.aliases(service)]
     if _is_of_stack(service):
         # What Compose calls the first container, now and in its version 1.
         _, stack, name = _member("", service.metadata.labels)
@@ -219,4 +222,4 @@ def _networks(namespace: str, labels: Mapping[str, str]) -> Iterator[_Network]:
         if label.startswith(SHARED_NETWORK):
             yield _Network(name)
         elif label.startswith(OWN_NETWORK):
-            yield _Network(object_name(f"{labels.get(stacks.STACK_LABEL, '')}_{name}"), namespace)
+            yield _Network(object_name(f"{labels.get(stack_labels.STACK_LABEL, '')}_{name}"), namespace)

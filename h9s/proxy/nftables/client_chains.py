@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv4Network
 from zlib import crc32
 
-from h9s.conventions.client_addresses import DEVICE_PREFIX
+from h9s.api.network.client_addresses import DEVICE_PREFIX
 from h9s.network.table_replacement import FAMILY
 from h9s.proxy.nftables.service_chains import (
     ENTERED_HERE,

@@ -17,8 +17,8 @@ from typing import Any, NoReturn, Protocol
 from h9s._pb import core_pb2, network_pb2, networking_pb2
 from h9s.api.kinds import ApiObject
 from h9s.client import Client
+from h9s.client.caches.shared_informers import CheckpointFile, SharedInformers
 from h9s.client.events import EventRecorder
-from h9s.client.shared_informers import CheckpointFile, SharedInformers
 from h9s.clock import Clock
 from h9s.network.managed_table import ManagedTable
 from h9s.network.nftables import Nftables, NftablesError

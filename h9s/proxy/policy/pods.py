@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from h9s._pb import core_pb2
-from h9s.api.pods import is_terminal
+from h9s.api.workloads.pods import is_terminal
 from h9s.client.informer import Key
 from h9s.proxy.endpoints import is_ipv4
 

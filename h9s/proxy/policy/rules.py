@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
 from h9s._pb import meta_pb2, networking_pb2
-from h9s.api.backups import GUARD_MACHINE
+from h9s.api.backups.backups import GUARD_MACHINE
 from h9s.api.labels import Selector
 from h9s.client.informer import Key
 from h9s.errors import InvalidError

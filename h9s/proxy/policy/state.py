@@ -23,9 +23,9 @@ from ipaddress import IPv4Network
 from typing import TypeAlias
 
 from h9s._pb import core_pb2, networking_pb2
+from h9s.api.network.path_probe import probe_address
+from h9s.api.stacks.shared_networks import allowed_networks, effective_labels
 from h9s.client.informer import Key
-from h9s.conventions.path_probe import probe_address
-from h9s.conventions.shared_networks import allowed_networks, effective_labels
 from h9s.proxy.policy.pods import PodInfo, pod_info
 from h9s.proxy.policy.rules import (
     DIRECTIONS,

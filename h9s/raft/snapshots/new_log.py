@@ -13,7 +13,7 @@ from pathlib import Path
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import objects
 from h9s.api.kinds import kind_of
-from h9s.conventions.volume_records import from_backup
+from h9s.api.volumes.replication_records import from_backup
 from h9s.errors import UsageError
 from h9s.raft.errors import JournalError
 from h9s.raft.log.journal import Journal

@@ -7,14 +7,14 @@ import re
 import shlex
 from collections.abc import Iterator, Sequence
 
-from h9s.api import host_folders
 from h9s.api.kinds import ApiObject
+from h9s.api.stacks.stack_names import object_name
+from h9s.api.volumes import host_folders
+from h9s.api.volumes.untied_host_folders import has_one_pod
 from h9s.compose import Folder, Project, builds
 from h9s.compose.conversion.traefik.labels import labels_of
 from h9s.compose.conversion.traefik.proxy import find_proxy
 from h9s.compose.files import shown
-from h9s.conventions.stack_names import object_name
-from h9s.conventions.untied_paths import has_one_pod
 from h9s.stacks.deployed import externals_of
 from h9s.stacks.members import Stack, Workload
 

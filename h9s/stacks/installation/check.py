@@ -10,12 +10,12 @@ from pathlib import Path
 
 from h9s._pb.docker_view_pb2 import FindProxiesResponse, StackOptions
 from h9s._pb.services_pb2 import Service
-from h9s.api import stacks
+from h9s.api.stacks import stack_labels
+from h9s.api.stacks.stack_names import SHARED_NETWORK
 from h9s.compose import Conversion, Deployed, Project, convert
 from h9s.compose.conversion.docker_socket import only_reads_labels
 from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy, has_socket
 from h9s.compose.files import shown
-from h9s.conventions.stack_names import SHARED_NETWORK
 from h9s.errors import InvalidError, UsageError
 from h9s.stacks.installation.assumptions import doubts, prerequisites
 from h9s.stacks.installation.search import Found
@@ -145,10 +145,10 @@ def _names(stack: Checked) -> Iterator[tuple[str, set[str], set[str]]]:
     objects = stack.conversion.objects if stack.conversion else []
     labels = {service_of(it): it.spec.template.metadata.labels for it in objects if isinstance(it, Workload)}
     for each in objects:
-        if isinstance(each, Service) and stacks.has_all_ports(each):
-            own = labels[each.spec.selector[stacks.SERVICE_LABEL]]
+        if isinstance(each, Service) and stack_labels.has_all_ports(each):
+            own = labels[each.spec.selector[stack_labels.SERVICE_LABEL]]
             networks = {label for label in own if label.startswith(SHARED_NETWORK)}
-            yield service_of(each), {each.metadata.name, *stacks.aliases(each)}, networks
+            yield service_of(each), {each.metadata.name, *stack_labels.aliases(each)}, networks
 
 
 def _check_names(deployed: dict[Checked, Project]) -> None:

@@ -23,8 +23,8 @@ from h9s.api.kinds import Kind, kind_of
 from h9s.api.manifests.codec import load_manifests, to_dict
 from h9s.apiserver.commit.object_metadata import SYSTEM_NAMESPACES
 from h9s.client.client import Client
-from h9s.host.images.engine import ensure_images
-from h9s.local.temporary import temporary_cluster
+from h9s.local_cluster.temporary import temporary_cluster
+from h9s.machine_parts.images.engine import ensure_images
 from tests.e2e.manifests.outcomes import missing
 from tests.e2e.manifests.published import CASES, FOLDER, JOB_WITH_SUCCESS_POLICY, Case
 from tests.e2e.support import Done, ForkedHowbectl, Howbectl, client_of, until

@@ -17,8 +17,8 @@ import h9s
 from cluster.git_server import serving_on_loopback
 from cluster.slowness import scaled
 from h9s.cli.root import howbectl
-from h9s.local.layout import Layout
-from h9s.local.manager import take_down
+from h9s.local_cluster.layout import Layout
+from h9s.local_cluster.manager import take_down
 from tests.age_keys import AgeKey, sops_program
 from tests.backup_programs import system_program
 from tests.e2e.conftest import start

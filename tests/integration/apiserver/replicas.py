@@ -20,7 +20,7 @@ from h9s._pb import cluster_pb2, cluster_pb2_grpc
 from h9s.apiserver.__main__ import main as howbe_apiserver
 from h9s.cli.root import howbectl
 from h9s.client import Client, RetryPolicy
-from h9s.client.grpc_transport import open_channel
+from h9s.client.connection.grpc_transport import open_channel
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from tests.forked import start_forked

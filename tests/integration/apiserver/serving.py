@@ -27,7 +27,7 @@ from h9s.apiserver.settings import (
     default_network,
 )
 from h9s.client import Client, RetryPolicy
-from h9s.client.grpc_transport import open_channel
+from h9s.client.connection.grpc_transport import open_channel
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.testing.memory_store import MemoryStore

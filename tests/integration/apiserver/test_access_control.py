@@ -11,10 +11,10 @@ import pytest
 from h9s import pki
 from h9s._pb import access_pb2, api_pb2, api_pb2_grpc, config_pb2, core_pb2, rbac_pb2
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
-from h9s.api.custom_kinds import kind_of_definition
+from h9s.api.custom_resources.custom_kinds import kind_of_definition
 from h9s.api.kinds import ALL_KINDS_LEVEL, is_unknown_kind
 from h9s.client import operations
-from h9s.client.transport import WATCH
+from h9s.client.connection.transport import WATCH
 from h9s.errors import CompactedError, ForbiddenError, InvalidError, NotFoundError, UnauthenticatedError
 from tests.integration.apiserver.serving import serving
 from tests.unit.api.custom_resources.samples import definition, widget

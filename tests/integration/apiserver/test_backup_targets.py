@@ -3,7 +3,7 @@
 import pytest
 
 from h9s._pb.cluster_backups_pb2 import BackupTarget
-from h9s.api.backups import APPEND_ONLY_LEVEL
+from h9s.api.backups.backups import APPEND_ONLY_LEVEL
 from h9s.errors import RefusedError
 from h9s.testing.memory_store import MemoryStore
 from tests.integration.apiserver.serving import serving

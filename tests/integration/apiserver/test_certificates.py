@@ -12,7 +12,7 @@ from h9s._pb import core_pb2
 from h9s.apiserver.auth.server_certificate import Pki, ServerIdentity
 from h9s.apiserver.settings import PkiSettings
 from h9s.client import Client
-from h9s.client.certificate_renewal import CertificateRenewal, RenewalTimings
+from h9s.client.access.certificate_renewal import CertificateRenewal, RenewalTimings
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.errors import UsageError

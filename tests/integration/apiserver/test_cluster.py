@@ -19,9 +19,9 @@ from h9s.api import conditions
 from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels, HowbeletProbe
 from h9s.apiserver.nodes.node_health import ProbeResult
 from h9s.client import join
-from h9s.client.grpc_errors import error_of_call
-from h9s.client.grpc_transport import open_channel
-from h9s.client.worker_token import JoinToken
+from h9s.client.connection.grpc_errors import error_of_call
+from h9s.client.connection.grpc_transport import open_channel
+from h9s.client.machines.worker_join_token import JoinToken
 from h9s.config import ClientConfig
 from h9s.errors import (
     AlreadyExistsError,

@@ -4,7 +4,7 @@ import pytest
 
 from h9s import pki
 from h9s._pb import extensions_pb2
-from h9s.api.custom_kinds import content_of
+from h9s.api.custom_resources.custom_kinds import content_of
 from h9s.api.kinds import RBAC_GROUP
 from h9s.api.manifests import codec
 from h9s.errors import AdmissionError, ForbiddenError, InvalidError

@@ -10,8 +10,8 @@ import pytest
 
 from h9s import pki
 from h9s._pb.network_pb2 import ProxyReport
-from h9s.client.grpc_transport import GrpcTransport
-from h9s.client.transport import REPORT
+from h9s.client.connection.grpc_transport import GrpcTransport
+from h9s.client.connection.transport import REPORT
 from h9s.errors import UnavailableError
 from tests.integration.apiserver.serving import serving
 from tests.waiting import until

@@ -7,9 +7,9 @@ import pytest
 from h9s import pki
 from h9s._pb import config_pb2, core_pb2
 from h9s._pb.coordination_pb2 import Lease, LeaseSpec
+from h9s.api.ingress import acme
 from h9s.apiserver.settings import default_network
 from h9s.client import operations as ops
-from h9s.conventions import acme
 from h9s.errors import ForbiddenError
 from h9s.ingress.acme.permission import allow_acme
 from tests.integration.apiserver.serving import serving

@@ -12,11 +12,11 @@ from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.rbac_pb2 import Role
+from h9s.api.cluster.notifications import NAME, NAMESPACE
 from h9s.api.kinds import ALL_KINDS_LEVEL, KINDS, find_kind
 from h9s.client import operations
-from h9s.client.certificate_expiry import read_certificates
-from h9s.client.transport import LIST, WATCH
-from h9s.conventions.notifications import NAME, NAMESPACE
+from h9s.client.access.certificate_expiry import read_certificates
+from h9s.client.connection.transport import LIST, WATCH
 from h9s.diagnosis import rules
 from h9s.diagnosis.verdict import Subject
 from h9s.errors import ForbiddenError

@@ -13,8 +13,8 @@ from h9s import pki
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
 from h9s.apiserver.auth.authentication import CertificateHolders
 from h9s.client import operations
-from h9s.client.grpc_errors import error_of_call
-from h9s.client.hangs import Patience
+from h9s.client.connection.grpc_errors import error_of_call
+from h9s.client.connection.hangs import Patience
 from h9s.errors import ForbiddenError, InvalidError, NotFoundError, RefusedError, UnavailableError
 from tests.integration.apiserver.serving import CA, serving
 from tests.integration.ports import free_ports

@@ -13,7 +13,7 @@ import yaml
 
 from h9s._pb import coordination_pb2
 from h9s.client import operations
-from h9s.client.control_plane import load_members
+from h9s.client.cluster.control_plane import load_members
 from h9s.client.election import NAMESPACE
 from h9s.config import ClientConfig
 from h9s.errors import H9sError, RefusedError

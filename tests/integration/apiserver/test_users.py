@@ -15,9 +15,9 @@ from h9s._pb.access_pb2 import BoundObject, Delegation, RequestInfo, User, UserI
 from h9s._pb.config_pb2 import ConfigMap, Secret, ServiceAccount
 from h9s.apiserver.auth import users
 from h9s.apiserver.rpc import user_streams
-from h9s.client import delegation
-from h9s.client.delegation import metadata_of
-from h9s.client.transport import TOKEN_KEYS, USER_NAME_KEY, USER_ROLE_KEY
+from h9s.client.connection import delegation
+from h9s.client.connection.delegation import metadata_of
+from h9s.client.connection.transport import TOKEN_KEYS, USER_NAME_KEY, USER_ROLE_KEY
 from h9s.errors import (
     ConflictError,
     ForbiddenError,

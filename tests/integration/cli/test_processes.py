@@ -16,7 +16,7 @@ import pytest
 
 from cluster.slowness import scaled
 from h9s import pki
-from h9s.client.worker_token import JoinToken
+from h9s.client.machines.worker_join_token import JoinToken
 from h9s.config import ClientConfig
 from tests.integration.cli.conftest import Howbectl
 from tests.integration.ports import free_ports

@@ -14,11 +14,11 @@ from h9s._pb.cluster_backups_pb2 import BackupTarget, BackupTargetSpec
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.meta_pb2 import ObjectMeta
+from h9s.api.cluster.notifications import NAME, NAMESPACE
 from h9s.client.client import Client
 from h9s.clock import SystemClock
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.config import ClientConfig
-from h9s.conventions.notifications import NAME, NAMESPACE
 from h9s.notifier.follower import Follower
 from h9s.notifier.observer import Observer
 from h9s.settings import table

@@ -10,7 +10,7 @@ import yaml
 from h9s.api.manifests.codec import to_yaml
 from h9s.cli.resources import settings
 from h9s.cli.resources.commits import commit
-from h9s.controllers.storage.classes import local_path_class, replicated_class
+from h9s.controllers.volumes.classes import local_path_class, replicated_class
 from h9s.settings.table import GROUPS, Rebalancing
 from tests.integration.cli.test_users import make_user
 

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from h9s._pb.core_pb2 import Pod
-from h9s.api import image_pins
-from h9s.api.stacks import NEW_IMAGE, ON_FAILURE, ROLLBACK, ROLLED_BACK
+from h9s.api.images import image_pins
+from h9s.api.stacks.stack_labels import NEW_IMAGE, ON_FAILURE, ROLLBACK, ROLLED_BACK
 from tests.integration.cli.conftest import Howbectl, Run
 from tests.integration.cli.test_stack import deploy
 

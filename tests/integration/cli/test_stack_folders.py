@@ -7,7 +7,7 @@ import json
 import pytest
 import yaml
 
-from h9s.api.storage import RESTORED_VOLUME
+from h9s.api.volumes.storage import RESTORED_VOLUME
 from h9s.cli.commands import volume
 
 NOTES = "services: {notes: {image: a, volumes: ['/srv/notes:/data', '/srv/notes/logs/:/logs:ro']}}"

@@ -11,10 +11,10 @@ import random
 import pytest
 
 from h9s._pb.docker_view_pb2 import ReadDockerViewRequest
+from h9s.api.stacks import docker_view
 from h9s.client.client import Client
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
-from h9s.conventions import docker_view
 from h9s.errors import NotFoundError, RefusedError
 
 CLUSTER = "--docker-socket cluster"

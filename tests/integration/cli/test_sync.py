@@ -10,11 +10,11 @@ from h9s._pb.config_pb2 import Secret, ServiceAccount
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.sync_pb2 import Sync, SyncSpec
+from h9s.api.access.oidc import BEARER_NAME
 from h9s.apiserver.auth.tokens import Tokens
 from h9s.client.client import Client
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
-from h9s.conventions.oidc import BEARER_NAME
 from h9s.errors import ForbiddenError, UnauthenticatedError
 from h9s.notifier.observer import Observer
 

@@ -9,11 +9,11 @@ import pytest
 from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.sync_pb2 import SyncFolder
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import syncs
 from h9s.api.kinds import kind_of
 from h9s.api.managed_fields.ownership import ApplyOptions, apply_document
 from h9s.api.manifests.codec import from_dict
-from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
+from h9s.api.stacks import syncs
+from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
 from h9s.cli.resources.synced import entry_of
 from h9s.errors import UnavailableError
 from h9s.stacks.members import Stack

@@ -17,11 +17,11 @@ import grpc.aio
 from h9s import pki
 from h9s._pb import api_pb2, api_pb2_grpc, cluster_pb2_grpc
 from h9s.client import BatchingClient, Client
-from h9s.client import transport as methods
-from h9s.client.grpc_errors import TRAILER
-from h9s.client.grpc_transport import SERVER_OPTIONS
+from h9s.client.connection import transport as methods
+from h9s.client.connection.grpc_errors import TRAILER
+from h9s.client.connection.grpc_transport import SERVER_OPTIONS
+from h9s.client.connection.transport import Method
 from h9s.client.retry import DEFAULT_POLICY, RetryPolicy
-from h9s.client.transport import Method
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.errors import H9sError, NotLeaderError

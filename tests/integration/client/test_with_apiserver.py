@@ -18,7 +18,7 @@ from h9s.client import (
     join,
     operations,
 )
-from h9s.client.worker_token import JoinToken
+from h9s.client.machines.worker_join_token import JoinToken
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
 from h9s.errors import (

@@ -11,7 +11,7 @@ import pytest
 
 from cluster.slowness import scaled
 from h9s.errors import UsageError
-from h9s.local.manager import check_ports
+from h9s.local_cluster.manager import check_ports
 from h9s.programs.processes import ProcessRecord, load_record, save_record, start_detached, tail
 from tests.integration.ports import free_ports
 from tests.waiting import expiring

@@ -14,9 +14,9 @@ from h9s._pb import apps_pb2, core_pb2, meta_pb2
 from h9s.api import conditions
 from h9s.api.kinds import ApiObject, M
 from h9s.api.manifests import codec
-from h9s.api.pods import is_ready
+from h9s.api.workloads.pods import is_ready
 from h9s.client import BatchingClient, Client
-from h9s.client.cache import Cache
+from h9s.client.caches.cache import Cache
 from h9s.clock import now_timestamp
 from h9s.controllers.cluster import CLASSES
 from h9s.controllers.manager import ControllerManager, Settings

@@ -8,7 +8,7 @@ from collections import Counter
 from h9s._pb import apps_pb2, core_pb2
 from h9s._pb.config_pb2 import ConfigMap
 from h9s.api import conditions
-from h9s.api.pods import is_active
+from h9s.api.workloads.pods import is_active
 from h9s.controllers.manager import Settings
 from tests.integration.controllers.control_plane import DEPLOYMENT, control_plane
 from tests.waiting import TIMEOUT_SECONDS, expiring

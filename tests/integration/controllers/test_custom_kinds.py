@@ -9,7 +9,7 @@ import pytest
 
 from h9s._pb import autoscaling_pb2, config_pb2, core_pb2, meta_pb2
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition
-from h9s.api.custom_kinds import content_of, set_content
+from h9s.api.custom_resources.custom_kinds import content_of, set_content
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.manifests.codec import load_manifests
 from h9s.api.objects import object_key

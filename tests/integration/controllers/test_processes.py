@@ -16,7 +16,7 @@ import pytest
 
 from h9s import pki
 from h9s._pb import coordination_pb2, core_pb2
-from h9s.client.cache import Cache
+from h9s.client.caches.cache import Cache
 from tests.integration.apiserver.serving import Serving, serving
 from tests.integration.controllers.control_plane import DEPLOYMENT, ControlPlane, Howbelet
 from tests.integration.ports import free_ports

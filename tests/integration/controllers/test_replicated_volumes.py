@@ -11,13 +11,15 @@ import pytest
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import CopyReport, ReplicatedVolume
-from h9s.api import conditions, pods, replication
-from h9s.api.replication import CLOSED, CLOSING, CURRENT, OPEN, Offer, current_nodes
+from h9s.api import conditions
+from h9s.api.volumes import replication
+from h9s.api.volumes import replication_records as records
+from h9s.api.volumes.replication import CLOSED, CLOSING, CURRENT, OPEN, Offer, current_nodes
+from h9s.api.workloads import pods
 from h9s.clock import now_timestamp
 from h9s.controllers.cluster import ZONE_LABEL
 from h9s.controllers.manager import Settings
-from h9s.controllers.storage import replicated
-from h9s.conventions import volume_records as records
+from h9s.controllers.volumes import new_replicated_volumes
 from h9s.errors import ConflictError, InvalidError, NotFoundError
 from tests.integration.controllers.control_plane import ControlPlane, control_plane
 from tests.waiting import expiring
@@ -207,7 +209,9 @@ async def test_a_volume_that_a_move_fills_gets_its_copies_where_the_pods_other_v
     await machines.add("n3", Offer("", 99 * GI))
 
     storage_class = plane.get(volumes_pb2.StorageClass, "replicated", namespace="")
-    await plane.client.create(replicated.new_record("moved", plane.get(Claim, "b"), storage_class, "n1"))
+    await plane.client.create(
+        new_replicated_volumes.new_record("moved", plane.get(Claim, "b"), storage_class, "n1")
+    )
 
     await plane.until(lambda: len(current_nodes(machines.record("b"))) == 2)
     assert current_nodes(machines.record("b")) == ["n1", "n2"]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from h9s._pb import core_pb2
-from h9s.api.pods import is_ready
+from h9s.api.workloads.pods import is_ready
 from h9s.controllers.manager import Settings
 from tests.integration.controllers.control_plane import ControlPlane, control_plane
 from tests.waiting import expiring

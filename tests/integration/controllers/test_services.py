@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from h9s._pb import apps_pb2, core_pb2, services_pb2
-from h9s.api.services import SERVICE_NAME_LABEL
+from h9s.api.network.services import SERVICE_NAME_LABEL
 from tests.integration.controllers.control_plane import DEPLOYMENT, ControlPlane, control_plane
 
 SERVICE = """

@@ -10,8 +10,8 @@ import pytest
 from h9s._pb.access_pb2 import User
 from h9s._pb.config_pb2 import Secret, ServiceAccount
 from h9s.apiserver.rpc import user_streams
-from h9s.client import transport
-from h9s.client.transport import Method
+from h9s.client.connection import transport
+from h9s.client.connection.transport import Method
 from tests.integration.apiserver.serving import CLOCK
 from tests.integration.apiserver.users import allow, create_account, create_user
 

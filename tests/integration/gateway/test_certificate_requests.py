@@ -12,9 +12,9 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from h9s import pki
 from h9s._pb.access_pb2 import User
 from h9s._pb.certificates_pb2 import CertificateSigningRequest
-from h9s.api.certificate_requests import CLIENT_SIGNER
+from h9s.api.access.certificate_requests import CLIENT_SIGNER
 from h9s.apiserver.system_objects import signer
-from h9s.client.updates import write_operation
+from h9s.client.objects.updates import write_operation
 from h9s.errors import ForbiddenError, InvalidError
 from tests.integration.apiserver.serving import CA, CLOCK
 from tests.integration.gateway.objects import created

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb.core_pb2 import Node
+from h9s.client.objects.updates import change_status
 from h9s.client.operations import create, update_status
-from h9s.client.updates import change_status
 from tests.unit.apiserver.test_replicated_volumes import VOLUME, level_record, ready_node
 
 API = "/apis/h9s.io/v1"

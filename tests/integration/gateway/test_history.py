@@ -8,7 +8,7 @@ import json
 from contextlib import asynccontextmanager
 
 from h9s.apiserver.rpc import history as history_service
-from h9s.client.calls import Calls
+from h9s.client.connection.calls import Calls
 from h9s.syntax.names import LAST_APPLIED
 from tests.integration.gateway.custom.widgets import WIDGETS, define, widget
 from tests.integration.gateway.objects import (

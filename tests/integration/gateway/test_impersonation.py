@@ -16,9 +16,9 @@ from h9s.apiserver.auth import authentication
 from h9s.apiserver.rpc import objects
 from h9s.apiserver.rpc.commit_stream import CommitStreamSession
 from h9s.apiserver.server import SERVICES
-from h9s.client import grpc_transport
+from h9s.client.connection import grpc_transport
+from h9s.client.connection.transport import STATUS, USER_NAME_KEY, USER_ROLE_KEY, NotConnectedError
 from h9s.client.operations import key_of
-from h9s.client.transport import STATUS, USER_NAME_KEY, USER_ROLE_KEY, NotConnectedError
 from h9s.errors import ForbiddenError, InvalidError
 from tests.waiting import until
 

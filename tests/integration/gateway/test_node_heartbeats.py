@@ -10,7 +10,7 @@ from h9s._pb import meta_pb2
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.core_pb2 import Node
 from h9s._pb.rbac_pb2 import PolicyRule, Role, RoleBinding, RoleRef, Subject
-from h9s.conventions import heartbeats
+from h9s.api.nodes import heartbeats
 from tests.integration.apiserver.serving import CLOCK, serving
 from tests.integration.gateway.objects import created
 

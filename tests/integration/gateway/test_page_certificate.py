@@ -10,8 +10,8 @@ import pytest
 
 from h9s import pki
 from h9s._pb import config_pb2, networking_pb2
+from h9s.api.ingress.page_name import NAMESPACE, PAGE_INGRESS, PAGE_SECRET
 from h9s.cli.page_name import named_address, set_name
-from h9s.conventions.page_name import NAMESPACE, PAGE_INGRESS, PAGE_SECRET
 from h9s.errors import UsageError
 from h9s.ingress.acme.permission import allow_acme
 from tests.integration.apiserver.serving import CA

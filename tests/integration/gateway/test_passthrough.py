@@ -4,7 +4,7 @@ from contextlib import AsyncExitStack
 
 from h9s import pki
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2, meta_pb2
-from h9s.client.grpc_transport import open_channel
+from h9s.client.connection.grpc_transport import open_channel
 from h9s.gateway.router import Router
 from h9s.gateway.server import Limits, Server
 from tests.integration.apiserver.serving import CLOCK

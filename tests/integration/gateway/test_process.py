@@ -16,11 +16,11 @@ from click.testing import CliRunner
 from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import services_pb2
+from h9s.api.cluster.gateways import ApiEndpoint, gateways_in
 from h9s.cli.cluster_status import Component
 from h9s.cli.commands.cluster import list_components
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
-from h9s.conventions.gateways import ApiEndpoint, gateways_in
 from h9s.errors import UsageError
 from h9s.gateway.__main__ import main
 from h9s.gateway.tls import ClientCertificate, listen

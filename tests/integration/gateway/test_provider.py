@@ -19,6 +19,7 @@ from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb.access_pb2 import AskProviderRequest
 from h9s._pb.config_pb2 import ConfigMap, Secret
+from h9s.api.access.oidc import NAMESPACE, OIDC_LEVEL, PROVIDER_PATH, SECRET_NAME
 from h9s.apiserver.oidc import http
 from h9s.apiserver.rpc.providers import MAX_STEPS_OF_A_NETWORK
 from h9s.cli.errors import CommandError
@@ -27,9 +28,8 @@ from h9s.cli.resources.settings import apply_settings
 from h9s.cli.root import howbectl
 from h9s.cli.session import Session
 from h9s.client import Client
-from h9s.client.settings import read_settings
+from h9s.client.cluster.settings import read_settings
 from h9s.config import ClientConfig
-from h9s.conventions.oidc import NAMESPACE, OIDC_LEVEL, PROVIDER_PATH, SECRET_NAME
 from h9s.errors import ForbiddenError, InvalidError, RefusedError, UnauthenticatedError, UnsupportedError
 from h9s.gateway.tls import _server_context
 from h9s.settings.document import as_yaml

@@ -18,10 +18,10 @@ from aiohttp import web
 from click.testing import CliRunner
 
 from h9s import pki
+from h9s.api.access.oidc import PROVIDER_PATH, USER_INFO_LEVEL
 from h9s.cli.login import flows
 from h9s.cli.root import howbectl
 from h9s.config import ClientConfig
-from h9s.conventions.oidc import PROVIDER_PATH, USER_INFO_LEVEL
 from h9s.gateway.tls import _server_context
 from tests.integration.apiserver.serving import CA, CLOCK
 from tests.integration.gateway.test_sessions import WHO_AM_I, bearer

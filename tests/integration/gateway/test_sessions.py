@@ -12,9 +12,9 @@ from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb.access_pb2 import Delegation, RequestInfo, User, UserInfo
 from h9s._pb.coordination_pb2 import Lease
+from h9s.api.access.sessions import LINK_SECONDS, SESSION_SECONDS, SESSIONS_LEVEL
 from h9s.apiserver.auth import session_leases, sessions
 from h9s.client import operations
-from h9s.conventions.sessions import LINK_SECONDS, SESSION_SECONDS, SESSIONS_LEVEL
 from h9s.errors import ForbiddenError, UnavailableError, UnsupportedError
 from h9s.monitoring.certificates import CertificateInfo
 from tests.integration.apiserver.serving import CLOCK, serving

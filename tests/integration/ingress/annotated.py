@@ -13,8 +13,8 @@ from aiohttp import web
 from yarl import URL
 
 from h9s import pki
-from h9s.conventions.ingresses import NGINX_PREFIX
-from h9s.conventions.routing.rules import rules_of
+from h9s.api.ingress.ingress_secrets import NGINX_PREFIX
+from h9s.api.ingress.routing.rules import rules_of
 from h9s.ingress.access_log import FILE, PIPE_VARIABLE, AccessLog
 from h9s.ingress.backends import Address, Backend, ServerSlots
 from h9s.ingress.haproxy import Haproxy

@@ -15,7 +15,7 @@ import dns.exception
 import dns.message
 
 from h9s._pb import config_pb2, meta_pb2
-from h9s.conventions.acme import DNS_SECRET, NAMESPACE
+from h9s.api.ingress.acme import DNS_SECRET, NAMESPACE
 from tests.integration.ports import free_ports
 from tests.waiting import until
 

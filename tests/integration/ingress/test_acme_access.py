@@ -9,12 +9,12 @@ import pytest
 from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import api_pb2, config_pb2, meta_pb2
+from h9s.api.ingress import acme
 from h9s.api.manifests import codec
 from h9s.client import operations as ops
-from h9s.client import transport
-from h9s.client.grpc_transport import GrpcTransport
+from h9s.client.connection import transport
+from h9s.client.connection.grpc_transport import GrpcTransport
 from h9s.client.retry import RequestIds
-from h9s.conventions import acme
 from h9s.errors import ForbiddenError
 from h9s.ingress.acme.permission import allow_acme
 from h9s.ingress.acme.tls_secrets import write_secret

@@ -10,9 +10,9 @@ from aiohttp import web
 from lexicon._private.providers import gandi
 
 from h9s._pb import config_pb2, networking_pb2
+from h9s.api.ingress.acme import NAMESPACE
+from h9s.api.ingress.acme_dns import DnsError, Server, options_of, settings_in
 from h9s.api.manifests import codec
-from h9s.conventions.acme import NAMESPACE
-from h9s.conventions.acme_dns import DnsError, Server, options_of, settings_in
 from h9s.ingress.acme.dns01 import lexicon_call
 from h9s.ingress.acme.dns01.zone_client import ZoneClient
 from h9s.ingress.acme.dns01.zones import Record

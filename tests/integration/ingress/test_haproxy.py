@@ -15,9 +15,9 @@ import pytest
 import uvloop
 
 from h9s import pki
+from h9s.api.ingress.routing.rules import Rules, Target, match_of
 from h9s.clock import SystemClock
 from h9s.concurrency.tasks import cancel_and_wait
-from h9s.conventions.routing.rules import Rules, Target, match_of
 from h9s.ingress.backends import Address, Backend, ServerSlots, slot_commands
 from h9s.ingress.haproxy import Haproxy, HaproxyError, parse_workers, running_haproxies
 from h9s.ingress.haproxy_config import MAIN, Contents, ListenOptions, backend_name, render

@@ -15,10 +15,10 @@ from h9s import pki
 from h9s._pb import config_pb2, core_pb2, networking_pb2, services_pb2
 from h9s._pb.networking_pb2 import Ingress
 from h9s.api import conditions
+from h9s.api.ingress.ingress_ports import has_given_up_ports, ingress_ports
+from h9s.api.ingress.ingress_secrets import NGINX_PREFIX
 from h9s.api.manifests import codec
 from h9s.config import ClientConfig
-from h9s.conventions.ingress_ports import has_given_up_ports, ingress_ports
-from h9s.conventions.ingresses import NGINX_PREFIX
 from h9s.ingress.haproxy import forget_configuration
 from tests.integration.apiserver.serving import CA, serving
 from tests.integration.ingress.upstreams import Upstream, constant_load, get, trusting_anybody

@@ -11,7 +11,7 @@ from typing import Any
 
 from h9s import pki
 from h9s._pb import api_pb2, core_pb2, meta_pb2, network_pb2
-from h9s.api import pods
+from h9s.api.workloads import pods
 from h9s.client import Client
 from h9s.config import ClientConfig
 from h9s.errors import NotFoundError

@@ -16,8 +16,8 @@ import pytest_asyncio
 from cluster.images.published import TEST_IMAGES, own_name
 from cluster.slowness import scaled
 from h9s._pb import core_pb2
-from h9s.host.images.engine import ensure_images
 from h9s.kubelet.docker import labels
+from h9s.machine_parts.images.engine import ensure_images
 from tests.integration.kubelet.drivers import IMAGE
 from tests.integration.kubelet.live import living, make_pod
 from tests.integration.ports import free_ports

@@ -9,7 +9,7 @@ import pytest
 
 from cluster.slowness import scaled
 from h9s._pb import core_pb2, probes_pb2
-from h9s.api.pods import is_ready
+from h9s.api.workloads.pods import is_ready
 from tests.integration.kubelet.drivers import IMAGE
 from tests.integration.kubelet.live import living, make_pod
 from tests.integration.kubelet.own_engine import own_engine

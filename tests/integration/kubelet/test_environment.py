@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from h9s.api import pods
 from h9s.api.manifests.codec import load_manifests
+from h9s.api.workloads import pods
 from tests.integration.kubelet.drivers import IMAGE
 from tests.waiting import until
 

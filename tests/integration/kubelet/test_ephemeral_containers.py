@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb import api_pb2, config_pb2, core_pb2, meta_pb2
-from h9s.api import pods
+from h9s.api.workloads import pods
 from tests.integration.kubelet.drivers import IMAGE
 from tests.integration.kubelet.live import make_pod, outcome
 

@@ -16,9 +16,9 @@ import pytest
 from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
-from h9s.client.grpc_transport import open_channel
-from h9s.host.images.recipes import HELLO_IMAGE
+from h9s.client.connection.grpc_transport import open_channel
 from h9s.kubelet.process.records import ContainerId, PodDirectory, read_json
+from h9s.machine_parts.images.recipes import HELLO_IMAGE
 from tests.integration.kubelet.drivers import IMAGE
 from tests.integration.kubelet.live import Live, make_pod
 from tests.waiting import TIMEOUT_SECONDS, until

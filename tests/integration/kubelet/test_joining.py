@@ -7,8 +7,8 @@ import pytest
 
 from cluster.slowness import scaled
 from h9s import pki
+from h9s.client.machines.worker_join_token import JoinToken
 from h9s.client.retry import RetryPolicy
-from h9s.client.worker_token import JoinToken
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.errors import H9sError, UnauthenticatedError, UsageError

@@ -18,7 +18,7 @@ from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import core_pb2
 from h9s._pb.images_pb2 import LoadedImage
-from h9s.api.loaded_images import NODE_FEATURE, object_name
+from h9s.api.images.loaded_images import NODE_FEATURE, object_name
 from h9s.apiserver.nodes.node_monitor import NodeMonitor
 from h9s.cli.errors import CommandError
 from h9s.cli.resources.images import load_and_wait

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from h9s._pb import config_pb2, core_pb2, meta_pb2
-from h9s.client.object_watches import ObjectWatches
+from h9s.client.caches.object_watches import ObjectWatches
 from h9s.pki import ROLE_NODE
 from tests.integration.apiserver.serving import serving
 from tests.waiting import until

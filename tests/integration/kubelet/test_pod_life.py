@@ -6,7 +6,8 @@ import pytest
 
 from cluster.slowness import scaled
 from h9s._pb import core_pb2
-from h9s.api import conditions, pods
+from h9s.api import conditions
+from h9s.api.workloads import pods
 from h9s.errors import UnavailableError
 from tests.integration.kubelet.drivers import IMAGE
 from tests.integration.kubelet.live import http_server, make_pod

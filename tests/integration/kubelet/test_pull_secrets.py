@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 
 from h9s._pb import config_pb2, core_pb2, meta_pb2
-from h9s.api import pods
+from h9s.api.workloads import pods
 from tests.integration.kubelet.drivers import IMAGE
 from tests.integration.kubelet.live import living, make_pod
 from tests.integration.kubelet.registry import PASSWORD, USER, serving_registry

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from h9s._pb import core_pb2
-from h9s.api import conditions, resize
+from h9s.api import conditions
+from h9s.api.workloads import resize
 from h9s.client import operations
 from tests.integration.kubelet.drivers import IMAGE
 from tests.integration.kubelet.live import make_pod

@@ -13,11 +13,11 @@ from h9s.client import Client
 from h9s.client.retry import RetryPolicy
 from h9s.clock import SystemClock, system_random
 from h9s.config import ClientConfig
-from h9s.host.layout import Layout, Ports
-from h9s.host.settings import MachineSettings
-from h9s.local.ports import find_base_port
+from h9s.local_cluster.ports import find_base_port
 from h9s.machine.joining.server import set_up_server
 from h9s.machine.joining.tokens import JoinTokens
+from h9s.machine_parts.layout import Layout, Ports
+from h9s.machine_parts.settings import MachineSettings
 from tests.waiting import TIMEOUT_SECONDS
 
 TOKENS = JoinTokens(server="a token that servers have", worker="a token that workers have")

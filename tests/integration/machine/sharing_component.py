@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from h9s.client import metrics
+from h9s.client.connection import metrics
 from h9s.errors import UsageError
 from h9s.monitoring.metrics import serve_metrics
 from h9s.programs.daemon import Daemon, DaemonCommand

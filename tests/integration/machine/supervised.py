@@ -10,9 +10,9 @@ import sys
 from pathlib import Path
 
 from h9s.clock import SystemClock
-from h9s.host.forking import preload
-from h9s.host.plan import Component
 from h9s.machine.supervisor.supervisor import Ending, Supervisor
+from h9s.machine_parts.forking import preload
+from h9s.machine_parts.inventory import Component
 from h9s.programs.daemon import configure_logging
 from h9s.programs.hangs import standstill, watch
 from h9s.programs.hangs.records import HangRecords

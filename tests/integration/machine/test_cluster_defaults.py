@@ -9,16 +9,16 @@ from dataclasses import replace
 import pytest
 
 from h9s._pb.core_pb2 import Node
-from h9s.client.cluster_settings import read_cluster_settings, read_machine_reports
+from h9s.client.cluster.cluster_settings import read_cluster_settings, read_machine_reports
 from h9s.errors import ForbiddenError, RefusedError
-from h9s.host.layout import HOWBELET
-from h9s.host.settings import load_settings
 from h9s.ingress.settings import IngressSettings
 from h9s.machine.controller.settings_report import report_settings, store_report
 from h9s.machine.join_commands import cluster_has_defaults
 from h9s.machine.joining import defaults
 from h9s.machine.joining.worker import join_as_worker
 from h9s.machine.own_settings import server_report
+from h9s.machine_parts.layout import HOWBELET
+from h9s.machine_parts.settings import load_settings
 from tests.integration.machine.machines import OUTSIDE, TOKENS, client_of, incarnations, set_up
 from tests.unit.ingress.test_port_owner import proxy
 from tests.waiting import TIMEOUT_SECONDS, until

@@ -12,11 +12,11 @@ from zipfile import ZipFile
 import pytest
 
 from h9s.errors import UsageError
-from h9s.host.layout import Layout
 from h9s.machine.checks.python import check_python
 from h9s.machine.installation import Installation, InstallationError, missing_packages
 from h9s.machine.repair import repair_when_needed
 from h9s.machine.upgrade.installed import InstalledVersions
+from h9s.machine_parts.layout import Layout
 from tests.conftest import ROOT
 
 

@@ -11,13 +11,13 @@ from h9s.clock import SystemClock
 from h9s.concurrency.waiting import wait_until
 from h9s.config import ClientConfig
 from h9s.errors import AlreadyExistsError, RefusedError, UnauthenticatedError
-from h9s.host.layout import HOWBELET
 from h9s.machine.checks.cluster_network import read_network
 from h9s.machine.identity import MachineIdentity
 from h9s.machine.joining import server
 from h9s.machine.joining.server_files import ServerFiles
 from h9s.machine.joining.tokens import JoinTokens
 from h9s.machine.joining.worker import join_as_worker
+from h9s.machine_parts.layout import HOWBELET
 from h9s.network import wireguard
 from h9s.pki import ROLE_NODE, Identity
 from tests.integration.machine.machines import OUTSIDE, TOKENS, client_of, incarnations, set_up

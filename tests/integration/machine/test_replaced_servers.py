@@ -11,13 +11,12 @@ import pytest
 
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2
 from h9s._pb.meta_pb2 import ObjectMeta
-from h9s.api.stacks import SERVER_LABEL
-from h9s.client.configuration import load_checked
-from h9s.client.grpc_transport import GrpcTransport
-from h9s.client.transport import STATUS, UntrustedServerError
+from h9s.api.stacks.stack_labels import SERVER_LABEL
+from h9s.client.connection.grpc_transport import GrpcTransport
+from h9s.client.connection.transport import STATUS, UntrustedServerError
+from h9s.client.daemons.configuration import load_checked
 from h9s.config import ClientConfig
 from h9s.errors import ForbiddenError, H9sError, RefusedError
-from h9s.host.layout import APISERVER, HOWBELET, MACHINE_CONTROLLER, SCHEDULER
 from h9s.kubelet.peers import peer_channel
 from h9s.machine.backups.restore import restore
 from h9s.machine.checks.servers import client_configs
@@ -26,6 +25,7 @@ from h9s.machine.identity import MachineIdentity
 from h9s.machine.joining.worker import join_as_worker
 from h9s.machine.readiness import await_ready
 from h9s.machine.state_snapshots.create import create_state_snapshot
+from h9s.machine_parts.layout import APISERVER, HOWBELET, MACHINE_CONTROLLER, SCHEDULER
 from tests.integration.machine.machines import OUTSIDE, TOKENS, client_of, incarnations, set_up
 from tests.waiting import TIMEOUT_SECONDS, until
 

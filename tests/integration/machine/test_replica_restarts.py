@@ -10,11 +10,11 @@ from dataclasses import replace
 import pytest
 
 from h9s.errors import UsageError
-from h9s.local import bring_up, restarts
-from h9s.local.layout import REPLICA_IDS, Layout
-from h9s.local.machines import KILL_OPTION
-from h9s.local.manager import LocalCluster, exclusive, existing_cluster
-from h9s.local.settings import Settings, save_settings
+from h9s.local_cluster import bring_up, restarts
+from h9s.local_cluster.layout import REPLICA_IDS, Layout
+from h9s.local_cluster.machines import KILL_OPTION
+from h9s.local_cluster.manager import LocalCluster, exclusive, existing_cluster
+from h9s.local_cluster.settings import Settings, save_settings
 from h9s.programs.processes import ProcessRecord, save_record, start_detached
 from h9s.programs.progress import NoProgress
 from h9s.programs.runner import ProcessError

@@ -13,7 +13,7 @@ from urllib.request import urlopen
 import pytest
 
 from cluster.slowness import scaled
-from h9s.local.ports import find_base_port
+from h9s.local_cluster.ports import find_base_port
 from h9s.machine.checks.supervised import supervised_findings
 from h9s.machine.supervisor.state import SupervisorState
 from h9s.machine.supervisor.supervisor import restart_delay

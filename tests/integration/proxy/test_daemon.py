@@ -15,10 +15,10 @@ import pytest
 from cluster.slowness import scaled
 from h9s._pb import core_pb2, meta_pb2, services_pb2
 from h9s.api.manifests.codec import load_manifests
-from h9s.local.bring_up import open_client
-from h9s.local.layout import REPLICA_IDS
-from h9s.local.manager import LocalCluster
-from h9s.local.temporary import temporary_control_plane
+from h9s.local_cluster.bring_up import open_client
+from h9s.local_cluster.layout import REPLICA_IDS
+from h9s.local_cluster.manager import LocalCluster
+from h9s.local_cluster.temporary import temporary_control_plane
 from tests.stream_server import StreamServer, held
 from tests.waiting import TIMEOUT_SECONDS
 

@@ -12,8 +12,8 @@ import pytest
 import uvloop
 
 from cluster.slowness import scaled
-from h9s.client.gateways import Address
-from h9s.local.ports import is_free
+from h9s.client.cluster.gateways import Address
+from h9s.local_cluster.ports import is_free
 from h9s.proxy.local_api import LocalApi, Timings
 from tests.integration.ports import free_ports
 

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import yaml
 
 from h9s import pki
-from h9s.api.certificate_requests import CLIENT_SIGNER
+from h9s.api.access.certificate_requests import CLIENT_SIGNER
 from tests.kubernetes.kubectl.cases import case
 from tests.kubernetes.kubectl.manifests import config_map, manifest, pod
 from tests.waiting import TIMEOUT_SECONDS, block_until

@@ -8,7 +8,7 @@ import kr8s.asyncio
 from kr8s.asyncio.objects import ConfigMap, Deployment, Pod
 
 from h9s.clock import system_random
-from h9s.local.ports import find_base_port
+from h9s.local_cluster.ports import find_base_port
 from tests.kubernetes.libraries.commands import (
     COMMAND,
     JSON_PATCH,

@@ -16,11 +16,11 @@ import docker
 
 from cluster.images.published import own_name
 from cluster.slowness import scaled
-from h9s.host.images.archive import write_root_archive
-from h9s.host.images.busybox import find_busybox
-from h9s.host.images.debian import debian_packages
-from h9s.host.images.engine import open_engine
-from h9s.host.images.recipes import Recipe
+from h9s.machine_parts.images.archive import write_root_archive
+from h9s.machine_parts.images.busybox import find_busybox
+from h9s.machine_parts.images.debian import debian_packages
+from h9s.machine_parts.images.engine import open_engine
+from h9s.machine_parts.images.recipes import Recipe
 from tests.kubernetes import tools
 
 IMAGE = own_name("operators:1")

@@ -7,7 +7,7 @@ import sys
 from typing import Any
 
 from cluster.slowness import scaled
-from h9s.conventions.ingresses import NGINX_PREFIX
+from h9s.api.ingress.ingress_secrets import NGINX_PREFIX
 from h9s.programs.processes import ProcessRecord
 from tests.e2e.support import until
 from tests.lab.manifests import ingress, web

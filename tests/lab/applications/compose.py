@@ -6,7 +6,7 @@ import tempfile
 from pathlib import Path
 
 from h9s._pb import core_pb2
-from h9s.api.pods import is_ready
+from h9s.api.workloads.pods import is_ready
 from tests.e2e.support import describe, until
 from tests.lab.outage import Outage
 from tests.waiting import TIMEOUT_SECONDS, expiring

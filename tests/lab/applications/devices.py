@@ -6,7 +6,7 @@ import os
 import stat
 
 from h9s._pb import core_pb2
-from h9s.api import pods
+from h9s.api.workloads import pods
 from tests.e2e.support import until
 from tests.lab.outage import Outage
 

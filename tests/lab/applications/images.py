@@ -10,7 +10,7 @@ import platform
 from dataclasses import replace
 
 from h9s._pb import core_pb2
-from h9s.api.pods import is_ready
+from h9s.api.workloads.pods import is_ready
 from h9s.kubelet.docker import pause_image
 from tests.e2e.support import until
 from tests.image_archives import Image, docker_archive, oci_files, tar

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
-from h9s.api.saved_logs import NODE_BYTES
+from h9s.api.workloads.saved_logs import NODE_BYTES
 from h9s.raft.log.journal import DEFAULT_SEGMENT_BYTES
 from h9s.raft.settings import StoreSettings
 from tests.lab.churn import workload

@@ -17,8 +17,8 @@ from cluster.lab.bare.four_machines import SERVERS, open_client
 from cluster.lab.bare.laboratory import BareLaboratory
 from h9s._pb.core_pb2 import Event
 from h9s.api.kinds.descriptions import BUILT_IN
-from h9s.host.layout import Ports
-from h9s.host.plan import PROGRAMS
+from h9s.machine_parts.inventory import PROGRAMS
+from h9s.machine_parts.layout import Ports
 from tests.lab.churn import probe, workload
 from tests.lab.churn.growth import FEWEST_ROUNDS
 from tests.lab.churn.report import Sample, judge, table

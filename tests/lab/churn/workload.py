@@ -10,7 +10,7 @@ from cluster.lab.bare.four_machines import SERVERS, join_commands, open_client
 from cluster.lab.bare.laboratory import BareLaboratory
 from h9s._pb.core_pb2 import Pod
 from h9s.client import operations
-from h9s.host.layout import Layout
+from h9s.machine_parts.layout import Layout
 from tests.backup_programs import conda_program
 from tests.backup_targets import PASSWORD, quick_target
 from tests.kubernetes import tools

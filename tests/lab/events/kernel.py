@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 
 from cluster.lab.bare.laboratory import BareLaboratory
-from h9s.api.replication import NODE_OFFER
+from h9s.api.volumes.replication import NODE_OFFER
 from tests.lab.volumes.support import FOLDER, TIMEOUT, eventually
 
 HELPER = f"{FOLDER}/drbd-helper"

@@ -28,8 +28,8 @@ from cluster.lab.engines import copy_images, create_engine_data, new_image_cache
 from cluster.lab.lifecycle import LabOptions, remove_abandoned_laboratories, remove_laboratory
 from cluster.slowness import scaled
 from h9s import pki
-from h9s.host.images.engine import ensure_images
-from h9s.host.images.recipes import Recipe
+from h9s.machine_parts.images.engine import ensure_images
+from h9s.machine_parts.images.recipes import Recipe
 from h9s.programs.progress import NoProgress
 from tests.backup_programs import conda_program
 from tests.integration.ingress.pebble import ENVIRONMENT, Pebble

@@ -14,8 +14,8 @@ from cluster.images.self_hosted import POSTGRES
 from cluster.lab.bare.system import cached
 from cluster.lab.engines import copy_images, new_image_cache
 from cluster.slowness import scaled
-from h9s.host.images.engine import ensure_images
-from h9s.host.images.recipes import Recipe
+from h9s.machine_parts.images.engine import ensure_images
+from h9s.machine_parts.images.recipes import Recipe
 from tests.conda_forge import conda_forge_program
 from tests.kubernetes.tools import prometheus
 

@@ -16,7 +16,7 @@ import pytest
 from cluster.lab.bare.firewalls import Firewall, enable_firewall
 from cluster.lab.bare.four_machines import PORT, SERVERS, WORKER, await_application, join_commands
 from cluster.lab.bare.laboratory import BareLaboratory
-from h9s.api.cluster_network import NAME
+from h9s.api.network.cluster_network import NAME
 from tests.lab.events import addresses as events
 from tests.lab.events.addresses import await_cluster, doctor, next_address, shell
 from tests.lab.machines.support import installed_laboratory, print_journals

@@ -11,7 +11,7 @@ from cluster.lab.bare.laboratory import BareLaboratory
 from h9s import pki
 from h9s.client.client import Client
 from h9s.clock import SystemClock, system_random
-from h9s.host.probes import missing_from_control_plane
+from h9s.machine_parts.probes import missing_from_control_plane
 from tests.e2e.support import await_ready_pods, until
 from tests.lab.machines.objects import wait_for
 from tests.lab.machines.old_version import FOLDER, OldCluster, install_old_version, python_of

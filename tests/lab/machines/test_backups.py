@@ -18,7 +18,7 @@ from cluster.git_server import GitServer
 from cluster.images.published import own_name
 from cluster.images.self_hosted import POSTGRES
 from cluster.lab.machines import MachineError, pipe_through, run_here
-from h9s.host.images.engine import ensure_images, open_engine
+from h9s.machine_parts.images.engine import ensure_images, open_engine
 from tests.backup_programs import conda_program, system_program
 from tests.backup_targets import PASSWORD, plain_restic
 from tests.kubernetes import tools

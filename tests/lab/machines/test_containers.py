@@ -19,7 +19,7 @@ from cluster.slowness import scaled
 from h9s import __version__
 from h9s._pb import coordination_pb2, core_pb2
 from h9s.api import conditions
-from h9s.api.components import READY
+from h9s.api.cluster.components import READY
 from h9s.client.client import Client
 from h9s.clock import SystemClock
 from tests.conftest import ROOT

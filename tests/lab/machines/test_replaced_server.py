@@ -5,7 +5,7 @@ import pytest
 from cluster.lab.bare.installation import install
 from cluster.lab.machines import MachineError
 from cluster.slowness import scaled
-from h9s.host.layout import Ports
+from h9s.machine_parts.layout import Ports
 from tests.lab.machines.support import installed_laboratory, print_journals
 from tests.waiting import block_until
 

@@ -26,7 +26,7 @@ from cluster.lab.bare.four_machines import (
 )
 from cluster.lab.bare.laboratory import BareLaboratory
 from h9s.client.client import Client
-from h9s.host.probes import missing_gateways
+from h9s.machine_parts.probes import missing_gateways
 from tests.conftest import ROOT
 from tests.e2e.support import until
 from tests.lab.machines.extensions import use_custom_kind_with_a_pods_token

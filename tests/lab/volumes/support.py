@@ -14,7 +14,8 @@ from cluster.lab.bare.volume_cluster import VolumeCluster
 from cluster.slowness import scaled
 from h9s._pb import core_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api import conditions, replication
+from h9s.api import conditions
+from h9s.api.volumes import replication
 from h9s.client.client import Client
 from h9s.kubelet.replication import drbd
 from h9s.kubelet.replication.observed import Device

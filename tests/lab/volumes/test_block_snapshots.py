@@ -13,7 +13,7 @@ from benchmarks.volumes.records import CLASS_MANIFEST, claim_manifest
 from cluster.lab.bare.volume_cluster import VolumeCluster
 from cluster.lab.machines import MachineError
 from h9s._pb.core_pb2 import Node
-from h9s.api import replication
+from h9s.api.volumes import replication
 from tests.lab.volumes import snapshot_remote
 from tests.lab.volumes.support import FOLDER, Volume, ask, cut_off, eventually
 from tests.lab.volumes.test_operations import request

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from h9s.api import pods
+from h9s.api.workloads import pods
 from tests.lab.volumes.support import TIMEOUT, eventually, is_ready
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]

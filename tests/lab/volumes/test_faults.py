@@ -6,7 +6,7 @@ import pytest
 
 from cluster.lab.bare.volume_cluster import SERVER
 from cluster.lab.machines import MachineError
-from h9s.api import replication
+from h9s.api.volumes import replication
 from tests.lab.volumes.support import TIMEOUT, cut_off, deaf, eventually, is_ready, without_h9s
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]

@@ -6,7 +6,7 @@ import pytest
 
 from cluster.lab.bare.volume_cluster import SERVER, VolumeCluster
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api import replication
+from h9s.api.volumes import replication
 from tests.lab.volumes.support import WAIT_LIMIT, ask, deaf, eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]

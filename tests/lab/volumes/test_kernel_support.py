@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from h9s.api import replication
+from h9s.api.volumes import replication
 from tests.lab.events import kernel
 from tests.lab.volumes.support import Volume, eventually
 from tests.lab.volumes.test_block_snapshots import new_volume

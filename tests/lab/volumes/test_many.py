@@ -13,9 +13,9 @@ from benchmarks.volumes.records import CLASS_MANIFEST, NAME, claim_manifest, is_
 from cluster.lab.bare.volume_cluster import VolumeCluster
 from cluster.lab.machines import MachineError
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api import replication
+from h9s.api.volumes import replication
+from h9s.api.volumes.replication_records import waits_for
 from h9s.client.client import Client
-from h9s.conventions.volume_records import waits_for
 from h9s.kubelet.replication import drbd
 from tests.lab.volumes.support import FOLDER, ask, deaf, eventually, is_ready
 

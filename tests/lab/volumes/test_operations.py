@@ -6,7 +6,7 @@ import pytest
 
 from cluster.lab.bare.volume_cluster import SERVER, VolumeCluster
 from cluster.lab.machines import MachineError
-from h9s.api import replication
+from h9s.api.volumes import replication
 from tests.lab.volumes.support import FOLDER, WAIT_LIMIT, Volume, cut_off, eventually, is_ready
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]

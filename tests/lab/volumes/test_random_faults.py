@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from h9s.api import replication
+from h9s.api.volumes import replication
 from tests.lab.volumes.support import Database, cut_off
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from cluster.lab.bare.volume_cluster import SERVER
-from h9s.api import replication
+from h9s.api.volumes import replication
 from tests.kubernetes import tools
 from tests.kubernetes.programs import Kubectl
 from tests.lab.volumes.support import WAIT_LIMIT, eventually, is_ready

@@ -22,7 +22,7 @@ from cluster.sim.whole.cluster import HOWBELET, SimCluster, _credential
 from h9s import pki
 from h9s._pb.cluster_backups_pb2 import BackupJobRequest, BackupRestore
 from h9s._pb.snapshots_pb2 import ClaimSnapshot
-from h9s.api.replication import Offer
+from h9s.api.volumes.replication import Offer
 from h9s.backups.restore import Restoration
 from h9s.backups.state import SavedState
 from h9s.client.informer import Informer

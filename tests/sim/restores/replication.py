@@ -13,9 +13,9 @@ from pathlib import Path
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api.replication import OPEN, UP_TO_DATE, copy_on
+from h9s.api.volumes import replication_records as records
+from h9s.api.volumes.replication import OPEN, UP_TO_DATE, copy_on
 from h9s.client.informer import Informer
-from h9s.conventions import volume_records as records
 from h9s.errors import ConflictError, NotFoundError
 from h9s.kubelet.containers.run_options import VolumeError
 from h9s.kubelet.context import NodeContext

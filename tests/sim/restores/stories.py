@@ -21,11 +21,12 @@ from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
-from h9s.api import pods, snapshots, storage
-from h9s.api.snapshots import FROM_BACKUP, FROM_CLAIM, FROM_SNAPSHOT, MOVE
+from h9s.api.volumes import snapshots, storage
+from h9s.api.volumes.snapshots import FROM_BACKUP, FROM_CLAIM, FROM_SNAPSHOT, MOVE
+from h9s.api.workloads import pods
 from h9s.apiserver.secret_encryption import save_keys
 from h9s.backups.state import OBJECTS, SECRET_KEYS, SavedState
-from h9s.client.updates import read_merge_write
+from h9s.client.objects.updates import read_merge_write
 from h9s.files.state_snapshot import MAGIC, encode_frame
 from h9s.store.model import RevisionRecord
 from tests.sim.restores.machines import COORDINATOR, FILE, Machines

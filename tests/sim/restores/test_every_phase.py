@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from h9s.api import snapshots
+from h9s.api.volumes import snapshots
 from tests.sim.restores.faults import FAULTS
 from tests.sim.restores.stories import ROUTES, Moment, Story, tell
 

@@ -10,8 +10,8 @@ from types import SimpleNamespace
 import pytest
 
 from h9s._pb.snapshots_pb2 import ClaimRestore
-from h9s.api import snapshots
-from h9s.api.snapshots import BINDING, FROM_BACKUP, STOPPING, SUCCEEDED, UNPACKING
+from h9s.api.volumes import snapshots
+from h9s.api.volumes.snapshots import BINDING, FROM_BACKUP, STOPPING, SUCCEEDED, UNPACKING
 from h9s.backups.restore import Restoration
 from h9s.kubelet.volume_snapshots.jobs import Jobs
 from tests.sim.restores.faults import FAULTS, delete

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import snapshots, storage
+from h9s.api.volumes import snapshots, storage
 from tests.sim.restores.stories import LOCAL, REPLICATED, Route, tell
 from tests.sim.test_cluster_invariants import made
 

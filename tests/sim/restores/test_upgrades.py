@@ -13,10 +13,11 @@ from typing import Any
 import pytest
 
 from h9s._pb.snapshots_pb2 import ClaimRestore
-from h9s.api import defaults, snapshots
+from h9s.api import defaults
+from h9s.api.volumes import snapshots
 from h9s.backups.restore import Restoration
-from h9s.controllers.storage import restores
-from h9s.controllers.storage.restores import decide
+from h9s.controllers.volumes import restores
+from h9s.controllers.volumes.restores import decide
 from h9s.kubelet.volume_snapshots.jobs import Jobs
 from tests.releases import unpack_release
 from tests.sim.restores.faults import PROGRAMS, crash

@@ -7,7 +7,7 @@ from h9s._pb.config_pb2 import ConfigMap
 from h9s._pb.core_pb2 import Node
 from h9s._pb.services_pb2 import Service
 from h9s.api.advice import advice_for
-from h9s.api.config_changes import ROLLOUT_ON_CHANGE
+from h9s.api.workloads.config_changes import ROLLOUT_ON_CHANGE
 
 ADDRESS = "set spec.loadBalancerIP"
 

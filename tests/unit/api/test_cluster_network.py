@@ -2,8 +2,8 @@
 
 import pytest
 
-from h9s.api import cluster_network
-from h9s.api.cluster_network import address, address_range, name_server, port_range, ranges_of
+from h9s.api.network import cluster_network
+from h9s.api.network.cluster_network import address, address_range, name_server, port_range, ranges_of
 from h9s.api.validation import validate_create, validate_update
 from tests.unit.api.sample_objects import complete
 

@@ -3,9 +3,9 @@
 import pytest
 
 from h9s._pb.core_pb2 import Pod
-from h9s.api import image_pins
 from h9s.api.advice import advice_for
 from h9s.api.defaults import set_defaults
+from h9s.api.images import image_pins
 from tests.sim.planning import workload
 
 NOW = 1_800_000_000

@@ -3,7 +3,7 @@
 import pytest
 
 from h9s._pb.images_pb2 import LoadedImage
-from h9s.api.loaded_images import object_name
+from h9s.api.images.loaded_images import object_name
 from h9s.api.validation import validate_create
 from h9s.syntax.image_names import short_name
 

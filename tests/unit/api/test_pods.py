@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api import pods
-from h9s.api.pods import Resources, references
+from h9s.api.workloads import pods
+from h9s.api.workloads.pods import Resources, references
 from h9s.errors import InvalidError
 from tests.unit.api.sample_objects import complete, load
 

@@ -6,7 +6,7 @@ from h9s._pb.core_pb2 import Node
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.kinds import kind_of
 from h9s.api.kubernetes.documents import from_document, item_text, keep_unchanged, to_document
-from h9s.api.scrape_ports import ANNOTATION
+from h9s.api.nodes.scrape_ports import ANNOTATION
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from h9s._pb import config_pb2, core_pb2, network_pb2, networking_pb2
-from h9s.api.cluster_network import NODE_FEATURES, TRANSPORT_LEVEL
 from h9s.api.kinds import kind_of
+from h9s.api.network.cluster_network import NODE_FEATURES, TRANSPORT_LEVEL
 from h9s.api.objects import object_key
 from h9s.apiserver.admission.transport import require_possible
 from h9s.apiserver.auth.authorization import authorize_read, authorize_reference

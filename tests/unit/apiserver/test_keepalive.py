@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from h9s.apiserver.server import KEEPALIVE_OPTIONS
-from h9s.client.grpc_transport import CHANNEL_OPTIONS, PATIENT_OPTIONS
+from h9s.client.connection.grpc_transport import CHANNEL_OPTIONS, PATIENT_OPTIONS
 
 HOWBELET = dict(CHANNEL_OPTIONS) | dict(PATIENT_OPTIONS)
 SERVER = dict(KEEPALIVE_OPTIONS)

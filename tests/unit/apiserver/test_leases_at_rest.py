@@ -12,8 +12,8 @@ from h9s._pb.coordination_pb2 import Lease
 from h9s.apiserver.system_objects.identity_leases import IdentityLeases
 from h9s.cli.cluster_status import is_renewed
 from h9s.client import Client, LeaderElection
+from h9s.client.daemons.identity_lease import DURATION_SECONDS, KEEP_ALIVE_SECONDS, IdentityLease
 from h9s.client.election import CONTROL_LOOP_TIMINGS, NAMESPACE
-from h9s.client.identity_lease import DURATION_SECONDS, KEEP_ALIVE_SECONDS, IdentityLease
 from h9s.client.operations import create, delete, update
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.config import ClientConfig

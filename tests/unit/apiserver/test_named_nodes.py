@@ -3,11 +3,11 @@
 import pytest
 
 from h9s._pb import core_pb2, log_pb2
-from h9s.api import pods
 from h9s.api.kinds import kind_of
 from h9s.api.manifests.codec import from_dict, to_dict
 from h9s.api.objects import encode, object_key
 from h9s.api.patch.undo import new_from_old
+from h9s.api.workloads import pods
 from h9s.client.operations import create, update, update_status
 from h9s.errors import InvalidError
 from tests.unit.apiserver.support import World, pod

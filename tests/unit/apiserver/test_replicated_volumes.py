@@ -9,19 +9,19 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim, PersistentVolumeClaimSpec
-from h9s.api import storage
 from h9s.api.kinds import REPLICATION_LEVEL
 from h9s.api.manifests.unsupported_fields import ignored_fields
+from h9s.api.volumes import replication_records as records
+from h9s.api.volumes import storage
+from h9s.api.volumes.last_copies import ALLOW_LAST_COPY
 from h9s.apiserver.admission.replicated_volumes import claim_warning
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.client.operations import create, delete, update, update_status
 from h9s.controllers.replication.decide import decide
 from h9s.controllers.replication.observed import ObservedVolume
-from h9s.controllers.storage.changes import without_finalizer
-from h9s.controllers.storage.classes import replicated_class
-from h9s.controllers.storage.replicated import new_record, new_volume
-from h9s.conventions import volume_records as records
-from h9s.conventions.last_copies import ALLOW_LAST_COPY
+from h9s.controllers.volumes.changes import without_finalizer
+from h9s.controllers.volumes.classes import replicated_class
+from h9s.controllers.volumes.new_replicated_volumes import new_record, new_volume
 from h9s.errors import ConflictError, ForbiddenError, RefusedError
 from h9s.pki import ROLE_NODE, Identity
 from h9s.raft.snapshots.inspection import inspect

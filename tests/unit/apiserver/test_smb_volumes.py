@@ -5,8 +5,9 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Node
-from h9s.api import pods, smb
 from h9s.api.validation import validate_create
+from h9s.api.volumes import smb
+from h9s.api.workloads import pods
 from h9s.apiserver.admission.security.confinement import pod_problems
 from h9s.apiserver.commit.context import Context, PreparedTransaction, Rejection
 from h9s.apiserver.commit.transactions import build_transaction

@@ -2,8 +2,8 @@
 
 import pytest
 
+from h9s.api.backups import generations
 from h9s.apiserver.succession import VIRTUAL, Witness, evidence
-from h9s.conventions import generations
 
 MOVED = Witness("moved", has_moved=True, is_server=False)
 RESTORED = Witness("restored", has_moved=True, is_server=True)

@@ -6,10 +6,11 @@ import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import config_pb2, core_pb2
-from h9s.api import token_volume, validation
+from h9s.api import validation
+from h9s.api.access import token_volume
+from h9s.api.access.token_volume import NAME, PATH
 from h9s.api.defaults import set_defaults
 from h9s.api.kinds import EXTENSIONS_LEVEL
-from h9s.api.token_volume import NAME, PATH
 from h9s.apiserver.commit.context import Context, PreparedTransaction
 from h9s.apiserver.commit.transactions import build_transaction
 from h9s.client.operations import create, update, update_status

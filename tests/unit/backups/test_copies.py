@@ -16,17 +16,17 @@ from h9s._pb.core_pb2 import Namespace
 from h9s._pb.networking_pb2 import NetworkPolicy
 from h9s._pb.services_pb2 import Endpoints
 from h9s._pb.volumes_pb2 import PersistentVolume
-from h9s.api import backups, restore_steps, validation
-from h9s.api.components import RUNTIME_READY, SERVICE_PROXY_READY
+from h9s.api import validation
+from h9s.api.backups import backups, restore_steps, restored_data
+from h9s.api.cluster.components import RUNTIME_READY, SERVICE_PROXY_READY
 from h9s.api.manifests.codec import load_manifests, to_dict
 from h9s.backups import isolation, objects
 from h9s.backups.inventory import Inventory
-from h9s.backups.plan import Plan
 from h9s.backups.present import Present
+from h9s.backups.restore_plan import Plan
 from h9s.cli.commands.backup import restore as command
 from h9s.cli.root import howbectl
-from h9s.controllers.storage.classes import local_path_class
-from h9s.conventions import restored_data
+from h9s.controllers.volumes.classes import local_path_class
 from h9s.errors import RefusedError
 from tests.unit.backups.test_inventory import State, claim, node, pod
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb.cluster_backups_pb2 import BackupTargetSpec
-from h9s.api.backups import url_problem
+from h9s.api.backups.backups import url_problem
 from h9s.errors import H9sError, UsageError
 from h9s.restic.credentials import access_to, read_files
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupRestoreSpec, BackupTarget, ClusterBackup
-from h9s.api import backups
-from h9s.conventions.backup_removal import Removal, removal_of
+from h9s.api.backups import backups
+from h9s.api.backups.backup_removal import Removal, removal_of
 from h9s.diagnosis.rules import diagnose
 from h9s.diagnosis.snapshot import Snapshot
 

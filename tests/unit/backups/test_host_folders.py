@@ -6,11 +6,12 @@
 from __future__ import annotations
 
 from h9s._pb.cluster_backups_pb2 import BackupRestore, ClusterBackup
-from h9s.api import backups, host_folders, storage
-from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
+from h9s.api.backups import backups
+from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
+from h9s.api.volumes import host_folders, storage
 from h9s.backups.inventory import Inventory, is_awaited, uses
-from h9s.backups.plan import Plan
 from h9s.backups.present import Present
+from h9s.backups.restore_plan import Plan
 from tests.unit.backups.test_inventory import State, claim, node, pod
 
 

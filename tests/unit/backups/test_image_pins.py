@@ -7,8 +7,8 @@ import pytest
 from h9s._pb.cluster_backups_pb2 import BackupRestore, ClusterBackup
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s.backups import objects
-from h9s.backups.plan import Plan
 from h9s.backups.present import Present
+from h9s.backups.restore_plan import Plan
 from tests.unit.backups.test_inventory import State
 
 

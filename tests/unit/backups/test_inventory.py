@@ -11,13 +11,14 @@ from h9s._pb.apps_pb2 import DaemonSet
 from h9s._pb.cluster_backups_pb2 import BackupRestore, ClusterBackup
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
-from h9s.api import backups, storage
+from h9s.api.backups import backups
 from h9s.api.kinds import ALL_KINDS_LEVEL
+from h9s.api.volumes import storage
 from h9s.backups.inventory import Inventory
-from h9s.backups.plan import Plan
 from h9s.backups.present import Present
+from h9s.backups.restore_plan import Plan
 from h9s.backups.state import read_state
-from h9s.controllers.storage.classes import local_path_class, replicated_class
+from h9s.controllers.volumes.classes import local_path_class, replicated_class
 from h9s.errors import RefusedError, UnsupportedError
 from h9s.kubelet.backups.hooks import hook_of
 

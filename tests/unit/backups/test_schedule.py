@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 import pytest
 
 from h9s._pb.cluster_backups_pb2 import BackupTarget, ClusterBackup
-from h9s.api import backups
+from h9s.api.backups import backups
 from h9s.api.defaults import set_defaults
 from h9s.backups import schedule
 from h9s.syntax.durations import DAY, HOUR, YEAR

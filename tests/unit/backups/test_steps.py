@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupRestoreSpec, BackupRestoreStatus, RestoreStep
-from h9s.api import backups, restore_steps
+from h9s.api.backups import backups, restore_steps
 from h9s.cli.commands.backup import restore as command
 from h9s.cli.root import howbectl
 from h9s.diagnosis.rules import diagnose

@@ -12,11 +12,11 @@ import pytest
 
 from h9s._pb.cluster_backups_pb2 import BackupJobRequest, BackupPart
 from h9s._pb.core_pb2 import Pod
-from h9s.api import backups
+from h9s.api.backups import backups
 from h9s.errors import RefusedError
-from h9s.host.layout import HOWBELET, Layout
 from h9s.kubelet.backups.transfers import Transfers
 from h9s.kubelet.images.store import disk_error
+from h9s.machine_parts.layout import HOWBELET, Layout
 from h9s.restic.repository import Stored
 
 

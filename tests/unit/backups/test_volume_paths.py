@@ -6,8 +6,8 @@ from typing import Any, cast
 
 import pytest
 
-from h9s.api import backups
-from h9s.api.stacks import STACK_LABEL
+from h9s.api.backups import backups
+from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.backups.inventory import Inventory
 from tests.unit.backups.test_inventory import State, claim, pod
 

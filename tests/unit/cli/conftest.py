@@ -11,7 +11,7 @@ from click.testing import CliRunner
 
 from h9s.cli.root import howbectl as root
 from h9s.cli.session import Session
-from h9s.client import control_plane
+from h9s.client.cluster import control_plane
 from h9s.config import ClientConfig
 from tests.unit.cli.fake_cluster import FakeCluster, FixedClock
 

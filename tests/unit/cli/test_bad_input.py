@@ -8,7 +8,7 @@ import pytest
 
 from h9s import pki
 from h9s.cli.connection_errors import explain
-from h9s.client.transport import RefusedCertificateError
+from h9s.client.connection.transport import RefusedCertificateError
 from h9s.errors import InvalidError
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster

@@ -12,7 +12,7 @@ from h9s._pb import cluster_pb2, core_pb2
 from h9s.api.kinds import KINDS
 from h9s.cli.cluster_status import ClusterView
 from h9s.cli.commands import cluster as cluster_commands
-from h9s.client import transport as methods
+from h9s.client.connection import transport as methods
 from h9s.errors import UnavailableError
 from tests.unit.cli.conftest import Howbectl, remember_members
 from tests.unit.cli.fake_cluster import FakeCluster, interrupt

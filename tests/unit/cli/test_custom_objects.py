@@ -86,7 +86,7 @@ def test_only_objects_of_another_version_go_to_the_webhook(
     limit: int,
     requests: list[int],
 ) -> None:
-    monkeypatch.setattr("h9s.client.served_objects._CONVERSION_BYTES", limit)
+    monkeypatch.setattr("h9s.client.objects.served_objects._CONVERSION_BYTES", limit)
     assert howbectl("get services.example.com -o jsonpath={.items[*].new}").stdout == "1 2 3"
     assert cluster.conversions == requests
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from h9s._pb import api_pb2, core_pb2
-from h9s.client import transport as methods
+from h9s.client.connection import transport as methods
 from h9s.errors import TooLargeError
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster

@@ -6,7 +6,7 @@ import pytest
 from google.protobuf.message import Message
 
 from h9s._pb import api_pb2, core_pb2
-from h9s.client.drains import DrainOptions, plan_eviction
+from h9s.client.nodes.drain_selection import DrainOptions, plan_eviction
 from h9s.errors import ForbiddenError, TooManyDisruptionsError
 from tests.unit.apiserver.test_replicated_volumes import level_record, ready_node
 from tests.unit.cli.conftest import Howbectl

@@ -7,7 +7,7 @@ import pytest
 from h9s._pb import core_pb2
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.images_pb2 import LoadedImage
-from h9s.api.loaded_images import NODE_FEATURE, object_name
+from h9s.api.images.loaded_images import NODE_FEATURE, object_name
 
 
 @pytest.fixture(autouse=True)

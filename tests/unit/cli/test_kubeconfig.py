@@ -5,11 +5,11 @@ import yaml
 from click.testing import CliRunner
 
 from h9s._pb import cluster_pb2, coordination_pb2
+from h9s.api.network.virtual_ips import address_lease, holder_lease
 from h9s.apiserver.settings import default_network
 from h9s.cli.gateway_addresses import choose_contexts, virtual_address
 from h9s.cli.root import howbectl
 from h9s.config import ClientConfig
-from h9s.conventions.virtual_ips import address_lease, holder_lease
 
 REPLICAS = [cluster_pb2.Replica(id=f"m{n}", api_address=f"192.0.2.{n}:9000") for n in (1, 2, 3)]
 READY = [("192.0.2.2", 9004), ("192.0.2.3", 9004)]

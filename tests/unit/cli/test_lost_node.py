@@ -12,12 +12,12 @@ import pytest
 from h9s._pb.cluster_backups_pb2 import ClusterBackup
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.replication_pb2 import CopyReport, ReplicatedVolume
+from h9s.api.volumes import replication_records as records
 from h9s.backups import coordinator
 from h9s.clock import now_timestamp
 from h9s.controllers.replication.decide import decide
 from h9s.controllers.replication.observed import ObservedVolume
 from h9s.controllers.replication.summary import summary
-from h9s.conventions import volume_records as records
 from h9s.diagnosis.reading import Reader
 from h9s.notifier.observer import _waiting_volumes
 from tests.unit.cli.fake_cluster import FakeCluster

@@ -13,7 +13,7 @@ from h9s._pb.core_pb2 import Node
 from h9s._pb.maintenance_pb2 import Maintenance, MaintenanceSpec, MaintenanceStatus
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.kinds import MAINTENANCE_LEVEL
-from h9s.conventions.upgrades import NAMESPACE, RESERVATION, UPGRADE
+from h9s.api.machines.upgrades import NAMESPACE, RESERVATION, UPGRADE
 from h9s.machine.upgrade.lease import refusal
 
 

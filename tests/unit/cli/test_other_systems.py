@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from h9s.errors import UsageError
-from h9s.local.settings import Engine, choose_runtime
+from h9s.local_cluster.settings import Engine, choose_runtime
 
 #: The standard library itself knows the real system, so it is loaded first.
 WITHOUT_LINUX = """
@@ -25,7 +25,7 @@ def run(program: str, *words: str) -> subprocess.CompletedProcess[str]:
 
 def test_all_of_howbectl_loads():
     done = run(
-        "import h9s.cli, h9s.client.client, h9s.client.grpc_transport\n"
+        "import h9s.cli, h9s.client.client, h9s.client.connection.grpc_transport\n"
         "for each in pkgutil.walk_packages(h9s.cli.__path__, 'h9s.cli.'): importlib.import_module(each.name)"
     )
     assert (done.returncode, done.stderr) == (0, "")

@@ -222,7 +222,7 @@ class NothingThere:
 
 def open_client(config, *, clock, rng, deadline):
     from h9s.client.client import Client
-    from h9s.client.transport import CallObserver
+    from h9s.client.connection.transport import CallObserver
     return Client(config, clock=clock, rng=rng, transport=NothingThere(), observer=CallObserver())
 
 try:

@@ -13,8 +13,8 @@ from h9s._pb import cluster_pb2
 from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Namespace, Node
 from h9s._pb.images_pb2 import LoadedImage
+from h9s.api.images.loaded_images import object_name
 from h9s.api.kinds import APPLICATIONS_LEVEL
-from h9s.api.loaded_images import object_name
 from h9s.cli.errors import CommandError
 from h9s.cli.stacks import images
 from h9s.client.client import Client

@@ -3,7 +3,7 @@
 import pytest
 
 from h9s._pb.apps_pb2 import Deployment
-from h9s.api import stacks
+from h9s.api.stacks import stack_labels
 from h9s.syntax.names import LAST_APPLIED
 from tests.unit.diagnosis.objects import LOST, READY, made, node, pod
 
@@ -15,7 +15,7 @@ def test_only_pods_on_ready_nodes_count(cluster, howbectl, condition, up):
     web = made(Deployment, "web", spec=spec, status={**status, "observedGeneration": 1})
     web.metadata.annotations[LAST_APPLIED] = "{}"
     for each in (web, pod("a")):
-        each.metadata.labels.update({stacks.STACK_LABEL: "shop", stacks.SERVICE_LABEL: "web"})
+        each.metadata.labels.update({stack_labels.STACK_LABEL: "shop", stack_labels.SERVICE_LABEL: "web"})
         cluster.put(each)
     cluster.put(node("n1", conditions=[condition]))
     assert howbectl("stack ls").lines[1].split()[:3] == ["shop", "1", up]

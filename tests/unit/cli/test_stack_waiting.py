@@ -16,12 +16,12 @@ from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.services_pb2 import Service
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import smb
 from h9s.api.kinds import APPLICATIONS_LEVEL
-from h9s.api.stacks import ROLLBACK, ROLLED_BACK
+from h9s.api.stacks.stack_labels import ROLLBACK, ROLLED_BACK
+from h9s.api.stacks.stopped_services import stopped
+from h9s.api.volumes import smb
 from h9s.cli.stacks import waiting
 from h9s.client.client import Client
-from h9s.conventions.stopped_services import stopped
 from h9s.errors import ForbiddenError, TimeoutExpiredError
 from h9s.stacks.members import Stack, read_members
 from tests.unit.cli.conftest import Howbectl

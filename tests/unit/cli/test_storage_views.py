@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb import volumes_pb2
-from h9s.api import storage
+from h9s.api.volumes import storage
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import START, FakeCluster
 from tests.unit.cli.objects import pod

@@ -3,7 +3,7 @@
 import pytest
 
 from h9s._pb.sync_pb2 import SyncFolder
-from h9s.api import syncs
+from h9s.api.stacks import syncs
 from h9s.cli.commands.sync import views
 
 

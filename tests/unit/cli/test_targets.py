@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from h9s.api.kinds import KINDS, Kind
-from h9s.cli.resources.targets import parse_named_targets, parse_target, parse_targets
+from h9s.cli.resources.object_arguments import parse_named_targets, parse_target, parse_targets
 from h9s.errors import H9sError, InvalidError, UsageError
 
 

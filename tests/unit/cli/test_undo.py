@@ -8,7 +8,7 @@ import pytest
 from h9s._pb import core_pb2
 from h9s.api.kinds import kind_of
 from h9s.api.patch.undo import new_from_old, restore_fields
-from h9s.client import undo
+from h9s.client.objects import undo
 from h9s.errors import ForbiddenError
 from tests.unit.api.sample_objects import complete
 

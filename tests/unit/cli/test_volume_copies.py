@@ -14,14 +14,14 @@ from h9s._pb.core_pb2 import Node
 from h9s._pb.replication_pb2 import CopyReport, ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimSnapshot
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
-from h9s.api import replication
-from h9s.api.replication import Offer
+from h9s.api.volumes import replication
+from h9s.api.volumes import replication_records as records
+from h9s.api.volumes.replication import Offer
 from h9s.config import ClientConfig
 from h9s.controllers.replication.observed import ObservedVolume
 from h9s.controllers.replication.summary import summary
 from h9s.controllers.state_metrics.storage import add_replicated_volume
-from h9s.controllers.storage import local_path
-from h9s.conventions import volume_records as records
+from h9s.controllers.volumes import local_path
 from h9s.errors import ForbiddenError, InvalidError
 from h9s.machine.checks.cluster_objects import object_checks
 from h9s.monitoring.exposition import Exposition

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from h9s._pb import apps_pb2
 from h9s.api.objects import new_controller_ref
-from h9s.conventions.pod_templates import HASH_LABEL, revision_data
+from h9s.api.workloads.pod_templates import HASH_LABEL, revision_data
 from tests.unit.cli.fake_cluster import START
 
 

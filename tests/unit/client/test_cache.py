@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 
 from h9s._pb import api_pb2, apps_pb2, core_pb2, meta_pb2
 from h9s.client import operations
-from h9s.client.cache import Cache
+from h9s.client.caches.cache import Cache
 from h9s.client.informer import Index
 from h9s.testing.fake_api import FakeApi
 from tests.unit.client.virtual import new_client, pod, until, virtual

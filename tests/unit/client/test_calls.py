@@ -5,7 +5,7 @@ import pytest
 
 from h9s._pb import core_pb2
 from h9s.client import BatchingClient, Client, RetryPolicy, operations
-from h9s.client.transport import NotConnectedError, RefusedCertificateError
+from h9s.client.connection.transport import NotConnectedError, RefusedCertificateError
 from h9s.errors import (
     AlreadyExistsError,
     ConflictError,

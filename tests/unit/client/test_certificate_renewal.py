@@ -1,7 +1,7 @@
 """What follows from what the replicas say of the authorities they trust."""
 
 from h9s import pki
-from h9s.client.certificate_renewal import is_outdated, trusted_cas
+from h9s.client.access.certificate_renewal import is_outdated, trusted_cas
 from h9s.monitoring.certificates import infos
 
 OLD, NEW = pki.create_ca("h9s"), pki.create_ca("h9s")

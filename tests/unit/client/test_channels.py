@@ -5,9 +5,9 @@ from unittest.mock import Mock
 import grpc.aio
 
 from h9s.apiserver.nodes.component_monitor import GRACE_SECONDS
+from h9s.client.connection.grpc_transport import PATIENT_OPTIONS, GrpcTransport, open_channel
+from h9s.client.connection.transport import COMMIT_STREAM
 from h9s.client.election import CONTROL_LOOP_TIMINGS as TIMINGS
-from h9s.client.grpc_transport import PATIENT_OPTIONS, GrpcTransport, open_channel
-from h9s.client.transport import COMMIT_STREAM
 from h9s.config import ClientConfig
 
 

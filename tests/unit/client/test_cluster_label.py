@@ -6,7 +6,7 @@ import hashlib
 import pytest
 
 from h9s import pki
-from h9s.client.configuration import cluster_label
+from h9s.client.daemons.configuration import cluster_label
 from h9s.errors import UsageError
 
 OLD, NEW, OTHER = (pki.create_ca("h9s").certificate for _ in range(3))

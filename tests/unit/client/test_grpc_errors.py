@@ -4,8 +4,8 @@ import grpc
 import grpc.aio
 import pytest
 
-from h9s.client.grpc_errors import translate
-from h9s.client.transport import UntrustedServerError
+from h9s.client.connection.grpc_errors import translate
+from h9s.client.connection.transport import UntrustedServerError
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.errors import UnsupportedError

@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from h9s._pb import api_pb2, core_pb2
-from h9s.client import transport as methods
+from h9s.client.connection import transport as methods
 from h9s.client.results import decode_batch
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.errors import TooLargeError, UnavailableError, UnsupportedError

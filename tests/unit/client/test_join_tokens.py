@@ -2,7 +2,7 @@
 
 import pytest
 
-from h9s.client.join_tokens import (
+from h9s.client.machines.join_tokens import (
     SERVER,
     WORKER,
     JoinTokens,

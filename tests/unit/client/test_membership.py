@@ -10,8 +10,8 @@ import pytest
 
 from h9s._pb import cluster_pb2
 from h9s.client import Client
-from h9s.client.control_plane import load_members, members_file
-from h9s.client.transport import NotConnectedError
+from h9s.client.cluster.control_plane import load_members, members_file
+from h9s.client.connection.transport import NotConnectedError
 from h9s.clock import LoopClock
 from h9s.config import ClientConfig
 from h9s.errors import UnavailableError

@@ -9,7 +9,7 @@ from typing import Any, cast
 
 from h9s._pb import config_pb2, meta_pb2
 from h9s.client import Client, WatchBatch
-from h9s.client.object_watches import ObjectWatches
+from h9s.client.caches.object_watches import ObjectWatches
 from h9s.config import ClientConfig
 from h9s.errors import UnavailableError
 from tests.unit.client.virtual import until, virtual

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from h9s.client.proxies import REPORT_SECONDS, ProxyReporter
+from h9s.client.nodes.proxies import REPORT_SECONDS, ProxyReporter
 from h9s.errors import ForbiddenError, TimeoutExpiredError, UnavailableError
 from h9s.testing.fake_api import FakeApi
 from tests.unit.client.virtual import new_client, until, virtual

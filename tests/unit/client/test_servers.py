@@ -2,7 +2,7 @@ import random
 
 import pytest
 
-from h9s.client.servers import Servers
+from h9s.client.connection.servers import Servers
 
 
 class ManualClock:

@@ -7,8 +7,8 @@ import pytest
 
 from h9s._pb import access_pb2, api_pb2
 from h9s.client import operations
-from h9s.client.shared_commit_stream import SharedCommitStream
-from h9s.client.transport import COMMIT_STREAM
+from h9s.client.connection.shared_commit_stream import SharedCommitStream
+from h9s.client.connection.transport import COMMIT_STREAM
 from h9s.clock import LoopClock
 from h9s.errors import NotLeaderError, TimeoutExpiredError, UnavailableError
 from h9s.testing.fake_api import FakeApi

@@ -12,7 +12,7 @@ import pytest
 
 from h9s._pb import core_pb2
 from h9s.client import Informer
-from h9s.client.shared_informers import CheckpointFile
+from h9s.client.caches.shared_informers import CheckpointFile
 from h9s.errors import UsageError
 from h9s.testing.fake_api import FakeApi
 from tests.unit.client.virtual import new_client, pod, virtual

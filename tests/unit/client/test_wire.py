@@ -18,9 +18,10 @@ from h9s._pb import (
     plans_pb2,
     saved_logs_pb2,
 )
-from h9s.client import operations, transport
-from h9s.client.grpc_errors import to_error
-from h9s.client.transport import Method
+from h9s.client import operations
+from h9s.client.connection import transport
+from h9s.client.connection.grpc_errors import to_error
+from h9s.client.connection.transport import Method
 from h9s.errors import (
     BY_REASON,
     FieldError,

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import yaml
 
-from h9s.host.settings import load_settings
 from h9s.machine.checks.preflight import needed_ports
 from h9s.machine.commands import agent, server
 from h9s.machine.options import configuration_of
+from h9s.machine_parts.settings import load_settings
 from tests.conftest import ROOT
 
 COMMANDS = {"server": server.command, "agent": agent.command}

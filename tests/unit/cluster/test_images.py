@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from cluster.images.published import BUSYBOX, PUBLISHED_IMAGES, own_name, with_own_names
-from h9s.host.images.archive import write_root_archive
-from h9s.host.images.busybox import is_static_elf
-from h9s.host.images.recipes import HELLO
+from h9s.machine_parts.images.archive import write_root_archive
+from h9s.machine_parts.images.busybox import is_static_elf
+from h9s.machine_parts.images.recipes import HELLO
 
 
 def elf(*header_types: int) -> bytes:

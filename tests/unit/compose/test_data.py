@@ -12,12 +12,12 @@ from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.defaults import set_defaults
 from h9s.api.managed_fields.steps import Action
+from h9s.api.stacks import stack_volumes
 from h9s.compose import Deployed, convert
-from h9s.conventions import stack_volumes
 from h9s.errors import RefusedError
 from h9s.stacks.data import require_data_kept
+from h9s.stacks.deploy_plan import Present, plan_deploy
 from h9s.stacks.members import Stack
-from h9s.stacks.plan import Present, plan_deploy
 from tests.unit.compose.projects import Converted, read, refusal, web, write
 
 

@@ -8,8 +8,8 @@ from contextlib import suppress
 
 import pytest
 
+from h9s.api.stacks.stack_volumes import VOLUMES_FROM
 from h9s.compose import convert
-from h9s.conventions.stack_volumes import VOLUMES_FROM
 from h9s.errors import InvalidError
 from tests.unit.compose.projects import Converted, read, refusal, write
 

@@ -10,9 +10,9 @@ import pytest
 
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.host_folders_pb2 import FindFoldersResponse
-from h9s.api import host_folders
-from h9s.api.host_folders import EMPTY, FILLED, MISSING, ON_NETWORK, UNKNOWN
 from h9s.api.managed_fields.steps import Action
+from h9s.api.volumes import host_folders
+from h9s.api.volumes.host_folders import EMPTY, FILLED, MISSING, ON_NETWORK, UNKNOWN
 from h9s.compose import convert, read_pasted
 from h9s.errors import RefusedError
 from h9s.kubelet.server.folders import look_at

@@ -13,16 +13,15 @@ from h9s._pb import api_pb2
 from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Container, Node, Pod
 from h9s._pb.meta_pb2 import ObjectMeta
-from h9s.api import stacks
+from h9s.api.stacks import stack_labels, stack_volumes
 from h9s.cli.errors import CommandError
 from h9s.cli.stacks.volumes import StackVolumes
-from h9s.conventions import stack_volumes
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.kubelet.volumes.unnamed import NeedsClaimError, with_image_volumes
 from h9s.stacks.data import maybe_hidden
+from h9s.stacks.deploy_plan import Present, plan_deploy
 from h9s.stacks.members import Stack
 from h9s.stacks.new_images import with_new_images
-from h9s.stacks.plan import Present, plan_deploy
 from h9s.stacks.writing import StackWriter
 from tests.unit.compose.projects import web
 from tests.unit.compose.test_data import bound, objects
@@ -73,7 +72,7 @@ async def test_only_another_image_replaces_the_pods(answer, is_replaced, cause):
     found, warnings, changes = await with_new_images(cluster, SHOP, objects(web()))
     (deployment,) = (each for each in found if isinstance(each, Deployment))
     assert cluster.asked == [("n1", "image-id/shop/web/web")]
-    assert (stacks.NEW_IMAGE in deployment.spec.template.metadata.annotations) == is_replaced
+    assert (stack_labels.NEW_IMAGE in deployment.spec.template.metadata.annotations) == is_replaced
     assert [cause in each for each in warnings] == [True] * bool(cause)
     assert ["service web gets another version" in each for each in changes] == [True] * is_replaced
 
@@ -82,7 +81,7 @@ async def test_old_nodes_are_named():
     nodes = [Node(metadata=ObjectMeta(name=n)) for n in ("n1", "n2")]
     for node in nodes:
         node.status.node_info.kubelet_version = "v1"
-    nodes[0].status.declared_features.append(stacks.NODE_FEATURE)
+    nodes[0].status.declared_features.append(stack_labels.NODE_FEATURE)
     warnings: list[str] = []
     cluster: Any = Cluster(nodes)
     await StackWriter(cluster, SHOP, AsyncMock(), warnings.append, ()).warn_of_risks(objects(web()))

@@ -6,8 +6,8 @@ from google.protobuf.json_format import ParseDict
 from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.networking_pb2 import Ingress
-from h9s.api import stacks
-from h9s.conventions.ingress_ports import PORTS_ANNOTATION
+from h9s.api.ingress.ingress_ports import PORTS_ANNOTATION
+from h9s.api.stacks import stack_labels
 from h9s.stacks.links import links_of
 from tests.unit.compose.projects import web
 from tests.unit.compose.test_data import objects
@@ -19,7 +19,8 @@ def urls(members, pods=(), nodes=()):
 
 def test_published_ports_are_at_a_machine_of_the_service():
     pod = ParseDict(
-        {"metadata": {"labels": {stacks.SERVICE_LABEL: "web"}}, "status": {"host_ip": "192.0.2.7"}}, Pod()
+        {"metadata": {"labels": {stack_labels.SERVICE_LABEL: "web"}}, "status": {"host_ip": "192.0.2.7"}},
+        Pod(),
     )
     members = objects(web("ports: [8080:80, 4443:443, 53:53/udp, 127.0.0.1:9000:90]"))
     assert urls(members, [pod]) == {
@@ -52,7 +53,9 @@ def test_an_ingress_has_https_for_the_hosts_of_its_certificates():
     ],
 )
 def test_the_labels_for_traefik_give_only_links_to_valid_hosts(options, expected):
-    workload = ParseDict({"metadata": {"labels": {stacks.ROUTING_LABEL: stacks.PROXIED}}}, Deployment())
+    workload = ParseDict(
+        {"metadata": {"labels": {stack_labels.ROUTING_LABEL: stack_labels.PROXIED}}}, Deployment()
+    )
     labels = {f"traefik.http.routers.web.{key}": value for key, value in options.items()}
     workload.spec.template.metadata.annotations.update(labels)
     assert [*urls([workload]).values()] == expected

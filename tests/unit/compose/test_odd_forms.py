@@ -12,12 +12,12 @@ from unittest.mock import AsyncMock
 import pytest
 
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api.stacks import stack_volumes
 from h9s.cli.resources import transfers
 from h9s.cli.stacks.volumes import StackVolumes
 from h9s.compose import convert
 from h9s.compose.project import Places
 from h9s.compose.reading.pasted import rewrite_pasted
-from h9s.conventions import stack_volumes
 from h9s.errors import InvalidError
 from h9s.stacks.deployed import deployed_of
 from h9s.stacks.members import Workload

@@ -7,7 +7,7 @@ import pytest
 
 from h9s._pb import api_pb2
 from h9s._pb.apps_pb2 import Deployment
-from h9s.api import stacks
+from h9s.api.stacks import stack_labels
 from h9s.errors import ForbiddenError, RefusedError, UnavailableError
 from h9s.stacks.new_images import with_new_images
 from tests.unit.compose.projects import web
@@ -18,13 +18,13 @@ from tests.unit.compose.test_later_deploys import SHOP, Cluster
 async def is_replaced(cluster: Any) -> bool:
     found, _, _ = await with_new_images(cluster, SHOP, objects(web()), pull=True)
     (deployment,) = (each for each in found if isinstance(each, Deployment))
-    return stacks.NEW_IMAGE in deployment.spec.template.metadata.annotations
+    return stack_labels.NEW_IMAGE in deployment.spec.template.metadata.annotations
 
 
 @pytest.mark.parametrize(("pulled", "expected"), [("1", False), ("2", True)])
 async def test_it_waits_for_a_long_pull_and_replaces_only_another_image(pulled, expected):
     cluster: Any = Cluster(objects(web()))
-    answers = [pulled, stacks.STILL_PULLING, stacks.STILL_PULLING]
+    answers = [pulled, stack_labels.STILL_PULLING, stack_labels.STILL_PULLING]
 
     async def inspect_node(node, path):
         assert (node, path) == ("n1", "image-id/shop/web/web/pull")
@@ -60,4 +60,4 @@ async def test_a_service_that_runs_as_a_sidecar_is_pulled_too():
     cluster: Any = Cluster([])
     found, _, _ = await with_new_images(cluster, SHOP, wanted, pull=True)
     (deployment,) = (each for each in found if isinstance(each, Deployment))
-    assert stacks.NEW_IMAGE in deployment.spec.template.metadata.annotations
+    assert stack_labels.NEW_IMAGE in deployment.spec.template.metadata.annotations

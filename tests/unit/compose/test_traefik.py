@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from h9s.api.ingress.routing.rules import rules_of
 from h9s.api.manifests.codec import from_dict
-from h9s.conventions.routing.rules import rules_of
 from tests.unit.compose.projects import Converted, refusal, write
 
 _PREFIX = "nginx.ingress.kubernetes.io/"

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import replication
+from h9s.api.volumes import replication
+from h9s.stacks.deploy_plan import Present, plan_deploy
 from h9s.stacks.members import Stack
-from h9s.stacks.plan import Present, plan_deploy
 from tests.unit.compose.projects import Converted, refusal, web
 from tests.unit.compose.test_data import objects
 

@@ -7,8 +7,8 @@ import random
 from collections.abc import Callable
 
 from h9s._pb import apps_pb2, core_pb2, meta_pb2, placement_pb2
-from h9s.api import pods
 from h9s.api.objects import is_controlled_by
+from h9s.api.workloads import pods
 from h9s.controllers.daemon_set.decide import ObservedDaemonSet, decide
 from h9s.controllers.daemon_set.nodes import suitability, target_node_of
 from h9s.controllers.decision import Decision

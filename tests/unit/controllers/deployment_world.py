@@ -7,7 +7,8 @@ import random
 from typing import Any
 
 from h9s._pb import api_pb2, apps_pb2, core_pb2, meta_pb2
-from h9s.api import conditions, pods
+from h9s.api import conditions
+from h9s.api.workloads import pods
 from h9s.controllers.decision import Decision
 from h9s.controllers.deployment import decide as deployments
 from h9s.controllers.deployment.revisions import find_new

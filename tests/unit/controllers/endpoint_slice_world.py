@@ -6,8 +6,8 @@ import copy
 from typing import Any
 
 from h9s._pb import core_pb2, meta_pb2, services_pb2
-from h9s.api import pods
-from h9s.api.services import MANAGED_BY_LABEL, SERVICE_NAME_LABEL, selects_pod
+from h9s.api.network.services import MANAGED_BY_LABEL, SERVICE_NAME_LABEL, selects_pod
+from h9s.api.workloads import pods
 from h9s.controllers.decision import Decision
 from h9s.controllers.endpoint_slice.decide import FROM_PODS, ObservedSlices, decide_mirrored, decide_slices
 from h9s.controllers.endpoint_slice.endpoints import ObservedEndpoints, decide_endpoints

@@ -7,7 +7,8 @@ from collections.abc import Callable
 from typing import Any
 
 from h9s._pb import batch_pb2, core_pb2, meta_pb2
-from h9s.api import conditions, pods
+from h9s.api import conditions
+from h9s.api.workloads import pods
 from h9s.controllers.decision import Decision
 from h9s.controllers.job.decide import ObservedJob, decide
 from h9s.controllers.job.job_spec import completion_index, is_tracked

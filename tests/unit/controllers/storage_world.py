@@ -5,11 +5,11 @@ from __future__ import annotations
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import storage
+from h9s.api.volumes import storage
 from h9s.client import operations
 from h9s.controllers.decision import Decision
-from h9s.controllers.storage import claims, ephemeral, volumes
-from h9s.controllers.storage.classes import local_path_class
+from h9s.controllers.volumes import claims, ephemeral, volumes
+from h9s.controllers.volumes.classes import local_path_class
 from h9s.errors import AlreadyExistsError, ConflictError, NotFoundError
 from tests.unit.controllers.world import World
 

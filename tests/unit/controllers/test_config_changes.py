@@ -6,10 +6,10 @@ import pytest
 
 from h9s._pb.batch_pb2 import CronJob
 from h9s._pb.config_pb2 import ConfigMap, Secret
-from h9s.api.config_changes import CONFIG_CHANGE, CONFIG_VERSIONS, ROLLOUT_ON_CHANGE
 from h9s.api.manifests.codec import from_dict
 from h9s.api.manifests.unsupported_fields import ignored_fields
 from h9s.api.objects import from_any
+from h9s.api.workloads.config_changes import CONFIG_CHANGE, CONFIG_VERSIONS, ROLLOUT_ON_CHANGE
 from h9s.controllers.config_changes import ABSENT, Version, decide, followed, version_of
 
 

@@ -10,7 +10,7 @@ from h9s._pb import core_pb2
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import from_object
 from h9s.client import EventRecorder, operations
-from h9s.client.cache import Cache
+from h9s.client.caches.cache import Cache
 from h9s.client.informer import Collection
 from h9s.controllers.controller import (
     CONFLICT_SECONDS,

@@ -7,9 +7,9 @@ import copy
 import pytest
 
 from h9s._pb import api_pb2, apps_pb2, meta_pb2
+from h9s.api.workloads.pod_templates import TEMPLATE_HASH_LABEL
 from h9s.controllers.deployment import revisions
 from h9s.controllers.deployment.rollout import RolloutLimits, scaled_sizes
-from h9s.conventions.pod_templates import TEMPLATE_HASH_LABEL
 from tests.unit.controllers.deployment_world import DeploymentWorld
 from tests.unit.controllers.world import replica_set
 

@@ -6,9 +6,9 @@ import copy
 import random
 
 from h9s._pb import api_pb2, core_pb2, services_pb2
-from h9s.api import services
+from h9s.api.network import services
+from h9s.api.network.services import HEADLESS_LABEL, MANAGED_BY_LABEL, SERVICE_NAME_LABEL
 from h9s.api.objects import from_any
-from h9s.api.services import HEADLESS_LABEL, MANAGED_BY_LABEL, SERVICE_NAME_LABEL
 from h9s.apiserver.commit.transactions import MAX_OPERATIONS
 from h9s.client import Client
 from h9s.clock import SystemClock

@@ -8,8 +8,8 @@ from h9s._pb import meta_pb2, volumes_pb2
 from h9s._pb.apps_pb2 import Deployment, ReplicaSet
 from h9s._pb.core_pb2 import Namespace
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api import replication
-from h9s.api.components import NODE_SHUTDOWN, RUNTIME_READY, RUNTIME_UNAVAILABLE
+from h9s.api.cluster.components import NODE_SHUTDOWN, RUNTIME_READY, RUNTIME_UNAVAILABLE
+from h9s.api.volumes import replication
 from h9s.controllers.replica_set.controller import ReplicaSetController
 from tests.unit.controllers.test_node_lifecycle import Harness, Op, make_node, make_pod
 

@@ -11,8 +11,9 @@ import pytest
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api import image_pins, replication, storage
+from h9s.api.images import image_pins
 from h9s.api.objects import from_any, key_of
+from h9s.api.volumes import replication, storage
 from h9s.controllers import image_pins as controllers
 from h9s.controllers.cluster import Cluster
 from h9s.placement.filters import passes_static_filters

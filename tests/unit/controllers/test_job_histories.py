@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from h9s._pb import api_pb2, batch_pb2, core_pb2, meta_pb2
-from h9s.api import pods
+from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.controllers.decision import Decision
 from h9s.controllers.job.decide import decide

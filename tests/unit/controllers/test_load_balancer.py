@@ -5,8 +5,9 @@ from __future__ import annotations
 import random
 
 from h9s._pb import core_pb2, meta_pb2, network_pb2, services_pb2
-from h9s.api import cluster_network
 from h9s.api.kinds import ApiObject
+from h9s.api.network import cluster_network
+from h9s.api.network.virtual_ips import EXCLUDED_LABEL
 from h9s.api.objects import from_any
 from h9s.client import Client
 from h9s.clock import SystemClock
@@ -19,7 +20,6 @@ from h9s.controllers.load_balancer import (
     address_of_node,
     decide,
 )
-from h9s.conventions.virtual_ips import EXCLUDED_LABEL
 from h9s.testing.fake_api import FakeApi
 
 NODES = ("192.0.2.10", "192.0.2.9")

@@ -3,9 +3,11 @@
 import pytest
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import host_folders, pods, stacks, storage
-from h9s.api.components import RUNTIME_READY
+from h9s.api.cluster.components import RUNTIME_READY
 from h9s.api.objects import from_any
+from h9s.api.stacks import stack_labels
+from h9s.api.volumes import host_folders, storage
+from h9s.api.workloads import pods
 from h9s.client.operations import create, update
 from h9s.controllers.node_evictions import decide
 from h9s.placement.volume_matching import is_only_on
@@ -74,11 +76,11 @@ def test_a_pod_that_stays_is_told_only_if_its_howbelet_will_take_that_back(featu
 @pytest.mark.parametrize(("apart", "evicted"), [("", []), ("db=n1", []), ("db=", ["db-0"])])
 async def test_a_pod_that_is_older_than_the_tie_of_its_host_folder_stays(apart, evicted):
     pod, claim, harness = owned("ReplicaSet"), volumes_pb2.PersistentVolumeClaim(), Harness()
-    pod.metadata.labels.update({stacks.STACK_LABEL: "shop", stacks.SERVICE_LABEL: "db"})
+    pod.metadata.labels.update({stack_labels.STACK_LABEL: "shop", stack_labels.SERVICE_LABEL: "db"})
     pod.spec.volumes.add(name="data").host_path.path = "/srv/shop/db"
     pod.spec.containers.add().volume_mounts.add(name="data")
     claim.metadata.namespace, claim.metadata.name = "default", host_folders.claim_name("/srv/shop")
-    claim.metadata.labels[stacks.STACK_LABEL] = "shop"
+    claim.metadata.labels[stack_labels.STACK_LABEL] = "shop"
     claim.metadata.annotations.update(
         {host_folders.FOLDER: "/srv/shop", storage.SELECTED_NODE: "n1", host_folders.APART: apart}
     )

@@ -10,7 +10,7 @@ from typing import Any
 from h9s._pb import api_pb2, core_pb2, meta_pb2
 from h9s.api.objects import from_any
 from h9s.client import Client
-from h9s.client.cache import Cache
+from h9s.client.caches.cache import Cache
 from h9s.config import ClientConfig
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Watch

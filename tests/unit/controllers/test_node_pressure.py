@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api.components import PRESSURE_FEATURE
+from h9s.api.cluster.components import PRESSURE_FEATURE
 from h9s.controllers.node_pressure import decide
 from h9s.placement.filters import rejections
 from h9s.placement.node import observed_node

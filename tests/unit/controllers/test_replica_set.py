@@ -10,8 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from h9s._pb import api_pb2, apps_pb2, core_pb2, meta_pb2
-from h9s.api import pods
 from h9s.api.objects import controller_of, is_controlled_by, new_controller_ref, to_any
+from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.controllers.decision import BATCH_SIZE, Decision
 from h9s.controllers.replica_set.decide import ObservedReplicaSet, decide

@@ -8,8 +8,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from h9s._pb import apps_pb2, core_pb2, meta_pb2
-from h9s.api import pods
 from h9s.api.objects import controller_of, is_controlled_by
+from h9s.api.workloads import pods
 from h9s.controllers.replica_set.decide import ObservedReplicaSet, decide
 from h9s.errors import H9sError
 from tests.unit.controllers.world import World, pod_template

@@ -10,15 +10,15 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, meta_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec, ClaimSnapshot, ClaimSnapshotSpec
-from h9s.api import snapshots, storage
 from h9s.api.objects import from_any
 from h9s.api.revisions import REVISION_GAP, may_be_restored
 from h9s.api.rules.storage import claim_update_errors
+from h9s.api.volumes import snapshots, storage
 from h9s.controllers.decision import Decision
-from h9s.controllers.storage import local_path, moved_claims, restores, volumes
-from h9s.controllers.storage.classes import local_path_class
-from h9s.controllers.storage.new_volumes import RestoreState
-from h9s.controllers.storage.snapshots import Surroundings, decide
+from h9s.controllers.volumes import local_path, moved_claims, restores, volumes
+from h9s.controllers.volumes.classes import local_path_class
+from h9s.controllers.volumes.new_volumes import RestoreState
+from h9s.controllers.volumes.snapshots import Surroundings, decide
 from tests.unit.controllers.storage_world import make_claim, make_node, make_pod, make_volume
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import storage
+from h9s.api.volumes import storage
 from tests.unit.controllers.storage_world import (
     Claim,
     StorageWorld,

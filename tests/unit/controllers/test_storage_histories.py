@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from h9s._pb import core_pb2
-from h9s.api import storage
+from h9s.api.volumes import storage
 from tests.unit.controllers.storage_world import (
     Claim,
     StorageWorld,

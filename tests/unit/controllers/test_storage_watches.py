@@ -6,13 +6,13 @@ import copy
 from typing import Any
 
 from h9s._pb import volumes_pb2
-from h9s.api import storage
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import from_any
+from h9s.api.volumes import storage
 from h9s.client.informer import Key
 from h9s.controllers.controller import Controller
-from h9s.controllers.storage.claims import ClaimController
-from h9s.controllers.storage.ephemeral import EphemeralVolumeController
+from h9s.controllers.volumes.claims import ClaimController
+from h9s.controllers.volumes.ephemeral import EphemeralVolumeController
 from tests.unit.controllers.storage_world import make_claim, make_node, make_pod, make_volume
 from tests.unit.controllers.watches import see, seen_cluster, woken
 

@@ -11,17 +11,17 @@ import pytest
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
-from h9s.api import host_folders, replication, snapshots, storage
 from h9s.api.objects import from_any
 from h9s.api.revisions import REVISION_GAP
 from h9s.api.rules.snapshots import restore_errors
+from h9s.api.volumes import host_folders, replication, snapshots, storage
 from h9s.controllers.replication.observed import ObservedVolume
 from h9s.controllers.replication.sizes import next_size
-from h9s.controllers.storage import restores
-from h9s.controllers.storage.classes import local_path_class, replicated_class
-from h9s.controllers.storage.new_volumes import RestoreState
-from h9s.controllers.storage.restore_leftovers import settled_record
-from h9s.controllers.storage.snapshots import decide
+from h9s.controllers.volumes import restores
+from h9s.controllers.volumes.classes import local_path_class, replicated_class
+from h9s.controllers.volumes.new_volumes import RestoreState
+from h9s.controllers.volumes.restore_leftovers import settled_record
+from h9s.controllers.volumes.snapshots import decide
 from tests.unit.controllers.storage_world import make_pod
 from tests.unit.controllers.test_snapshots import new_snapshot, surroundings, written
 

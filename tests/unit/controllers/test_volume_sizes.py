@@ -9,7 +9,7 @@ import pytest
 from h9s._pb.core_pb2 import Node
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import replication
+from h9s.api.volumes import replication
 from h9s.controllers.replication.observed import ObservedVolume
 from h9s.controllers.replication.sizes import next_size
 

@@ -4,7 +4,7 @@ import pytest
 
 from h9s import pki
 from h9s._pb import apps_pb2, batch_pb2, config_pb2
-from h9s.client.certificate_expiry import Certificate, Certificates
+from h9s.client.access.certificate_expiry import Certificate, Certificates
 from h9s.diagnosis.alerts import problem_of
 from h9s.diagnosis.rules import top_level
 from h9s.diagnosis.verdict import subject_of

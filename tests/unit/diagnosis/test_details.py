@@ -8,11 +8,11 @@ import pytest
 from h9s._pb.config_pb2 import ResourceQuota
 from h9s._pb.core_pb2 import Pod
 from h9s.api.details import Details, Fault
+from h9s.api.stacks.stack_volumes import STOPPED, TRANSFER
 from h9s.apiserver.admission.quotas import require_not_exceeded
 from h9s.apiserver.rpc.error_mapping import detail_of
-from h9s.client.grpc_errors import to_error
+from h9s.client.connection.grpc_errors import to_error
 from h9s.controllers.refusals import failed_create
-from h9s.conventions.stack_volumes import STOPPED, TRANSFER
 from h9s.diagnosis.rules import diagnose
 from h9s.errors import ForbiddenError
 from h9s.kubelet.docker.engine_answers import start_error

@@ -6,8 +6,8 @@ import pytest
 
 from h9s._pb.core_pb2 import Event
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import replication
-from h9s.api.stacks import STACK_LABEL
+from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.api.volumes import replication
 from h9s.diagnosis.rules import diagnose
 from tests.unit.diagnosis.objects import backing_off, deployment, made, pod, snapshot_of
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import host_folders
-from h9s.api.stacks import SERVICE_LABEL, STACK_LABEL
+from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
+from h9s.api.volumes import host_folders
 from h9s.diagnosis.rules import diagnose
 from tests.unit.diagnosis.objects import deployment, event, made, pod, snapshot_of
 

@@ -7,7 +7,7 @@ from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Node
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.networking_pb2 import Ingress, IngressClass
-from h9s.conventions.ingresses import CLOSED_BECAUSE, NGINX_PREFIX
+from h9s.api.ingress.ingress_secrets import CLOSED_BECAUSE, NGINX_PREFIX
 from h9s.diagnosis.alerts import problem_of
 from h9s.diagnosis.rules import diagnose
 from tests.unit.diagnosis.objects import READY, made, node, snapshot_of

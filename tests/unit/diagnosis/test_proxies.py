@@ -3,7 +3,7 @@
 import copy
 
 from h9s._pb.apps_pb2 import Deployment
-from h9s.api.stacks import PROXIED, PROXY, ROUTING_LABEL
+from h9s.api.stacks.stack_labels import PROXIED, PROXY, ROUTING_LABEL
 from h9s.diagnosis.rules import diagnose
 from h9s.diagnosis.snapshot import Query
 from tests.unit.diagnosis.objects import deployment, pod, snapshot_of

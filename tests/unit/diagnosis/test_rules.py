@@ -17,11 +17,12 @@ from h9s._pb.policy_pb2 import PodDisruptionBudget
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.services_pb2 import EndpointSlice, Service
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
-from h9s.api import stacks, storage
 from h9s.api.details import Check, Details, Fault
 from h9s.api.kinds import KINDS
+from h9s.api.stacks import stack_labels
+from h9s.api.volumes import storage
+from h9s.api.workloads.pod_templates import REVISION_ANNOTATION, REVISION_LABEL
 from h9s.controllers import lost_pods
-from h9s.conventions.pod_templates import REVISION_ANNOTATION, REVISION_LABEL
 from h9s.diagnosis.rules import diagnose
 from h9s.diagnosis.snapshot import identity_of
 from h9s.diagnosis.stacks import is_up, service_state
@@ -500,13 +501,19 @@ def test_a_change_outdates_only_what_depends_on_it():
                 ),
             },
         ),
-        (Job, {"metadata": {"annotations": {stacks.MODE: "one-off"}}, "status": {"active": 1, "ready": 1}}),
+        (
+            Job,
+            {
+                "metadata": {"annotations": {stack_labels.MODE: "one-off"}},
+                "status": {"active": 1, "ready": 1},
+            },
+        ),
     ],
 )
 def test_a_service_of_a_stack_is_up_only_if_the_node_of_its_pod_is_ready(cls, parts, ready, replicas):
     workload, its_pod = made(cls, "web", **parts), pod("a", "web")
     for each in (workload, its_pod):
-        each.metadata.labels.update({stacks.STACK_LABEL: "shop", stacks.SERVICE_LABEL: "web"})
+        each.metadata.labels.update({stack_labels.STACK_LABEL: "shop", stack_labels.SERVICE_LABEL: "web"})
     snapshot = snapshot_of([workload, its_pod, node("n1", conditions=[ready])])
     state = service_state(workload, snapshot)
     assert is_up(workload, snapshot) == state.is_up == (ready is READY)

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from h9s.api.priorities import PREEMPT_LOWER
+from h9s.api.scheduling.priorities import PREEMPT_LOWER
 from h9s.diagnosis.scheduling import change_after, failed_constraints
 from h9s.placement.state import SchedulingState
 from h9s.syntax.quantity import byte_count

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from h9s.conventions.routing import annotations as ingress_annotations
+from h9s.api.ingress.routing import annotations as ingress_annotations
 from tools.reference.markdown import BlockError, blocks_of, filled
 from tools.reference.pages import PAGES, path_of, wanted_text
 from tools.reference.sources import modules

@@ -5,7 +5,7 @@ import json
 import yaml
 
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
-from h9s.api.custom_kinds import DEFINITION
+from h9s.api.custom_resources.custom_kinds import DEFINITION
 from h9s.api.kubernetes.documents import from_document
 from h9s.gateway.custom.resources import resources_of
 from h9s.gateway.discovery.groups import Groups, RemoteVersion

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from h9s.client.grpc_transport import CHANNEL_OPTIONS
+from h9s.client.connection.grpc_transport import CHANNEL_OPTIONS
 from h9s.gateway import __main__ as program
 from h9s.gateway.objects.watches import BOOKMARK_SECONDS
 

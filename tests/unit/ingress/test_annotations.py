@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from h9s.conventions.ingresses import NGINX_PREFIX, secrets_of
-from h9s.conventions.routing.annotations import BackendOptions, annotations_of
-from h9s.conventions.routing.path_patterns import PatternError, pattern_of
-from h9s.conventions.routing.rules import Match, Target, rules_of
+from h9s.api.ingress.ingress_secrets import NGINX_PREFIX, secrets_of
+from h9s.api.ingress.routing.annotations import BackendOptions, annotations_of
+from h9s.api.ingress.routing.path_patterns import PatternError, pattern_of
+from h9s.api.ingress.routing.rules import Match, Target, rules_of
 from h9s.ingress.haproxy import surplus_workers
 from tests.unit.ingress.objects import ingress, path, rule, service, services
 

@@ -1,5 +1,5 @@
 from h9s._pb import networking_pb2, services_pb2
-from h9s.conventions.ingress_backends import find_port
+from h9s.api.ingress.ingress_backends import find_port
 from h9s.ingress.backends import Address, backend_of
 from tests.unit.ingress.objects import endpoint, endpoint_slice, port, service
 

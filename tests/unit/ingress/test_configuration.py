@@ -6,8 +6,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from h9s import pki
-from h9s.conventions.ingresses import NGINX_PREFIX
-from h9s.conventions.routing.rules import Certificate, Rules, Target, match_of, rules_of
+from h9s.api.ingress.ingress_secrets import NGINX_PREFIX
+from h9s.api.ingress.routing.rules import Certificate, Rules, Target, match_of, rules_of
 from h9s.ingress.backends import Address, Backend, ServerSlots
 from h9s.ingress.certificates import names_of
 from h9s.ingress.haproxy_config import (

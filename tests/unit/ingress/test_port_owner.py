@@ -5,8 +5,8 @@ import pytest
 from h9s._pb.core_pb2 import Node
 from h9s._pb.network_pb2 import ClusterNetwork
 from h9s._pb.services_pb2 import Service
-from h9s.api.stacks import CLIENT_ADDRESS, KEEP
-from h9s.conventions.ingress_ports import PORTS_ANNOTATION, WEB_PORTS, ingress_ports, taken_by_proxy
+from h9s.api.ingress.ingress_ports import PORTS_ANNOTATION, WEB_PORTS, ingress_ports, taken_by_proxy
+from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, KEEP
 
 
 def proxy(port=443, *, protocol="TCP", keeps=KEEP, at=(), **spec):

@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from h9s.errors import UsageError
-from h9s.host import settings as machine
-from h9s.host.layout import INGRESS
 from h9s.ingress.settings import IngressSettings
-from h9s.local.layout import Layout
-from h9s.local.machines import components
-from h9s.local.settings import RequestedSettings, load_settings, resolve, save_settings
+from h9s.local_cluster.layout import Layout
+from h9s.local_cluster.machines import components
+from h9s.local_cluster.settings import RequestedSettings, load_settings, resolve, save_settings
 from h9s.machine.options import configuration_of
+from h9s.machine_parts import settings as machine
+from h9s.machine_parts.layout import INGRESS
 
 GIVEN = {"ingress_classes": ("nginx",), "trusted_proxies": ("10.0.0.0/8",), "max_header_size": "64k"}
 ARGUMENTS = (

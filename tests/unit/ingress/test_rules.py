@@ -1,7 +1,7 @@
 import pytest
 
 from h9s._pb import meta_pb2, networking_pb2
-from h9s.conventions.routing.rules import Match, Target, match_of, rules_of
+from h9s.api.ingress.routing.rules import Match, Target, match_of, rules_of
 from tests.unit.ingress.objects import ingress, path, port, rule, service, services
 
 WEB = Target("default", "web", 80)

@@ -8,9 +8,9 @@ import socket
 import pytest
 
 from h9s._pb import core_pb2, meta_pb2, network_pb2
-from h9s.conventions.ingresses import NGINX_PREFIX
-from h9s.conventions.routing.annotations import annotations_of
-from h9s.conventions.routing.rules import Match, Target, rules_of
+from h9s.api.ingress.ingress_secrets import NGINX_PREFIX
+from h9s.api.ingress.routing.annotations import annotations_of
+from h9s.api.ingress.routing.rules import Match, Target, rules_of
 from h9s.ingress.outside_hosts import look_up
 from h9s.testing.fake_api import FakeApi
 from tests.unit.client.virtual import new_client, until, virtual

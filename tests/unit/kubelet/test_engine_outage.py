@@ -10,8 +10,9 @@ from unittest.mock import AsyncMock
 import pytest
 
 from h9s._pb import core_pb2, probes_pb2
-from h9s.api import conditions, pods
-from h9s.api.components import RUNTIME_READY, RUNTIME_UNAVAILABLE
+from h9s.api import conditions
+from h9s.api.cluster.components import RUNTIME_READY, RUNTIME_UNAVAILABLE
+from h9s.api.workloads import pods
 from h9s.clock import SystemClock
 from h9s.kubelet.docker import engine, health
 from h9s.kubelet.docker.client import DockerClient

@@ -6,7 +6,7 @@ import asyncio
 
 from h9s._pb import core_pb2
 from h9s.api import conditions
-from h9s.api.pods import is_ready
+from h9s.api.workloads.pods import is_ready
 from h9s.kubelet.replication.manager import ReplicationManager
 from h9s.kubelet.volumes import linux_mounts
 from tests.unit.client.virtual import until, virtual

@@ -5,7 +5,8 @@ import copy
 import pytest
 
 from h9s._pb import core_pb2
-from h9s.api import conditions, resize
+from h9s.api import conditions
+from h9s.api.workloads import resize
 from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
 from h9s.kubelet.runtime import ContainerSample, RuntimeFailureError, Size

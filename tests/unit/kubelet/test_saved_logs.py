@@ -8,7 +8,7 @@ import shutil
 import pytest
 
 from h9s._pb.saved_logs_pb2 import FindSavedLogsRequest, ReadSavedLogRequest, SavedLog, SavedLogHeader
-from h9s.api import saved_logs
+from h9s.api.workloads import saved_logs
 from h9s.errors import NotFoundError
 from h9s.kubelet.eviction.policy import GI
 from h9s.kubelet.runtime import LogOptions

@@ -14,8 +14,8 @@ import jwt
 import pytest
 
 from h9s._pb import access_pb2, core_pb2, volumes_pb2
-from h9s.api import token_volume
-from h9s.client.object_watches import ObjectWatches
+from h9s.api.access import token_volume
+from h9s.client.caches.object_watches import ObjectWatches
 from h9s.errors import ForbiddenError, H9sError, UnsupportedError
 from h9s.kubelet.containers import run_options_generator
 from h9s.kubelet.containers.environment import Referenced, TokenSpec

@@ -12,7 +12,7 @@ from typing import Any
 from cluster.slowness import scaled
 from h9s._pb import config_pb2, core_pb2, meta_pb2, services_pb2
 from h9s.api.details import NO_DETAILS, Details
-from h9s.api.pods import container_statuses
+from h9s.api.workloads.pods import container_statuses
 from h9s.errors import UnsupportedError
 from h9s.kubelet.containers.environment import TokenSpec
 from h9s.kubelet.containers.run_options_generator import RunOptionsGenerator

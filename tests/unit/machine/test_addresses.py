@@ -3,8 +3,8 @@
 import pytest
 
 from h9s.errors import UsageError
-from h9s.host.settings import MachineSettings
 from h9s.machine.joining.addresses import HostAddress, choose_address, find_address, gateways_from_here
+from h9s.machine_parts.settings import MachineSettings
 
 LOOPBACK = HostAddress("127.0.0.1", "lo")
 DOCKER = HostAddress("172.17.0.1", "docker0", is_bridge=True)

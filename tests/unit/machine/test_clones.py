@@ -5,10 +5,10 @@ from __future__ import annotations
 import errno
 from unittest.mock import Mock
 
-from h9s.conventions.machine_names import OwnMachine
-from h9s.host.layout import Layout
+from h9s.api.machines.machine_names import OwnMachine
 from h9s.machine import clones
 from h9s.machine.identity import WORKER, MachineIdentity
+from h9s.machine_parts.layout import Layout
 
 
 def test_a_clone_with_a_full_disk_stops_once(tmp_path, monkeypatch):

@@ -12,8 +12,6 @@ from h9s._pb.network_pb2 import ClusterNetworkSpec as Spec
 from h9s.apiserver.settings import Settings
 from h9s.clock import SystemClock
 from h9s.errors import RefusedError, UsageError
-from h9s.host.layout import Layout
-from h9s.host.settings import MachineSettings, load_settings
 from h9s.machine.checks.cluster_network import (
     first_transport,
     ignored_settings,
@@ -25,6 +23,8 @@ from h9s.machine.join_commands import introduction
 from h9s.machine.joining.server import found
 from h9s.machine.joining.tokens import JoinTokens
 from h9s.machine.options import configuration_of
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings, load_settings
 from h9s.network import wireguard
 
 PRIVATE = MachineSettings(node_name="m1", address="10.0.0.1")

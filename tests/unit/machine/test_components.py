@@ -2,9 +2,9 @@ import itertools
 
 import pytest
 
-from h9s.host.layout import Layout, Ports
-from h9s.host.plan import MachineSpec, plan
-from h9s.host.settings import MachineSettings
+from h9s.machine_parts.inventory import MachineSpec, plan
+from h9s.machine_parts.layout import Layout, Ports
+from h9s.machine_parts.settings import MachineSettings
 
 
 def components(role, **settings):

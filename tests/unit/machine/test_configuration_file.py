@@ -2,8 +2,8 @@ import pytest
 
 from h9s._pb.machine_pb2 import MachineConfiguration, StateSnapshotConfiguration
 from h9s.errors import UsageError
-from h9s.host.settings import load_settings
 from h9s.machine.configuration_file import save_options, with_options
+from h9s.machine_parts.settings import load_settings
 
 COMMENTED = """\
 # All machines have this file.

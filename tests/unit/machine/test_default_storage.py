@@ -7,12 +7,12 @@ import pytest
 
 from h9s._pb.cluster_pb2 import ClusterStatusResponse
 from h9s._pb.volumes_pb2 import StorageClass
-from h9s.api import storage
 from h9s.api.kinds import REPLICATION_LEVEL
 from h9s.api.objects import from_any
-from h9s.controllers.storage.classes import decide, local_path_class, replicated_class
-from h9s.host.layout import Layout
+from h9s.api.volumes import storage
+from h9s.controllers.volumes.classes import decide, local_path_class, replicated_class
 from h9s.machine.default_storage import apply_once
+from h9s.machine_parts.layout import Layout
 from h9s.presentation.columns.storage import is_default
 from h9s.testing.fake_api import FakeApi
 from tests.unit.client.virtual import new_client, virtual

@@ -11,7 +11,6 @@ from h9s._pb import cluster_pb2
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.diagnosis.verdict import fault, warning
-from h9s.host.layout import Layout
 from h9s.machine.checks import control_plane, examination
 from h9s.machine.checks.certificates import HeldCertificate, authority_findings, certificate_findings
 from h9s.machine.checks.connections import (
@@ -31,6 +30,7 @@ from h9s.machine.checks.servers import ServerAnswer, cluster_view, load_client_c
 from h9s.machine.checks.supervised import last_lines, restarting, supervised_findings
 from h9s.machine.commands.doctor import has_failed, lines_of
 from h9s.machine.supervisor.state import ComponentState, SupervisorState
+from h9s.machine_parts.layout import Layout
 from h9s.pki import ROLE_NODE, create_ca, issue
 from tests.stream_server import StreamServer
 from tests.unit.machine.machine_facts import FakeEngine

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from h9s.errors import UsageError
-from h9s.host.layout import Layout
 from h9s.machine import environment
 from h9s.machine.systemd import units
+from h9s.machine_parts.layout import Layout
 
 PROXY = "http://me:a \"b\" 'c' $d `e` \\f %g #h@proxy:3128"
 

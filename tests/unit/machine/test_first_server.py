@@ -2,9 +2,9 @@
 
 import pytest
 
-from h9s.host.layout import Ports
-from h9s.host.settings import MachineSettings
 from h9s.machine.joining.first_server import Answer, Decision, decide, other_servers
+from h9s.machine_parts.layout import Ports
+from h9s.machine_parts.settings import MachineSettings
 
 CLUSTER, REFUSED, SILENT = Answer.CLUSTER, Answer.REFUSED, Answer.SILENT
 

@@ -14,14 +14,14 @@ from h9s.apiserver.settings import new_network
 from h9s.client import Client
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
-from h9s.host.certificates import hosts_of
-from h9s.host.layout import GATEWAY, Layout
-from h9s.host.settings import MachineSettings
 from h9s.machine.controller.gateway_updater import GatewayUpdater
 from h9s.machine.gateway_files import GatewayFiles
 from h9s.machine.joining.server import found
 from h9s.machine.joining.server_update import update_server
 from h9s.machine.joining.tokens import JoinTokens
+from h9s.machine_parts.certificates import hosts_of
+from h9s.machine_parts.layout import GATEWAY, Layout
+from h9s.machine_parts.settings import MachineSettings
 from h9s.testing.fake_api import FakeApi
 
 SETTINGS = MachineSettings(node_name="m1", address="192.0.2.1")

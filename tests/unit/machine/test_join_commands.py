@@ -5,13 +5,13 @@ from dataclasses import replace
 import pytest
 
 from h9s.apiserver.rpc.join_token_file import format_tokens
-from h9s.client.join_tokens import JoinTokens
+from h9s.client.machines.join_tokens import JoinTokens
 from h9s.errors import UsageError
-from h9s.host.layout import Layout, Ports
-from h9s.host.settings import MachineSettings
 from h9s.ingress.acme.settings import AcmeSettings
 from h9s.machine.identity import SERVER, WORKER, MachineIdentity
 from h9s.machine.join_commands import introduction, join_commands
+from h9s.machine_parts.layout import Layout, Ports
+from h9s.machine_parts.settings import MachineSettings
 
 TOKENS = JoinTokens(server="the servers' own token", worker="a token that workers have")
 SETTINGS = MachineSettings(node_name="m1", address="10.0.0.1", vip="10.0.0.9")

@@ -7,8 +7,8 @@ import random
 import pytest
 
 from h9s.errors import UsageError
-from h9s.host.settings import MachineSettings
 from h9s.machine.joining.tokens import JoinTokens, read_token, read_tokens, require_token, with_random_ones
+from h9s.machine_parts.settings import MachineSettings
 
 
 def test_the_environment_has_a_token_and_loses_it(monkeypatch, tmp_path):

@@ -6,10 +6,10 @@ import sys
 SERVER = """
 import sys, threading
 import h9s.machine.commands.server
-from h9s.host.forking import preload
-from h9s.host.layout import Layout
-from h9s.host.plan import MachineSpec, plan
-from h9s.host.settings import MachineSettings
+from h9s.machine_parts.forking import preload
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.inventory import MachineSpec, plan
+from h9s.machine_parts.settings import MachineSettings
 
 machine = MachineSpec.alone(MachineSettings("m1"), Layout(), "127.0.0.1", is_server=True)
 preload(plan(machine).components.values())

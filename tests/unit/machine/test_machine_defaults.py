@@ -9,15 +9,15 @@ from h9s import pki
 from h9s._pb.cluster_settings_pb2 import ClusterSettings, MachineDefaults, MachineReport
 from h9s._pb.core_pb2 import Node
 from h9s._pb.machine_pb2 import MachineConfiguration
-from h9s.api.cluster_settings import REPORT_ANNOTATION, machine_reports
-from h9s.conventions.machine_defaults import with_report
+from h9s.api.cluster.cluster_settings import REPORT_ANNOTATION, machine_reports
+from h9s.api.machines.machine_defaults import with_report
 from h9s.diagnosis.verdict import fault
-from h9s.host.layout import Layout
-from h9s.host.settings import load_settings
 from h9s.machine.checks.differences import difference_findings
 from h9s.machine.identity import SERVER, WORKER
 from h9s.machine.joining import defaults
 from h9s.machine.own_settings import shared_settings
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import load_settings
 
 VIP, CA = "192.0.2.9", pki.create_ca("acme")
 EVERYTHING = MachineDefaults(

@@ -7,11 +7,11 @@ import threading
 import pytest
 
 from h9s.clock import SystemClock
-from h9s.host.layout import Layout
 from h9s.machine.checks import preflight
 from h9s.machine.checks.engine import ask_engine, engine_findings
 from h9s.machine.checks.kernel import look_at_kernel
 from h9s.machine.checks.listeners import Listener, find_listeners
+from h9s.machine_parts.layout import Layout
 from tests.stream_server import StreamServer
 from tests.unit.machine.machine_facts import FakeEngine
 

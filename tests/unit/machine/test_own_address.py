@@ -7,8 +7,6 @@ import pytest
 from h9s._pb.cluster_pb2 import ClusterStatusResponse, Replica
 from h9s.clock import SystemClock
 from h9s.errors import UsageError
-from h9s.host.layout import Layout
-from h9s.host.settings import MachineSettings
 from h9s.machine import own_address
 from h9s.machine.checks.addresses import lost_address, separation
 from h9s.machine.checks.machine_files import MachineFiles
@@ -16,6 +14,8 @@ from h9s.machine.checks.servers import ServerAnswer
 from h9s.machine.identity import SERVER, WORKER, MachineIdentity
 from h9s.machine.joining.addresses import HostAddress
 from h9s.machine.own_address import OwnAddress, settle_address
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 
 OLD, NEW, ALIAS, VIP = (HostAddress(f"192.0.2.{last}", "lo") for last in (1, 2, 3, 240))
 BALANCER = HostAddress("192.0.2.241", "lo", has_subnet=False)

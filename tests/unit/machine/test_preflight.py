@@ -8,13 +8,13 @@ import pytest
 from h9s._pb.network_pb2 import ClusterNetworkSpec
 from h9s.diagnosis.verdict import fault
 from h9s.errors import RefusedError
-from h9s.host.layout import Layout, Ports
-from h9s.host.settings import MachineSettings
 from h9s.machine.checks.clocks import clock_findings
 from h9s.machine.checks.finding import refuse
 from h9s.machine.checks.kernel import KernelFacts
 from h9s.machine.checks.listeners import Listener
 from h9s.machine.checks.preflight import needed_ports, network_error, preflight_findings
+from h9s.machine_parts.layout import Layout, Ports
+from h9s.machine_parts.settings import MachineSettings
 from tests.unit.machine.machine_facts import ENGINE, HEALTHY
 
 SETTINGS = MachineSettings(node_name="m1")

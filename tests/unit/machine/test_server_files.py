@@ -13,10 +13,10 @@ from h9s.apiserver.settings import Settings
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
-from h9s.host.layout import CONTROLLER_MANAGER, HOWBELET, MACHINE_CONTROLLER, SCHEDULER, Layout
-from h9s.host.settings import MachineSettings
 from h9s.machine.joining.server import found
 from h9s.machine.joining.tokens import JoinTokens
+from h9s.machine_parts.layout import CONTROLLER_MANAGER, HOWBELET, MACHINE_CONTROLLER, SCHEDULER, Layout
+from h9s.machine_parts.settings import MachineSettings
 
 #: As long as a name may be.
 NAME = "m1." + "x" * 61

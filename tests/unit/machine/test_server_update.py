@@ -6,14 +6,14 @@ import pytest
 
 from h9s import pki
 from h9s.apiserver.settings import Settings
-from h9s.client.control_plane import load_members, store_members
+from h9s.client.cluster.control_plane import load_members, store_members
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
-from h9s.host.layout import BACKUPS, NOTIFIER, SCHEDULER, Layout
-from h9s.host.settings import MachineSettings
 from h9s.machine.joining.server import found
 from h9s.machine.joining.server_update import update_server
 from h9s.machine.joining.tokens import JoinTokens
+from h9s.machine_parts.layout import BACKUPS, NOTIFIER, SCHEDULER, Layout
+from h9s.machine_parts.settings import MachineSettings
 from h9s.monitoring.certificates import CertificateInfo
 
 #: Of documentation: no machine has it.

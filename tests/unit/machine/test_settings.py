@@ -2,8 +2,8 @@ import pytest
 
 from h9s._pb.machine_pb2 import MachineConfiguration
 from h9s.errors import UsageError
-from h9s.host.layout import Ports
-from h9s.host.settings import StateSnapshotSettings, load_settings
+from h9s.machine_parts.layout import Ports
+from h9s.machine_parts.settings import StateSnapshotSettings, load_settings
 
 
 def load(tmp_path, text="", **options):

@@ -11,12 +11,12 @@ from h9s._pb import cluster_pb2
 from h9s.clock import LoopClock, SystemClock
 from h9s.config import ClientConfig
 from h9s.errors import TimeoutExpiredError
-from h9s.host.layout import Layout
-from h9s.host.settings import MachineSettings
 from h9s.machine import pace, start
 from h9s.machine.checks import servers
 from h9s.machine.checks.engine import ask_engine, engine_findings
 from h9s.machine.joining import first_server
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 from tests.stream_server import StreamServer
 from tests.unit.client.virtual import virtual
 from tests.unit.machine.machine_facts import ENGINE

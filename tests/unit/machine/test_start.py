@@ -7,18 +7,18 @@ from unittest.mock import AsyncMock
 import pytest
 
 from h9s._pb.machine_pb2 import MachineConfiguration
-from h9s.client.control_plane import load_members, store_members
-from h9s.client.join_tokens import JoinTokens
+from h9s.client.cluster.control_plane import load_members, store_members
+from h9s.client.machines.join_tokens import JoinTokens
 from h9s.config import ClientConfig
 from h9s.diagnosis.verdict import fault
 from h9s.errors import RefusedError, TimeoutExpiredError, UsageError
-from h9s.host.layout import HOWBELET, Layout
-from h9s.host.settings import load_settings
 from h9s.kubelet.replication import support
 from h9s.machine import default_storage, start, systemd
 from h9s.machine.identity import SERVER, WORKER, MachineIdentity
 from h9s.machine.service import StartRequest
 from h9s.machine.supervisor.state import SupervisorState
+from h9s.machine_parts.layout import HOWBELET, Layout
+from h9s.machine_parts.settings import load_settings
 
 TOKEN = "a token that workers have"
 

@@ -8,10 +8,9 @@ from dataclasses import replace
 import pytest
 
 from h9s._pb import cluster_pb2, coordination_pb2, core_pb2
+from h9s.api.network.virtual_ips import VIRTUAL_IP_LABEL, address_lease, holder_lease
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
-from h9s.conventions.virtual_ips import VIRTUAL_IP_LABEL, address_lease, holder_lease
-from h9s.host.layout import Layout
 from h9s.machine.checks.machine_status import (
     ClusterState,
     ComponentState,
@@ -24,6 +23,7 @@ from h9s.machine.checks.machine_status import (
 from h9s.machine.checks.processes import find_processes, find_supervised, runs_supervisor
 from h9s.machine.commands.status import ask_through, describe
 from h9s.machine.identity import MachineIdentity
+from h9s.machine_parts.layout import Layout
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.waiting import TIMEOUT_SECONDS, expiring
 

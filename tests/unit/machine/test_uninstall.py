@@ -4,14 +4,14 @@ import pytest
 
 from h9s.clock import SystemClock
 from h9s.errors import RefusedError, TimeoutExpiredError
-from h9s.host.kubeconfigs.user_context import UserContext
-from h9s.host.layout import Layout
 from h9s.machine import systemd
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.installation import Installation
 from h9s.machine.uninstall import Uninstallation
+from h9s.machine_parts.kubeconfigs.user_context import UserContext
+from h9s.machine_parts.layout import Layout
 from h9s.programs.progress import NoProgress
-from tests.unit.local.test_user_context import ADDRESS, ADMIN, THEIRS
+from tests.unit.local_cluster.test_user_context import ADDRESS, ADMIN, THEIRS
 
 
 def test_the_shutdown_service_stops_only_without_its_command(tmp_path, monkeypatch):

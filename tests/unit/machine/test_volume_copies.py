@@ -6,17 +6,17 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
+from h9s.api.volumes import replication_records
 from h9s.clock import SystemClock
-from h9s.conventions import volume_records
 from h9s.errors import RefusedError, TimeoutExpiredError
-from h9s.host.layout import HOWBELET, Layout
 from h9s.machine import systemd, uninstall, volume_copies
 from h9s.machine.identity import WORKER, MachineIdentity
 from h9s.machine.installation import Installation
+from h9s.machine_parts.layout import HOWBELET, Layout
 from h9s.programs.progress import NoProgress
 from tests.unit.apiserver.test_replicated_volumes import NOW, level_record, ready_node
 
-ALONE = volume_records.fenced(level_record(), NOW)
+ALONE = replication_records.fenced(level_record(), NOW)
 
 
 class Machine:

@@ -3,7 +3,7 @@
 import pytest
 
 from h9s._pb import core_pb2, meta_pb2
-from h9s.api.pods import Resources
+from h9s.api.workloads.pods import Resources
 from h9s.placement.filters import rejections
 from h9s.placement.node import ObservedNode, observed_node
 from h9s.placement.node_affinity import Requirement, Term

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from h9s._pb import core_pb2, meta_pb2, placement_pb2
 from h9s.api.labels import Selector
-from h9s.api.pods import Resources
+from h9s.api.workloads.pods import Resources
 from h9s.placement.cluster import ObservedPod
 from h9s.placement.node import ObservedNode
 from h9s.placement.pod_info import (

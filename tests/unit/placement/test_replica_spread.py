@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from h9s._pb import core_pb2
-from h9s.api.pods import Resources
+from h9s.api.workloads.pods import Resources
 from h9s.placement.cluster import ObservedPod
 from h9s.placement.filters import rejections
 from h9s.placement.node import ObservedNode

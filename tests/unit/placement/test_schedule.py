@@ -5,7 +5,7 @@ from collections import Counter
 from hypothesis import given
 from hypothesis import strategies as st
 
-from h9s.api.pods import Resources
+from h9s.api.workloads.pods import Resources
 from h9s.placement.filters import has_capacity, passes_static_filters, rejections
 from h9s.placement.node import ObservedNode
 from h9s.placement.node_affinity import Requirement, Term, matches_any

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api import storage
-from h9s.api.pods import Resources
+from h9s.api.volumes import storage
+from h9s.api.workloads.pods import Resources
 from h9s.placement.node import ObservedNode
 from h9s.placement.pod_requirements import PodRequirements
 from h9s.placement.storage_cache import StorageCache

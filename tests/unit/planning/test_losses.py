@@ -10,13 +10,14 @@ from h9s._pb.core_pb2 import Node
 from h9s._pb.images_pb2 import LoadedImage
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.plans_pb2 import PlanRequest, PlanResponse
-from h9s.api import loaded_images, replication, storage
+from h9s.api.images import loaded_images
 from h9s.api.kinds import kind_of
 from h9s.api.objects import encode, key_of, object_key
+from h9s.api.volumes import replication, storage
 from h9s.apiserver.plan_job import Snapshot, make_plan
 from h9s.apiserver.rpc.plans import confirmed_status
 from h9s.client import operations
-from h9s.controllers.storage.classes import replicated_class
+from h9s.controllers.volumes.classes import replicated_class
 from h9s.raft.members.feature_levels import FEATURE_LEVEL
 from tests.sim.planning import make, said, text, workload
 

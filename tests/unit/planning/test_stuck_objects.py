@@ -7,7 +7,7 @@ import pytest
 from h9s.api import defaults
 from h9s.controllers.deployment.controller import DeploymentController
 from h9s.controllers.disruption import DisruptionController
-from h9s.controllers.storage.classes import local_path_class
+from h9s.controllers.volumes.classes import local_path_class
 from h9s.errors import ForbiddenError
 from h9s.presentation.plans import sentence
 from tests.sim.planning import budget, make, said, workload

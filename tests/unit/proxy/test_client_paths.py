@@ -5,8 +5,8 @@ from ipaddress import IPv4Network
 import pytest
 
 from h9s._pb.core_pb2 import Node
-from h9s.api.stacks import CLIENT_ADDRESS, KEEP
-from h9s.conventions.client_addresses import NODE_FEATURE
+from h9s.api.network.client_addresses import NODE_FEATURE
+from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, KEEP
 from h9s.kubelet.network.nftables_rules import TUNNEL_MARK
 from h9s.proxy.client_paths import paths_of
 from h9s.proxy.nftables.client_chains import MARK_MASK, mark_of

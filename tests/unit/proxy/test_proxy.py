@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from h9s._pb import core_pb2, meta_pb2, network_pb2, services_pb2
-from h9s.client.shared_informers import CheckpointFile
+from h9s.client.caches.shared_informers import CheckpointFile
 from h9s.proxy.backend import BackendError
 from h9s.proxy.proxy import Proxy
 from h9s.proxy.service_rules import NO_RULES, Changes, Machine, ServiceKey, ServiceRules

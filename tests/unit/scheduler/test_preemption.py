@@ -10,8 +10,9 @@ import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, core_pb2, policy_pb2
-from h9s.api import conditions, pods
+from h9s.api import conditions
 from h9s.api.objects import from_any
+from h9s.api.workloads import pods
 from h9s.placement.state import MAX_PODS_PER_ROUND, SchedulingState
 from h9s.scheduler.commits import commits_of
 from tests.unit.scheduler.builders import bound, labelled_node, make_node, make_pod, ranked, related

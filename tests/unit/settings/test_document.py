@@ -18,8 +18,8 @@ from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.pod_classes_pb2 import PriorityClass
 from h9s.api.manifests import yaml_text
 from h9s.api.objects import from_any
-from h9s.client.settings import writes_between
-from h9s.controllers.storage.classes import local_path_class, replicated_class
+from h9s.client.cluster.settings import writes_between
+from h9s.controllers.volumes.classes import local_path_class, replicated_class
 from h9s.errors import InvalidError, RefusedError
 from h9s.settings import places, table
 from h9s.settings.changes import Changes

@@ -11,9 +11,10 @@ from h9s._pb.cluster_settings_pb2 import ClusterSettings, ClusterSettingsSpec
 from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.network_pb2 import ClusterNetwork
 from h9s._pb.volumes_pb2 import StorageClass
-from h9s.api import cluster_network, replication
+from h9s.api.ingress import page_name
+from h9s.api.network import cluster_network
 from h9s.api.rules.backups import target_defaults
-from h9s.conventions import page_name
+from h9s.api.volumes import replication
 from h9s.settings import places, table
 from h9s.syntax.durations import exact_duration, parse_duration
 from h9s.syntax.quantity import byte_count

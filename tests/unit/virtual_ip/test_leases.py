@@ -3,8 +3,8 @@
 import pytest
 
 from h9s._pb import api_pb2, coordination_pb2
+from h9s.api.network.virtual_ips import address_lease, holder_lease
 from h9s.api.objects import from_any
-from h9s.conventions.virtual_ips import address_lease, holder_lease
 from h9s.virtual_ip.leases import EXPIRY_SECONDS, AddressLeases
 
 ADDRESS = "192.168.1.240"

@@ -12,9 +12,11 @@ from grpc_health.v1 import health as grpc_health
 from grpc_reflection.v1alpha import reflection
 
 from h9s._pb import access_pb2, api_pb2
-from h9s.api.cluster_network import CLUSTER_NETWORK
-from h9s.api.custom_kinds import kind_of_definition
+from h9s.api.access.oidc import PROVIDER_PATH
+from h9s.api.access.sessions import PAGE_PATH
+from h9s.api.custom_resources.custom_kinds import kind_of_definition
 from h9s.api.kinds import KINDS, Kind
+from h9s.api.network.cluster_network import CLUSTER_NETWORK
 from h9s.apiserver.auth import authorization, node_metrics
 from h9s.apiserver.auth.attributes import ANY, METRICS_GROUP, OWN_GROUP, Attributes
 from h9s.apiserver.auth.authorizer import Authorizer, operation_attributes
@@ -22,8 +24,6 @@ from h9s.apiserver.auth.credentials import certificate_attributes, token_attribu
 from h9s.apiserver.auth.methods import METHODS
 from h9s.apiserver.auth.user_info import USER_ROLES
 from h9s.apiserver.server import SERVICES
-from h9s.conventions.oidc import PROVIDER_PATH
-from h9s.conventions.sessions import PAGE_PATH
 from h9s.errors import ForbiddenError
 from h9s.gateway import health
 from h9s.gateway.authentication import ISSUER_PATHS

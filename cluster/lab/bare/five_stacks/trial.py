@@ -16,8 +16,8 @@ from cluster.registry import Registry, running_registry
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import conditions
-from h9s.api.components import READY
-from h9s.api.replication import REPLICATED
+from h9s.api.cluster.components import READY
+from h9s.api.volumes.replication import REPLICATED
 from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.clock import SystemClock

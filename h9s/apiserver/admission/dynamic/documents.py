@@ -12,7 +12,7 @@ from google.protobuf.any_pb2 import Any as PbAny
 
 from h9s._pb import core_pb2
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinitionVersion
-from h9s.api import defaults
+from h9s.api import defaults, resource_versions
 from h9s.api.custom_resources import scale
 from h9s.api.custom_resources.json_values import field_names, value_at
 from h9s.api.kinds import ApiObject, kind_of
@@ -20,7 +20,6 @@ from h9s.api.kubernetes.documents import Document, from_document, keep_unchanged
 from h9s.api.kubernetes.scale import scale_document
 from h9s.api.objects import from_any
 from h9s.api.patch.standard import json_patch
-from h9s.conventions import resource_versions
 from h9s.errors import InvalidError
 
 _IDENTITY = ("apiVersion", "kind", "metadata.name", "metadata.namespace")

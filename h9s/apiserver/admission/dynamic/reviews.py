@@ -10,7 +10,7 @@ from typing import Any
 import orjson
 
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinitionVersion
-from h9s.api.custom_kinds import version_of
+from h9s.api.custom_resources.custom_kinds import version_of
 from h9s.api.kinds import ApiObject, Kind
 from h9s.api.kubernetes.documents import user_document
 from h9s.apiserver.admission.dynamic import documents

@@ -10,7 +10,7 @@ import orjson
 from h9s import cel
 from h9s._pb.admission_policies_pb2 import MutatingAdmissionPolicySpec, PolicyMutation
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
-from h9s.api.custom_kinds import kind_of_definition
+from h9s.api.custom_resources.custom_kinds import kind_of_definition
 from h9s.api.custom_resources.versions import served_kind
 from h9s.api.kinds import KINDS, Kind
 from h9s.api.managed_fields.custom_objects import object_rule

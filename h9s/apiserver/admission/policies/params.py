@@ -6,7 +6,7 @@ import asyncio
 from typing import Any
 
 from h9s._pb import admission_policies_pb2 as pb
-from h9s.api.custom_kinds import CustomKinds, version_of
+from h9s.api.custom_resources.custom_kinds import CustomKinds, version_of
 from h9s.api.kinds import KINDS, ApiObject, Kind, kind_of
 from h9s.api.labels import Selector
 from h9s.api.objects import collection_prefix, decode

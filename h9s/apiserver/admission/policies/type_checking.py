@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 import orjson
 
 from h9s._pb.admission_policies_pb2 import ValidatingAdmissionPolicy
-from h9s.api.custom_kinds import CustomKinds, version_of
+from h9s.api.custom_resources.custom_kinds import CustomKinds, version_of
 from h9s.api.facts import table
 from h9s.api.kinds import KINDS, Kind
 

@@ -8,10 +8,15 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from h9s._pb import api_pb2, config_pb2, core_pb2, networking_pb2, services_pb2, volumes_pb2
-from h9s.api import host_folders
+from h9s.api.access import oidc
+from h9s.api.access.confinement import CONFINED
 from h9s.api.details import Details, Fault
+from h9s.api.ingress.auth_urls import judged_auth_annotations
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import controller_of, decode
+from h9s.api.stacks import shared_networks
+from h9s.api.volumes import host_folders
+from h9s.api.workloads.pod_templates import template_of
 from h9s.apiserver import errors
 from h9s.apiserver.admission.security import confinement, networks
 from h9s.apiserver.admission.security.confinement import INGRESS, SERVICE, Confinement, claims_of
@@ -27,10 +32,6 @@ from h9s.apiserver.admission.security.policy import (
 from h9s.apiserver.admission.security.standards import judged_annotations, violations
 from h9s.apiserver.commit.draft import Draft
 from h9s.apiserver.commit.object_metadata import NAMESPACE, POD
-from h9s.conventions import oidc, shared_networks
-from h9s.conventions.auth_urls import judged_auth_annotations
-from h9s.conventions.confinement import CONFINED
-from h9s.conventions.pod_templates import template_of
 from h9s.errors import FieldError, ForbiddenError
 from h9s.syntax.caches import bounded_cache
 

@@ -6,15 +6,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from h9s._pb import core_pb2, network_pb2, networking_pb2, services_pb2
-from h9s.api import cluster_network, stacks
+from h9s.api.access.confinement import INGRESS_HOSTS
+from h9s.api.ingress.auth_urls import confined_auth_problem
+from h9s.api.ingress.ingress_secrets import NGINX_PREFIX
 from h9s.api.kinds import ApiObject, kind_of
-from h9s.api.services import uses_builtin_load_balancer
+from h9s.api.network import cluster_network
+from h9s.api.network.services import uses_builtin_load_balancer
+from h9s.api.stacks import stack_labels
+from h9s.api.stacks.docker_view import DOCKER_SOCKET
 from h9s.apiserver.admission.security.policy import Policy
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
-from h9s.conventions.auth_urls import confined_auth_problem
-from h9s.conventions.confinement import INGRESS_HOSTS
-from h9s.conventions.docker_view import DOCKER_SOCKET
-from h9s.conventions.ingresses import NGINX_PREFIX
 from h9s.syntax.caches import bounded_cache, cached_property
 
 INGRESS, SERVICE = kind_of(networking_pb2.Ingress), kind_of(services_pb2.Service)
@@ -45,7 +46,7 @@ def pod_problems(pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> list[str]:
 
 def name_server_annotations(pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> dict[str, str]:
     """Those that name servers, for the whole pod or for one container."""
-    return _annotations(pod, stacks.DNS)
+    return _annotations(pod, stack_labels.DNS)
 
 
 def docker_socket_annotations(pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> dict[str, str]:
@@ -54,7 +55,7 @@ def docker_socket_annotations(pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> d
 
 
 def _annotations(pod: core_pb2.Pod | core_pb2.PodTemplateSpec, name: str) -> dict[str, str]:
-    of_container = stacks.for_container(name, "")
+    of_container = stack_labels.for_container(name, "")
     return {
         key: value
         for key, value in pod.metadata.annotations.items()

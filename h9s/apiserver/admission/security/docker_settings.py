@@ -9,7 +9,7 @@ import math
 import re
 from collections.abc import Iterator, Mapping
 
-from h9s.api import stacks
+from h9s.api.stacks import stack_labels
 from h9s.apiserver.admission.security.policy import BASELINE, RESTRICTED
 
 #: The highest value of each limit. Beyond Linux's defaults, the first five give what only the capabilities
@@ -61,10 +61,10 @@ def _user(value: str) -> str:
 
 #: For each annotation: the lowest level that judges it, the reason, and what is wrong with a value.
 _RULES = {
-    stacks.DEVICES: (BASELINE, "host devices", _devices),
-    stacks.TMPFS: (BASELINE, "tmpfs options", _tmpfs),
-    stacks.ULIMITS: (BASELINE, "privileged ulimits", _ulimits),
-    stacks.USER: (RESTRICTED, "root user", _user),
+    stack_labels.DEVICES: (BASELINE, "host devices", _devices),
+    stack_labels.TMPFS: (BASELINE, "tmpfs options", _tmpfs),
+    stack_labels.ULIMITS: (BASELINE, "privileged ulimits", _ulimits),
+    stack_labels.USER: (RESTRICTED, "root user", _user),
 }
 
 
@@ -85,4 +85,4 @@ def violations(annotations: Mapping[str, str], level: int) -> Iterator[tuple[str
 
 
 def _general_form(key: str) -> str:
-    return key.rpartition(stacks.for_container("", ""))[2]
+    return key.rpartition(stack_labels.for_container("", ""))[2]

@@ -1,6 +1,6 @@
 """Keeps a confined namespace off the shared networks that are not listed for it. Pure.
 
-`conventions/shared_networks.py` has the rule.
+`api/stacks/shared_networks.py` has the rule.
 """
 
 from __future__ import annotations
@@ -10,15 +10,15 @@ from collections.abc import Collection, Iterator
 
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.objects import decode
-from h9s.apiserver.commit.read_write_set import ReadWriteSet
-from h9s.conventions.shared_networks import (
+from h9s.api.stacks.shared_networks import (
     JOINING_KINDS,
     SHARED_NETWORKS,
     lacks_list,
     listed_networks,
     networks_in_use,
 )
-from h9s.conventions.stack_names import SHARED_NETWORK
+from h9s.api.stacks.stack_names import SHARED_NETWORK
+from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.errors import FieldError
 
 _NETWORK_NAME = re.compile(r"[\w.-]{1,255}", re.ASCII)

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from h9s._pb import meta_pb2
+from h9s.api.access.confinement import CONFINED, INGRESS_HOSTS, hosts_set_aside, is_confined
+from h9s.api.ingress.auth_urls import allowed_auth_urls
+from h9s.api.stacks.shared_networks import allowed_networks, listed_networks
 from h9s.apiserver.admission.security import networks
-from h9s.conventions.auth_urls import allowed_auth_urls
-from h9s.conventions.confinement import CONFINED, INGRESS_HOSTS, hosts_set_aside, is_confined
-from h9s.conventions.shared_networks import allowed_networks, listed_networks
 from h9s.errors import FieldError
 from h9s.syntax.names import dns_subdomain_problem
 

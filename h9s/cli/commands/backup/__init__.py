@@ -14,7 +14,8 @@ import click
 
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup, ClusterBackupSpec
 from h9s._pb.meta_pb2 import ObjectMeta
-from h9s.api import backups
+from h9s.api.backups import backups
+from h9s.api.backups.backup_removal import removal_of
 from h9s.cli.commands.backup import views
 from h9s.cli.commands.backup.restore import restore_command
 from h9s.cli.commands.backup.target import keys_of, target_command
@@ -24,8 +25,7 @@ from h9s.cli.options import group, pass_session
 from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
 from h9s.client import operations
-from h9s.client.updates import read_merge_write
-from h9s.conventions.backup_removal import removal_of
+from h9s.client.objects.updates import read_merge_write
 from h9s.errors import UsageError
 from h9s.restic.credentials import access_to
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupRestoreSpec, ClusterBackup, RestoreStep
-from h9s.api import backups, restore_steps
+from h9s.api.backups import backups, restore_steps
 from h9s.cli.commands.backup.waiting import run, until
 from h9s.cli.completion import complete_nodes
 from h9s.cli.errors import CommandError

@@ -11,7 +11,7 @@ import click
 from h9s._pb.cluster_backups_pb2 import BackupTarget, BackupTargetSpec, ClusterBackup
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.meta_pb2 import ObjectMeta
-from h9s.api import backups
+from h9s.api.backups import backups
 from h9s.cli.commands.backup import views
 from h9s.cli.commands.backup.waiting import run, until
 from h9s.cli.errors import CommandError, print_warning
@@ -20,9 +20,9 @@ from h9s.cli.printers.tables import align, printable
 from h9s.cli.session import Session
 from h9s.cli.setting_options import setting_option
 from h9s.client import operations
-from h9s.client.updates import read_merge_write, write_operation
+from h9s.client.objects.updates import read_merge_write, write_operation
 from h9s.diagnosis.snapshot import Snapshot
-from h9s.diagnosis.storage import of_target
+from h9s.diagnosis.volumes import of_target
 from h9s.errors import UsageError
 from h9s.programs.command_line import combined
 from h9s.restic.credentials import ask_for_missing, credential_options, read_files

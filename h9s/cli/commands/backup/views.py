@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
-from h9s.api import backups
-from h9s.api.loaded_images import size_text
+from h9s.api.backups import backups
+from h9s.api.images.loaded_images import size_text
 from h9s.cli.printers.tables import align
 from h9s.presentation import backup_status
 from h9s.syntax.durations import human_duration

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
-from h9s.api import backups
+from h9s.api.backups import backups
 from h9s.api.kinds import is_unknown_kind
 from h9s.api.objects import object_name
 from h9s.cli.errors import CommandError

@@ -12,8 +12,9 @@ import click
 
 from h9s._pb import cluster_pb2, coordination_pb2, core_pb2, services_pb2
 from h9s._pb.cluster_backups_pb2 import BackupTarget
+from h9s.api.cluster.gateways import API_NAMESPACE, API_SERVICE, gateways_in
 from h9s.api.kinds import is_unknown_kind
-from h9s.api.services import SERVICE_NAME_LABEL
+from h9s.api.network.services import SERVICE_NAME_LABEL
 from h9s.cli.cluster_status import (
     ClusterView,
     Component,
@@ -30,7 +31,6 @@ from h9s.cli.options import command, group, output_option, pass_session
 from h9s.cli.printers.tables import align, printable
 from h9s.cli.session import Session
 from h9s.concurrency.time_limit import time_limit
-from h9s.conventions.gateways import API_NAMESPACE, API_SERVICE, gateways_in
 from h9s.errors import ForbiddenError, H9sError
 from h9s.files.durable import replacing
 from h9s.files.state_snapshot import MAGIC, StateSnapshotCheck, StateSnapshotSummary, encode_frame
@@ -70,7 +70,7 @@ def _status(session: Session, output: str | None) -> None:
     all components, the usage of all limited resources, and when each certificate expires.
     """
 
-    from h9s.client.certificate_expiry import Certificates, read_certificates
+    from h9s.client.access.certificate_expiry import Certificates, read_certificates
 
     async def work(
         client: Client,
@@ -127,7 +127,7 @@ def _renew_certificate(session: Session) -> None:
     Components renew their certificates automatically. An administrator's new certificate is valid for a year,
     and a user's for the same period as the old one.
     """
-    from h9s.client.certificate_expiry import renew_admin_certificate
+    from h9s.client.access.certificate_expiry import renew_admin_certificate
 
     # With contexts: the file of the cluster, not the one that lists the contexts.
     path = session.config.path or session.find_config()

@@ -88,7 +88,7 @@ def _edit(session: Session, dry_run: bool) -> None:
 
 
 def _document(session: Session, *, keeps_comments: bool = True) -> str:
-    from h9s.client.settings import read_settings
+    from h9s.client.cluster.settings import read_settings
     from h9s.settings.document import as_yaml
 
     found = session.run(read_settings)

@@ -11,11 +11,11 @@ from h9s._pb.pod_classes_pb2 import PriorityClass
 from h9s.api.kinds import ApiObject, find_kind
 from h9s.api.labels import Operator, Selector
 from h9s.api.objects import new_controller_ref
-from h9s.api.priorities import NEVER, PREEMPT_LOWER
+from h9s.api.scheduling.priorities import NEVER, PREEMPT_LOWER
 from h9s.cli.commands.create.common import creates
 from h9s.cli.options import command
 from h9s.cli.session import Session
-from h9s.client.served_objects import get_object
+from h9s.client.objects.served_objects import get_object
 from h9s.errors import UsageError
 from h9s.syntax import int_or_string
 

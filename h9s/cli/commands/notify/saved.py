@@ -8,13 +8,13 @@ import click
 
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.coordination_pb2 import Lease
-from h9s.api.components import COMPONENT_LABEL
+from h9s.api.cluster.components import COMPONENT_LABEL
+from h9s.api.cluster.notifications import NAME, NAMESPACE, NOTIFIER
 from h9s.cli.cluster_status import is_renewed
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.printers.tables import printable
 from h9s.client import election
 from h9s.client.client import Client
-from h9s.conventions.notifications import NAME, NAMESPACE, NOTIFIER
 from h9s.errors import NotFoundError
 from h9s.notifier.webhook import Webhook
 from h9s.settings.table import Notifications

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from h9s._pb import core_pb2, services_pb2
-from h9s.api.pods import is_ready, is_terminal
+from h9s.api.workloads.pods import is_ready, is_terminal
 from h9s.cli.commands.port_forward.forwarder import (
     LOCALHOST,
     PortForwarder,
@@ -24,9 +24,9 @@ from h9s.cli.commands.port_forward.forwarder import (
 from h9s.cli.completion import complete_pods
 from h9s.cli.errors import CommandError
 from h9s.cli.options import command, pass_session, running_timeout_option
+from h9s.cli.resources.object_arguments import parse_pod_target
 from h9s.cli.resources.pods import pod_selector
 from h9s.cli.resources.read import Query, read_target, watch_object, watch_selected
-from h9s.cli.resources.targets import parse_pod_target
 from h9s.cli.resources.waiting import first, waiting_for
 from h9s.cli.session import Session
 from h9s.concurrency.tasks import cancel_and_wait

@@ -26,7 +26,7 @@ from h9s.syntax.addresses import format_address
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
-    from h9s.client.transport import Duplex
+    from h9s.client.connection.transport import Duplex
 
     Call = Duplex[api_pb2.PortForwardRequest, api_pb2.PortForwardResponse]
 

@@ -28,7 +28,7 @@ from h9s.cli.options import (
 from h9s.cli.printers.tables import printable
 from h9s.cli.resources.labels import is_change, parse_changes
 from h9s.cli.session import Session
-from h9s.client.served_objects import get_object
+from h9s.client.objects.served_objects import get_object
 from h9s.errors import UsageError
 
 

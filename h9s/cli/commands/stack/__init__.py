@@ -9,7 +9,8 @@ import click
 
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.services_pb2 import Service
-from h9s.api.stacks import STACK_LABEL
+from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.api.stacks.stopped_services import is_stopped
 from h9s.cli.commands.stack import controls, deploy
 from h9s.cli.commands.stack.arguments import existing_stack
 from h9s.cli.errors import print_warning
@@ -18,7 +19,6 @@ from h9s.cli.printers.objects import print_document
 from h9s.cli.printers.tables import align, printable
 from h9s.cli.session import Session
 from h9s.cli.stacks import tables
-from h9s.conventions.stopped_services import is_stopped
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.stacks import is_up
 from h9s.diagnosis.verdict import one_line

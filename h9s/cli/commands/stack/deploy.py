@@ -164,9 +164,9 @@ def deploy_command(
     from h9s.cli.stacks.deployment import StackDeployment
     from h9s.cli.stacks.volumes import StackVolumes
     from h9s.compose.files import is_empty, shown
+    from h9s.stacks.deploy_plan import verb_of
     from h9s.stacks.deployed import read_externals
     from h9s.stacks.host_folders import written_paths
-    from h9s.stacks.plan import verb_of
     from h9s.stacks.proxies import assumed_surroundings, read_surroundings
     from h9s.stacks.writing import namespace_of
 

@@ -15,8 +15,9 @@ import click
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.sync_pb2 import Sync, SyncSpec
-from h9s.api import defaults, syncs, validation
+from h9s.api import defaults, validation
 from h9s.api.objects import from_object
+from h9s.api.stacks import syncs
 from h9s.cli.commands.sync import access, views
 from h9s.cli.errors import CommandError, confirm, print_warning
 from h9s.cli.options import DURATION, group, output_option, pass_session, timeout_option
@@ -26,7 +27,7 @@ from h9s.cli.resources.read import watch_object
 from h9s.cli.resources.waiting import first, waiting_for, warn_of_silence
 from h9s.cli.session import Session
 from h9s.client import operations
-from h9s.client.updates import read_merge_write, write_operation
+from h9s.client.objects.updates import read_merge_write, write_operation
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.diagnosis.verdict import listed
 from h9s.errors import UsageError

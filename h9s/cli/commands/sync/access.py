@@ -14,8 +14,8 @@ from h9s._pb.config_pb2 import Secret, ServiceAccount
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.rbac_pb2 import ClusterRoleBinding, RoleBinding
 from h9s._pb.sync_pb2 import Sync
-from h9s.api import syncs
 from h9s.api.kinds import RBAC_GROUP, ApiObject
+from h9s.api.stacks import syncs
 from h9s.errors import UsageError
 from h9s.programs.command_line import combined
 from h9s.programs.runner import run_blocking

@@ -12,7 +12,7 @@ import click
 
 from h9s._pb.api_pb2 import ObjectKey
 from h9s._pb.sync_pb2 import Sync, SyncFolder, SyncObject
-from h9s.api import syncs
+from h9s.api.stacks import syncs
 from h9s.cli.errors import print_warning
 from h9s.cli.printers.tables import align, printable
 from h9s.cli.resources.synced import has_changed, read_entries

@@ -21,11 +21,11 @@ from h9s.cli.options import LIFETIME, group, no_headers_option, object_output_op
 from h9s.cli.printers.objects import print_objects, print_reports
 from h9s.cli.printers.table_printer import TableOptions, TablePrinter
 from h9s.cli.resources.delete import DeleteOptions, delete_targets
+from h9s.cli.resources.object_arguments import Target
 from h9s.cli.resources.read import Query, read_target
-from h9s.cli.resources.targets import Target
 from h9s.cli.resources.write import create_objects
 from h9s.cli.session import Session
-from h9s.client.kubeconfig import CONTEXT, GATEWAY_NAME
+from h9s.client.access.kubeconfig import CONTEXT, GATEWAY_NAME
 from h9s.config import ClientConfig, is_address
 from h9s.errors import AlreadyExistsError, H9sError, UsageError
 from h9s.pki import make_csr

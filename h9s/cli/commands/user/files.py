@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from h9s.cli.errors import CommandError
-from h9s.client.kubeconfig import kubeconfig_text
+from h9s.client.access.kubeconfig import kubeconfig_text
 from h9s.config import ClientConfig
 from h9s.files.durable import write_private
 

@@ -17,17 +17,19 @@ from h9s._pb import meta_pb2
 from h9s._pb.core_pb2 import Pod, PodSpec
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec, ClaimSnapshot, ClaimSnapshotSpec
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import host_folders, pods, replication, snapshots, storage
+from h9s.api.backups import restored_data
+from h9s.api.stacks import stack_volumes
+from h9s.api.volumes import host_folders, replication, snapshots, storage
+from h9s.api.workloads import pods
 from h9s.cli.commands import delete, get
-from h9s.cli.commands.volume.orders import carry_out
+from h9s.cli.commands.volume.snapshot_requests import carry_out
 from h9s.cli.completion import complete_nodes
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.options import group, pass_session, timeout_option
 from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
-from h9s.client.served_objects import get_object
+from h9s.client.objects.served_objects import get_object
 from h9s.clock import now_timestamp
-from h9s.conventions import restored_data, stack_volumes
 from h9s.errors import ForbiddenError
 from h9s.presentation.columns.snapshots import size_of
 from h9s.syntax.suggestions import suggestion
@@ -324,14 +326,17 @@ def promote(
     Use this when the machine with the current copy is permanently lost. The command shows which data you
     would lose, and asks for confirmation.
     """
-    from h9s.cli.commands.volume import plans, records
+    from h9s.cli.commands.volume import record_changes, records
 
     if bool(claim) == bool(lost_node) or (lost_node and node):
         raise click.UsageError("name a claim, or give --lost-node without --node")
     if not claim:
         records.promote_all(session, lost_node, yes=yes, timeout=timeout)
         return
-    claim, plan = _claim_name(claim), partial(plans.promotion, node=node, now=now_timestamp(session.clock))
+    claim, plan = (
+        _claim_name(claim),
+        partial(record_changes.promotion, node=node, now=now_timestamp(session.clock)),
+    )
     promoted = records.change(session, claim, plan, "" if yes else "Promote it?")
     records.wait_until_mounted(session, promoted, timeout)
     click.echo(f"persistentvolumeclaim/{claim} promoted on {promoted.status.primary}")
@@ -346,10 +351,10 @@ def compare(session: Session, claim: str, timeout: float) -> None:
 
     The exit code is 1 if the copies differ. `howbectl volume ls` shows the progress.
     """
-    from h9s.cli.commands.volume import plans, records, views
+    from h9s.cli.commands.volume import record_changes, records, views
 
     claim = _claim_name(claim)
-    asked = records.change(session, claim, plans.comparison)
+    asked = records.change(session, claim, record_changes.comparison)
     result = records.wait_until_compared(session, asked, timeout).status.comparison
     if result.differing_bytes:
         command = f"howbectl volume discard -n {session.namespace} {claim} --node NODE"
@@ -364,9 +369,12 @@ def compare(session: Session, claim: str, timeout: float) -> None:
 @pass_session
 def discard(session: Session, claim: str, node: str, yes: bool) -> None:
     """Discard one of two copies that differ. A new copy is made from the other one."""
-    from h9s.cli.commands.volume import plans, records
+    from h9s.cli.commands.volume import record_changes, records
 
-    claim, plan = _claim_name(claim), partial(plans.discarding, node=node, now=now_timestamp(session.clock))
+    claim, plan = (
+        _claim_name(claim),
+        partial(record_changes.discarding, node=node, now=now_timestamp(session.clock)),
+    )
     records.change(session, claim, plan, "" if yes else "Discard it?")
     click.echo(f"persistentvolumeclaim/{claim}: the copy on {node} is discarded")
 

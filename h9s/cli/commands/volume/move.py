@@ -8,8 +8,8 @@ import click
 
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec
-from h9s.api import host_folders, snapshots
-from h9s.cli.commands.volume.orders import carry_out
+from h9s.api.volumes import host_folders, snapshots
+from h9s.cli.commands.volume.snapshot_requests import carry_out
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session

@@ -11,9 +11,10 @@ import click
 from h9s._pb.core_pb2 import Node
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import replication
-from h9s.api.replication import is_proven
-from h9s.cli.commands.volume.plans import Plan, Plans, promotions
+from h9s.api.volumes import replication
+from h9s.api.volumes.last_copies import ready_names
+from h9s.api.volumes.replication import is_proven
+from h9s.cli.commands.volume.record_changes import Plan, Plans, promotions
 from h9s.cli.commands.volume.views import bound_volume
 from h9s.cli.errors import CommandError
 from h9s.cli.printers.tables import printable
@@ -22,10 +23,9 @@ from h9s.cli.resources.read import watch_object
 from h9s.cli.resources.waiting import first, waiting_for
 from h9s.cli.session import Session
 from h9s.client import operations
-from h9s.client.served_objects import get_object, list_if_known
-from h9s.client.updates import read_merge_write
+from h9s.client.objects.served_objects import get_object, list_if_known
+from h9s.client.objects.updates import read_merge_write
 from h9s.clock import now_timestamp
-from h9s.conventions.last_copies import ready_names
 from h9s.presentation.volume_copies import claim_of
 
 if TYPE_CHECKING:

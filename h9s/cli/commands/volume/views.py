@@ -10,12 +10,13 @@ from h9s._pb.core_pb2 import Node
 from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeComparison
 from h9s._pb.snapshots_pb2 import ClaimSnapshot
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
-from h9s.api import conditions, replication, storage
+from h9s.api import conditions
 from h9s.api.kinds import M, kind_of
+from h9s.api.volumes import replication, storage
+from h9s.api.volumes.last_copies import ready_names
 from h9s.cli.describe.description import Section, format_time
 from h9s.cli.printers.tables import align
-from h9s.client.served_objects import list_if_known
-from h9s.conventions.last_copies import ready_names
+from h9s.client.objects.served_objects import list_if_known
 from h9s.errors import ForbiddenError
 from h9s.presentation.columns.column import NONE, UNKNOWN, age, cell_text
 from h9s.presentation.columns.registry import columns_of

@@ -10,7 +10,7 @@ from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.kubernetes.times import format_micro_time
 from h9s.api.manifests.codec import to_dict
 from h9s.api.objects import controller_of
-from h9s.client.history import ObjectChange
+from h9s.client.objects.history import ObjectChange
 from h9s.presentation.field_changes import ABSENT, FieldChange, document_changes, hide_secrets
 from h9s.syntax.names import LAST_APPLIED
 

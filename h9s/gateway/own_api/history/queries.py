@@ -6,12 +6,12 @@ from collections.abc import Callable, Container
 from dataclasses import dataclass
 
 from h9s._pb import api_pb2, history_pb2
-from h9s.api.custom_kinds import CustomKinds
 from h9s.api.custom_resources import versions
+from h9s.api.custom_resources.custom_kinds import CustomKinds
 from h9s.api.fields import FieldSelector
 from h9s.api.kinds import KINDS, Kind, find_kind
 from h9s.client import Client
-from h9s.client.history import Point
+from h9s.client.objects.history import Point
 from h9s.client.operations import key_of
 from h9s.errors import CompactedError, FutureRevisionError, InvalidError, UsageError
 from h9s.gateway.own_api.answers import Document, metadata_filter

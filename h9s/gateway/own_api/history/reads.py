@@ -8,7 +8,7 @@ from functools import partial
 from aiohttp import web
 
 from h9s._pb import history_pb2
-from h9s.client.history import object_change
+from h9s.client.objects.history import object_change
 from h9s.errors import FutureRevisionError
 from h9s.gateway.own_api.answers import Row, metadata_filter, send_items
 from h9s.gateway.own_api.history.documents import (

@@ -9,7 +9,7 @@ from aiohttp import web
 
 from h9s._pb import api_pb2
 from h9s.api.kinds import Kind
-from h9s.client.undo import Restoration, Target, undo
+from h9s.client.objects.undo import Restoration, Target, undo
 from h9s.errors import FutureRevisionError, H9sError, RefusedError
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
 from h9s.gateway.objects.changes import require_type

@@ -17,7 +17,7 @@ from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
 from h9s.gateway.objects.changes import require_type
 from h9s.gateway.objects.options import WriteOptions, field_of
-from h9s.gateway.own_api.submissions import plans, stacks
+from h9s.gateway.own_api.submissions import outcomes, stacks
 from h9s.gateway.own_api.submissions.budget import Budget
 from h9s.gateway.own_api.submissions.problems import ERROR, MAX_PROBLEMS, WARNING, Problem
 from h9s.gateway.own_api.submissions.reading import Manifest, Reading, read, read_with_definitions
@@ -57,15 +57,15 @@ async def serve(
         )
         return _answer(request, results, found, dry_run=options.dry_run)
     reading = await _read(budget, spec.text, spec.namespace, definitions)
-    planner: plans.Planner
+    planner: outcomes.Planner
     if spec.mode == "Edit":
         original = await _read(budget, spec.original, spec.namespace, definitions)
         if len(original.manifests) != 1 or _has_errors(original.problems):
             raise request.invalid("spec.original", "required: the one object as it was before the edit")
         _require_same_object(reading, original.manifests[0])
-        planner = partial(plans.edit, original=original.manifests[0], now=clock.wall(), force=spec.force)
+        planner = partial(outcomes.edit, original=original.manifests[0], now=clock.wall(), force=spec.force)
     else:
-        plan = plans.create if spec.mode == "Create" else plans.apply
+        plan = outcomes.create if spec.mode == "Create" else outcomes.apply
         planner = partial(plan, now=clock.wall(), force=spec.force)
     transaction = Transaction(request, planner)
     await transaction.run(reading.manifests, dry_run=options.dry_run or _has_errors(reading.problems))

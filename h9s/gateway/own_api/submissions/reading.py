@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
-from h9s.api.custom_kinds import kind_of_definition
 from h9s.api.custom_resources import definitions, versions
+from h9s.api.custom_resources.custom_kinds import kind_of_definition
 from h9s.api.custom_resources.schema_validation import schema_errors
 from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_of
 from h9s.api.manifests import codec, yaml_text

@@ -12,8 +12,8 @@ from h9s.api.kinds import ApiObject
 from h9s.api.manifests.unsupported_fields import WHOLE_KIND
 from h9s.api.objects import from_object
 from h9s.client import operations
-from h9s.client.served_objects import as_served, find_object
-from h9s.client.updates import RACES, has_moved, read_merge_write, require_support, write_operation
+from h9s.client.objects.served_objects import as_served, find_object
+from h9s.client.objects.updates import RACES, has_moved, read_merge_write, require_support, write_operation
 from h9s.errors import (
     AdmissionError,
     ForbiddenError,
@@ -23,7 +23,7 @@ from h9s.errors import (
     TooLargeError,
 )
 from h9s.gateway.own_api.history.documents import changed_fields
-from h9s.gateway.own_api.submissions.plans import Planner
+from h9s.gateway.own_api.submissions.outcomes import Planner
 from h9s.gateway.own_api.submissions.problems import ERROR, WARNING, Problem, line_of
 from h9s.gateway.own_api.submissions.reading import Manifest
 from h9s.gateway.request import ApiRequest

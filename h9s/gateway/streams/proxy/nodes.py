@@ -9,14 +9,14 @@ import orjson
 from aiohttp import web
 
 from h9s._pb import core_pb2
-from h9s.api import scrape_ports
 from h9s.api.kubernetes.documents import to_document
+from h9s.api.nodes import scrape_ports
 from h9s.errors import RefusedError
 from h9s.gateway.negotiation import accepts_gzip
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.responses import ChunkedResponse
 from h9s.gateway.status import StatusError
-from h9s.gateway.streams.proxy.targets import split_name, unavailable
+from h9s.gateway.streams.proxy.destinations import split_name, unavailable
 from h9s.monitoring.exposition import CONTENT_TYPE
 
 #: The paths whose body the howbelet makes, with its content type.

@@ -20,7 +20,7 @@ from lexicon._private.discovery import load_provider_module
 from lexicon.config import ConfigResolver
 from lexicon.exceptions import AuthenticationError
 
-from h9s.conventions.acme_dns import SECRET, DnsError, options_of
+from h9s.api.ingress.acme_dns import SECRET, DnsError, options_of
 
 _CHECK_ACCESS = f"check the credentials in {SECRET}, and that they are allowed to change this zone"
 #: Gandi's old API keys are this long, and its personal access tokens are longer.

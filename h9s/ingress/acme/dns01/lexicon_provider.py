@@ -10,7 +10,7 @@ import json
 import sys
 from collections.abc import Sequence
 
-from h9s.conventions.acme_dns import DnsError, DnsSettings
+from h9s.api.ingress.acme_dns import DnsError, DnsSettings
 from h9s.ingress.acme.dns01.zones import Record
 from h9s.programs.runner import run_program
 

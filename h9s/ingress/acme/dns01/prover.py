@@ -12,9 +12,9 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 from h9s._pb.acme_pb2 import AcmeRecord, AcmeState
+from h9s.api.ingress.acme_dns import SECRET, DnsError, DnsSettings
+from h9s.api.ingress.routing.rules import Key
 from h9s.clock import Clock
-from h9s.conventions.acme_dns import SECRET, DnsError, DnsSettings
-from h9s.conventions.routing.rules import Key
 from h9s.ingress.acme.authority import AuthorityError
 from h9s.ingress.acme.dns01.zones import OpenZones, Record, Zones
 from h9s.ingress.acme.schedule import DNS_FAILURE, ERROR_BACKOFF

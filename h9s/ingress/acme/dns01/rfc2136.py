@@ -14,8 +14,8 @@ import dns.rcode
 import dns.tsig
 import dns.update
 
+from h9s.api.ingress.acme_dns import SECRET, DnsError, DnsSettings, tsig_access
 from h9s.concurrency.time_limit import time_limit
-from h9s.conventions.acme_dns import SECRET, DnsError, DnsSettings, tsig_access
 from h9s.ingress.acme.dns01.zones import Record
 
 NAME = "rfc2136"

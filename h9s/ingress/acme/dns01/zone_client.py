@@ -18,8 +18,8 @@ import dns.rcode
 import dns.resolver
 from dns.nameserver import Do53Nameserver
 
+from h9s.api.ingress.acme_dns import DNS_PORT, SECRET, DnsError, DnsSettings, Server
 from h9s.concurrency.time_limit import time_limit
-from h9s.conventions.acme_dns import DNS_PORT, SECRET, DnsError, DnsSettings, Server
 from h9s.ingress.acme.dns01 import lexicon_provider, rfc2136
 from h9s.ingress.acme.dns01.zones import Record
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple, Protocol, TypeAlias
 
-from h9s.conventions.acme_dns import DnsSettings, Server
+from h9s.api.ingress.acme_dns import DnsSettings, Server
 
 
 class Record(NamedTuple):

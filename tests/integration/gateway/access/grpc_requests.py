@@ -14,12 +14,12 @@ from google.protobuf.message_factory import GetMessageClass
 
 from h9s import pki
 from h9s._pb.api_pb2 import CommitStreamRequest, ObjectKey, Operation
-from h9s.api.custom_kinds import kind_of_definition
+from h9s.api.custom_resources.custom_kinds import kind_of_definition
 from h9s.api.kinds import KINDS, Kind
 from h9s.api.objects import to_any
 from h9s.client import Client
-from h9s.client.grpc_errors import TRAILER, to_error
-from h9s.client.join_tokens import JoinTokens
+from h9s.client.connection.grpc_errors import TRAILER, to_error
+from h9s.client.machines.join_tokens import JoinTokens
 from tests.integration.gateway.access.objects import FIXED_NAMES, example_among
 from tests.waiting import TIMEOUT_SECONDS
 from tools.reference.access import page

@@ -6,9 +6,9 @@ from importlib import import_module
 from importlib.util import find_spec
 from typing import Any
 
+from h9s.api.images.loaded_images import object_name
 from h9s.api.kinds import KINDS, Kind
-from h9s.api.loaded_images import object_name
-from h9s.api.stacks import STACK_LABEL
+from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.syntax.names import LAST_APPLIED
 from tests.integration.gateway.custom.widgets import define, widget
 from tests.integration.gateway.objects import DEPLOYMENT, POD_SPEC, created

@@ -10,11 +10,11 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import closing
 from typing import Any, NamedTuple
 
+from h9s.api.access.oidc import PROVIDER_PATH
+from h9s.api.access.sessions import PAGE_PATH
 from h9s.api.kinds.absent import absence_of
 from h9s.client.http.streams import SocketConnection
 from h9s.client.http.tls import TlsStream
-from h9s.conventions.oidc import PROVIDER_PATH
-from h9s.conventions.sessions import PAGE_PATH
 from h9s.errors import UnavailableError
 from h9s.gateway.authentication import ISSUER_PATHS
 from h9s.gateway.health import CHECKS

@@ -65,7 +65,7 @@ async def test_discovery_works_with_apiservers_that_send_no_definitions(
     await define(https)
     await https.get("/apis")
     monkeypatch.setattr(Client, "list", fail)
-    monkeypatch.setattr("h9s.client.stored_objects.StoredObjects.get", fail)
+    monkeypatch.setattr("h9s.client.objects.stored_objects.StoredObjects.get", fail)
     names = {each["name"] for each in (await https.get("/apis")).json["groups"]}
     assert ("apps" in names, "example.com" in names) == (True, is_listed)
     assert [(await https.get(path)).status for path in ("/apis/example.com/v1", WIDGETS)] == [code, code]

@@ -9,8 +9,8 @@ from contextlib import AsyncExitStack, closing, suppress
 import pytest
 
 from h9s._pb import core_pb2, network_pb2
-from h9s.api.stacks import CLIENT_ADDRESS, KEEP
-from h9s.conventions.client_addresses import NODE_FEATURE
+from h9s.api.network.client_addresses import NODE_FEATURE
+from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, KEEP
 from h9s.network import wireguard
 from h9s.network.namespaces import run_inside
 from h9s.proxy.local_ports import LocalPortFilter

@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 
 from h9s._pb import core_pb2, meta_pb2, network_pb2
+from h9s.api.nodes.node_addresses import SOURCE_ADDRESSES, WIREGUARD_KEY
 from h9s.client import Client
 from h9s.client.informer import Informer
-from h9s.conventions.node_addresses import SOURCE_ADDRESSES, WIREGUARD_KEY
 from h9s.kubelet.network.network_file import NetworkFile
 from h9s.kubelet.network.network_syncer import NetworkSyncer
 from h9s.kubelet.network.peer_routes import NodeRange, Peer

@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from h9s._pb.volumes_pb2 import PersistentVolume
-from h9s.api import replication
+from h9s.api.volumes import replication
 from h9s.clock import SystemClock
 from h9s.errors import DiskFullError
 from h9s.kubelet.replication.manager import ReplicationManager

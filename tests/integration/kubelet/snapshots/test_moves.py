@@ -13,7 +13,8 @@ from h9s._pb.core_pb2 import Pod
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s._pb.volumes_pb2 import PersistentVolume
-from h9s.api import pods, replication, storage
+from h9s.api.volumes import replication, storage
+from h9s.api.workloads import pods
 from h9s.cli.errors import CommandError
 from h9s.cli.resources.transfers import Transfer
 from h9s.errors import ForbiddenError, UnsupportedError

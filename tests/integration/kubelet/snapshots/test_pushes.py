@@ -14,12 +14,12 @@ import pytest
 
 from h9s._pb.api_pb2 import ExecRequest
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import replication, storage
+from h9s.api.stacks.stack_volumes import CONTENT, PARTIAL
+from h9s.api.volumes import replication, storage
 from h9s.cli.archives import RemoteContainer
 from h9s.cli.errors import CommandError
 from h9s.cli.resources.transfers import Transfer
 from h9s.concurrency.tasks import cancel_and_wait
-from h9s.conventions.stack_volumes import CONTENT, PARTIAL
 from h9s.errors import DiskFullError, RefusedError
 from h9s.kubelet.replication.manager import ReplicationManager
 from h9s.kubelet.server.streaming import whole_input

@@ -18,11 +18,12 @@ import pytest
 from h9s import pki
 from h9s._pb import core_pb2, meta_pb2, volumes_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec, ClaimSnapshot, ClaimSnapshotSpec
-from h9s.api import pods, snapshots
 from h9s.api.kinds import kind_of
 from h9s.api.revisions import REVISION_GAP
+from h9s.api.volumes import snapshots
+from h9s.api.workloads import pods
 from h9s.client.batching import BatchingClient
-from h9s.client.undo import Target, undo
+from h9s.client.objects.undo import Target, undo
 from h9s.clock import SystemClock
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.kubelet.howbelet import Howbelet

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from h9s._pb import api_pb2, core_pb2
-from h9s.api import pods
 from h9s.api.kinds import kind_of
 from h9s.api.manifests.codec import load_manifests
+from h9s.api.workloads import pods
 from h9s.errors import UnavailableError
 from tests.integration.kubelet.drivers import IMAGE
 from tests.integration.kubelet.live import outcome

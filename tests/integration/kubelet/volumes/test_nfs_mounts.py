@@ -14,8 +14,8 @@ from h9s.kubelet.process import mount_namespace
 from h9s.kubelet.runtime import Mount, RuntimeFailureError
 from h9s.kubelet.volumes import linux_mounts, nfs_helper, sub_paths
 from h9s.kubelet.volumes.nfs import Export, NfsMounts, Use
-from h9s.local.layout import Layout
-from h9s.local.manager import wipe
+from h9s.local_cluster.layout import Layout
+from h9s.local_cluster.manager import wipe
 from tests.integration.kubelet.nfs_server import NfsServer, dead_mount
 from tests.waiting import expiring, until
 

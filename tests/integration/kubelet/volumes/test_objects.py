@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from h9s._pb import config_pb2, core_pb2, meta_pb2
-from h9s.api import pods
-from h9s.api.token_volume import PATH
+from h9s.api.access.token_volume import PATH
+from h9s.api.workloads import pods
 from h9s.kubelet.volumes import linux_mounts
 from tests.integration.apiserver.serving import CA
 from tests.integration.kubelet.drivers import IMAGE

@@ -7,8 +7,8 @@ from typing import Any
 import yaml
 
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition
-from h9s.api.custom_kinds import kind_of_definition, set_content
 from h9s.api.custom_resources import definitions
+from h9s.api.custom_resources.custom_kinds import kind_of_definition, set_content
 from h9s.api.kinds import CustomKind
 from h9s.api.manifests import json_mapping
 

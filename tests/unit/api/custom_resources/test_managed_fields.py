@@ -6,7 +6,7 @@ import orjson
 import pytest
 
 from h9s._pb.extensions_pb2 import CustomObject
-from h9s.api.custom_kinds import content_of, set_content
+from h9s.api.custom_resources.custom_kinds import content_of, set_content
 from h9s.api.kinds import CustomKind
 from h9s.api.managed_fields import ApplyConflictError, apply, record_update
 from h9s.errors import InvalidError

@@ -6,8 +6,8 @@ import orjson
 import pytest
 
 from h9s._pb.extensions_pb2 import CustomResourceDefinitionVersion
-from h9s.api.custom_kinds import content_of
 from h9s.api.custom_resources import formats, objects
+from h9s.api.custom_resources.custom_kinds import content_of
 from h9s.api.custom_resources.schema_validation import schema_errors
 from h9s.errors import InvalidError
 from tests.unit.api.custom_resources.samples import ANYTHING, SCALE, definition, version, widget, with_spec

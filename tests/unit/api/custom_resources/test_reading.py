@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from h9s.api.custom_kinds import content_of, kind_of_definition
 from h9s.api.custom_resources import scale, versions
+from h9s.api.custom_resources.custom_kinds import content_of, kind_of_definition
 from h9s.api.fields import FieldSelector
 from h9s.api.kinds import kind_of
 from h9s.api.manifests.codec import load_manifests

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec
-from h9s.api import snapshots
 from h9s.api.rules.snapshots import restore_defaults, restore_errors, status_errors, update_errors
-from h9s.controllers.storage.restores import STEPS
+from h9s.api.volumes import snapshots
+from h9s.controllers.volumes.restores import STEPS
 from h9s.errors import RefusedError
 
 SPECS: dict[str, dict[str, Any]] = {

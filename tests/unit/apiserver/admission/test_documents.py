@@ -5,10 +5,9 @@ import json
 import pytest
 
 from h9s._pb import extensions_pb2
-from h9s.api import defaults
+from h9s.api import defaults, resource_versions
 from h9s.api.kinds import kind_of
 from h9s.apiserver.admission.dynamic.documents import Shown, patched, render
-from h9s.conventions import resource_versions
 from h9s.errors import InvalidError
 from tests.unit.apiserver.support import meta, pod, replica_set
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb.core_pb2 import Node, NodeSpec, Pod
+from h9s.api.nodes.drain_guards import NAMESPACE, name_for
+from h9s.api.volumes import replication_records as records
+from h9s.api.volumes.last_copies import ALLOW_LAST_COPY
 from h9s.client.operations import create, delete, evict, update, update_status
-from h9s.controllers.drain_guard import DrainGuardController
-from h9s.conventions import volume_records as records
-from h9s.conventions.drain_guards import NAMESPACE, name_for
-from h9s.conventions.last_copies import ALLOW_LAST_COPY
+from h9s.controllers.drain_guards import DrainGuardController
 from h9s.errors import TooManyDisruptionsError
 from h9s.gateway.status import status_of
 from tests.unit.apiserver.support import NODE_1, World, meta, node, pod

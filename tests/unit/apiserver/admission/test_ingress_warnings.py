@@ -4,12 +4,12 @@ import pytest
 
 from h9s._pb import core_pb2, meta_pb2
 from h9s._pb.services_pb2 import Service
+from h9s.api.ingress.ingress_classes import CLASS_ANNOTATION, NODE_CLASSES_PREFIX
+from h9s.api.ingress.ingress_secrets import NGINX_PREFIX
 from h9s.client.operations import create, update
-from h9s.conventions.ingress_classes import CLASS_ANNOTATION, NODE_CLASSES_PREFIX
-from h9s.conventions.ingresses import NGINX_PREFIX
 from tests.unit.apiserver.support import Cluster, virtual
 from tests.unit.ingress.objects import ingress, rule
-from tests.unit.ingress.test_guards import MIDDLEWARES
+from tests.unit.ingress.test_protections import MIDDLEWARES
 from tests.unit.ingress.test_rules import ingress_class
 
 CANARY = {f"{NGINX_PREFIX}canary": "true"}

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from h9s.api.workloads.single_pods import POD_NAME_LABEL, WRITER_LABEL
 from h9s.client.operations import create, delete, evict, update_status
-from h9s.conventions.single_pods import POD_NAME_LABEL, WRITER_LABEL
 from h9s.errors import RefusedError
 from h9s.kubelet.containers.container_config import grace_seconds
 from tests.unit.apiserver.support import ADMIN, NODE_1, World, node, pod

@@ -5,8 +5,8 @@ import copy
 import pytest
 
 from h9s._pb import config_pb2, core_pb2
-from h9s.api import pods, resize
 from h9s.api.validation import validate_create, validate_update
+from h9s.api.workloads import pods, resize
 from h9s.client.operations import create, update, update_status
 from h9s.errors import ForbiddenError, InvalidError, RefusedError
 from h9s.placement.node import observed_node

@@ -3,12 +3,12 @@
 import pytest
 
 from h9s._pb.pod_classes_pb2 import PriorityClass
-from h9s.api import pods
-from h9s.api.priorities import CRITICAL, NEVER, PREEMPT_LOWER, PRIORITY_LEVEL
+from h9s.api.access.confinement import CONFINED
+from h9s.api.scheduling.priorities import CRITICAL, NEVER, PREEMPT_LOWER, PRIORITY_LEVEL
+from h9s.api.workloads import pods
 from h9s.apiserver.admission.priority import system_class
 from h9s.apiserver.system_objects.bootstrap import create_permanent_objects
 from h9s.client.operations import create, delete, update
-from h9s.conventions.confinement import CONFINED
 from h9s.errors import ForbiddenError, InvalidError
 from tests.unit.api.sample_objects import complete
 from tests.unit.apiserver.support import Cluster, meta, namespace, virtual

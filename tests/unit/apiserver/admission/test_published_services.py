@@ -3,9 +3,9 @@
 import pytest
 
 from h9s._pb.core_pb2 import Node
-from h9s.api.stacks import CLIENT_ADDRESS, KEEP
+from h9s.api.network.client_addresses import NODE_FEATURE
+from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, KEEP
 from h9s.client.operations import create, update, update_status
-from h9s.conventions.client_addresses import NODE_FEATURE
 from h9s.errors import InvalidError, RefusedError
 from h9s.stacks.ports import claims
 from tests.unit.apiserver.support import meta

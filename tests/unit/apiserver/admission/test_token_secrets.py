@@ -11,7 +11,7 @@ import pytest
 from h9s import pki
 from h9s._pb import api_pb2, meta_pb2
 from h9s._pb.config_pb2 import Secret, ServiceAccount
-from h9s.api.tokens import ACCOUNT_NAME_ANNOTATION, ACCOUNT_UID_ANNOTATION, SECRET_TYPE
+from h9s.api.access.tokens import ACCOUNT_NAME_ANNOTATION, ACCOUNT_UID_ANNOTATION, SECRET_TYPE
 from h9s.apiserver.auth.tokens import Tokens
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.secret_encryption import SecretEncryption, SecretKey

@@ -6,8 +6,8 @@ import pytest
 
 from h9s import pki
 from h9s._pb import api_pb2, apps_pb2, cluster_pb2, config_pb2, coordination_pb2, core_pb2, volumes_pb2
-from h9s.api import storage
 from h9s.api.kinds import KINDS, kind_of
+from h9s.api.volumes import storage
 from h9s.apiserver.auth.authentication import CertificateHolders
 from h9s.apiserver.auth.authorization import (
     authorize_heartbeat,

@@ -8,7 +8,7 @@ from cryptography import x509
 from h9s._pb.cluster_pb2 import ClusterStatusResponse, Replica
 from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.meta_pb2 import ObjectMeta
-from h9s.api import cluster_settings
+from h9s.api.cluster import cluster_settings
 from h9s.apiserver.auth.credentials import Credentials
 from h9s.apiserver.auth.node_metrics import authorize_address
 from h9s.apiserver.auth.user_info import SYSTEM

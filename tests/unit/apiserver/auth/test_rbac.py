@@ -14,6 +14,7 @@ from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.maintenance_pb2 import Maintenance, MaintenanceSpec
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.kinds import RBAC_GROUP, kind_of
+from h9s.api.machines.upgrades import NAMESPACE, RESERVATION, UPGRADE
 from h9s.api.objects import encode, object_key
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorizer import Authorizer
@@ -23,7 +24,6 @@ from h9s.apiserver.auth.rules import Grants, Rule
 from h9s.apiserver.system_objects.roles import SystemRoles
 from h9s.client import operations
 from h9s.client.operations import check, create, delete, update, update_owners, update_status
-from h9s.conventions.upgrades import NAMESPACE, RESERVATION, UPGRADE
 from h9s.errors import ForbiddenError, InvalidError, UnavailableError
 from h9s.pki import ROLE_COMPONENT, ROLE_GATEWAY, ROLE_USER, Identity
 from tests.unit.apiserver.auth.roles import ALICE, behind_gateway, binding, granted, role, rule

@@ -10,7 +10,7 @@ import pytest
 
 from h9s import pki
 from h9s._pb import config_pb2, core_pb2, meta_pb2
-from h9s.api.tokens import ISSUER
+from h9s.api.access.tokens import ISSUER
 from h9s.apiserver.auth.tokens import Tokens
 from h9s.clock import SystemClock
 from h9s.errors import InvalidError, UnauthenticatedError

@@ -6,7 +6,7 @@ from typing import Any, TypeVar, TypeVarTuple, cast
 
 import orjson
 
-from h9s.api.custom_kinds import content_of
+from h9s.api.custom_resources.custom_kinds import content_of
 from h9s.api.kinds import custom_kind
 from h9s.api.kubernetes.documents import from_document
 from h9s.api.manifests.codec import from_dict

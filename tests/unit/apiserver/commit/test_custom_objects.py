@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from h9s.api.custom_kinds import CLEANUP_FINALIZER, content_of, set_content
 from h9s.api.custom_resources import schema_validation
+from h9s.api.custom_resources.custom_kinds import CLEANUP_FINALIZER, content_of, set_content
 from h9s.api.kinds import is_unknown_kind
 from h9s.client.operations import create, delete, update, update_owners, update_status
 from h9s.errors import AdmissionError, ForbiddenError, InvalidError

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from h9s._pb import core_pb2, meta_pb2, policy_pb2
 from h9s.api import conditions
-from h9s.api.pods import MAX_GUARDED_BY_DISRUPTION
+from h9s.api.workloads.pods import MAX_GUARDED_BY_DISRUPTION
 from h9s.client.operations import create, delete, evict, update_status
 from h9s.errors import ForbiddenError, InvalidError, RefusedError, TooManyDisruptionsError
 from tests.unit.apiserver.support import NODE_1, World, meta, node, pod

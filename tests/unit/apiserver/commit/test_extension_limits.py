@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from h9s._pb import api_pb2
-from h9s.api.custom_kinds import content_of, set_content
+from h9s.api.custom_resources.custom_kinds import content_of, set_content
 from h9s.apiserver.commit import transactions, visible_results
 from h9s.client.operations import create, delete, update, update_owners, update_status
 from h9s.errors import AdmissionError, InvalidError, RefusedError

@@ -3,10 +3,10 @@
 import asyncio
 
 from h9s.api import conditions
+from h9s.api.ingress.ingress_ports import NO_PORTS, PORTS_ANNOTATION
 from h9s.apiserver.nodes.component_monitor import ComponentMonitor
 from h9s.apiserver.nodes.proxy_monitor import ProxyMonitor
 from h9s.client.operations import create, update, update_status
-from h9s.conventions.ingress_ports import NO_PORTS, PORTS_ANNOTATION
 from h9s.store.protocol import Leadership
 from h9s.testing.virtual_loop import run_virtual
 from tests.unit.apiserver.support import Cluster, node

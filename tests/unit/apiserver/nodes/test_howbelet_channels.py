@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb import core_pb2
+from h9s.api.nodes.node_addresses import address_of, unreachable
 from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels, HowbeletProbe
 from h9s.apiserver.nodes.node_health import ProbeResult
-from h9s.conventions.node_addresses import address_of, unreachable
 from h9s.errors import UnavailableError
 from h9s.pki import Credential
 from tests.unit.apiserver.support import node

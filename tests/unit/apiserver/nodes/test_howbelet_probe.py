@@ -6,9 +6,9 @@ from unittest.mock import Mock
 import pytest
 
 from h9s._pb import core_pb2
+from h9s.api.nodes.node_addresses import WIREGUARD_KEY
 from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels, HowbeletProbe
 from h9s.apiserver.nodes.node_health import ProbeResult
-from h9s.conventions.node_addresses import WIREGUARD_KEY
 from h9s.pki import Credential
 from tests.unit.client.virtual import virtual
 

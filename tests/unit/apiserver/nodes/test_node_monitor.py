@@ -7,10 +7,10 @@ import pytest
 
 from h9s._pb import api_pb2
 from h9s.api import conditions
+from h9s.api.nodes.heartbeats import last_heartbeat
 from h9s.apiserver.nodes.node_health import ProbeResult
 from h9s.apiserver.nodes.node_monitor import NodeMonitor
 from h9s.client.operations import create, delete, update_status
-from h9s.conventions.heartbeats import last_heartbeat
 from h9s.errors import NotFoundError, NotLeaderError
 from h9s.store.protocol import Leadership
 from h9s.testing.virtual_loop import VirtualTimeLoop, run_virtual

@@ -9,8 +9,8 @@ from h9s._pb.apps_pb2 import DaemonSet
 from h9s._pb.cluster_pb2 import ClusterStatusResponse, Replica
 from h9s._pb.core_pb2 import Event, Node
 from h9s._pb.meta_pb2 import ObjectMeta
-from h9s.api.components import CONTROL_PLANE_LABEL as LABEL
-from h9s.api.stacks import SERVER_LABEL
+from h9s.api.cluster.components import CONTROL_PLANE_LABEL as LABEL
+from h9s.api.stacks.stack_labels import SERVER_LABEL
 from h9s.apiserver.nodes.server_labels import keep_server_labels
 from h9s.client.operations import create, delete, update
 from h9s.clock import SystemClock

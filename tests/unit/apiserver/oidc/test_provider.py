@@ -13,7 +13,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ed25519, rsa
 from jwt.algorithms import OKPAlgorithm, RSAAlgorithm
 
-from h9s.api.tokens import ISSUER
+from h9s.api.access.tokens import ISSUER
 from h9s.apiserver.oidc import flows, id_tokens
 from h9s.apiserver.oidc.http import Answer, ProviderError
 from h9s.apiserver.oidc.provider import MAX_AGE_SECONDS, MAX_REQUESTS, PAUSE_SECONDS, Provider

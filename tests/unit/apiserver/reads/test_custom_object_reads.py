@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from h9s._pb import api_pb2, log_pb2
-from h9s.api.custom_kinds import kind_of_definition
+from h9s.api.custom_resources.custom_kinds import kind_of_definition
 from h9s.api.kinds import EXTENSIONS_LEVEL
 from h9s.api.objects import encode, from_object, object_key
 from h9s.apiserver.reads import listing, watch_hub

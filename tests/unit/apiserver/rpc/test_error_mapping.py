@@ -8,7 +8,7 @@ import pytest
 from h9s.apiserver.errors import as_h9s_error
 from h9s.apiserver.rpc import error_mapping
 from h9s.apiserver.rpc.error_mapping import detail_of, within_headers
-from h9s.client.grpc_errors import to_error
+from h9s.client.connection.grpc_errors import to_error
 from h9s.errors import (
     BY_REASON,
     ConflictError,

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from h9s.apiserver.rpc.join_token_file import JoinTokenFile, load_tokens
-from h9s.client.join_tokens import SERVER, WORKER, JoinTokens, derive_key, prove
+from h9s.client.machines.join_tokens import SERVER, WORKER, JoinTokens, derive_key, prove
 from h9s.errors import RefusedError, UnauthenticatedError, UsageError
 
 FIRST, SECOND = "the first server token", "the second server token"

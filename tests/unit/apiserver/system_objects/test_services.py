@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from h9s._pb import cluster_pb2, core_pb2, services_pb2
+from h9s.api.cluster.gateways import gateways_in
 from h9s.apiserver.auth.user_info import SYSTEM
 from h9s.apiserver.settings import default_network
 from h9s.apiserver.system_objects.gateway_monitor import (
@@ -15,7 +16,6 @@ from h9s.apiserver.system_objects.gateway_monitor import (
 )
 from h9s.apiserver.system_objects.services import SystemServices
 from h9s.client.operations import create, delete, update
-from h9s.conventions.gateways import gateways_in
 from h9s.errors import InvalidError, NotLeaderError
 from h9s.kubelet.containers.environment import service_variables
 from h9s.store.protocol import Leadership

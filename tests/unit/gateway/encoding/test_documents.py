@@ -18,7 +18,7 @@ from h9s.api.kubernetes.documents import (
     stored_field_selector,
     to_document,
 )
-from h9s.conventions.pod_templates import revision_data, template_of_revision
+from h9s.api.workloads.pod_templates import revision_data, template_of_revision
 from h9s.errors import InvalidError
 from tests.unit.gateway.encoding.examples import STANDARD, STORED, each_of, filled
 

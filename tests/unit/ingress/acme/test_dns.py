@@ -7,11 +7,11 @@ import asyncio
 import pytest
 
 from h9s._pb import config_pb2, core_pb2, meta_pb2, networking_pb2
+from h9s.api.access.confinement import CONFINED, INGRESS_HOSTS
+from h9s.api.ingress.acme import DNS_SECRET, NAMESPACE
+from h9s.api.ingress.acme_dns import DnsSettings, Server, settings_in
+from h9s.api.ingress.page_name import ingress_for
 from h9s.client.informer import key_of
-from h9s.conventions.acme import DNS_SECRET, NAMESPACE
-from h9s.conventions.acme_dns import DnsSettings, Server, settings_in
-from h9s.conventions.confinement import CONFINED, INGRESS_HOSTS
-from h9s.conventions.page_name import ingress_for
 from h9s.ingress.acme.schedule import DAY, MINUTE
 from h9s.ingress.acme.wanted import demand_of
 from tests.unit.client.virtual import until, virtual

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from h9s._pb import config_pb2, coordination_pb2, meta_pb2, networking_pb2
-from h9s.conventions.acme import NAMESPACE, ORDER_LEASE
+from h9s.api.ingress.acme import NAMESPACE, ORDER_LEASE
 from h9s.errors import ForbiddenError
 from h9s.ingress.acme.authority import AuthorityError
 from h9s.ingress.acme.schedule import DAY, HOUR, MINUTE

@@ -10,14 +10,14 @@ from click.testing import CliRunner
 from h9s import pki
 from h9s._pb import machine_pb2
 from h9s.errors import UsageError
-from h9s.host.layout import INGRESS
-from h9s.host.settings import load_settings
 from h9s.ingress.__main__ import main
 from h9s.ingress.acme.settings import AcmeSettings
-from h9s.local.layout import Layout
-from h9s.local.machines import components as local_components
-from h9s.local.settings import RequestedSettings, resolve
+from h9s.local_cluster.layout import Layout
+from h9s.local_cluster.machines import components as local_components
+from h9s.local_cluster.settings import RequestedSettings, resolve
 from h9s.machine.options import configuration_of
+from h9s.machine_parts.layout import INGRESS
+from h9s.machine_parts.settings import load_settings
 
 EMAIL, SERVER = "ops@example.org", "https://127.0.0.1:14000/dir"
 GOOD = [f"--acme-email={EMAIL}", f"--acme-server={SERVER}"]

@@ -14,11 +14,11 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from h9s._pb import config_pb2, core_pb2, networking_pb2
+from h9s.api.ingress.acme_dns import DnsError, Server
 from h9s.client import Client
 from h9s.client.events import EventRecorder
 from h9s.clock import LoopClock
 from h9s.config import ClientConfig
-from h9s.conventions.acme_dns import DnsError, Server
 from h9s.ingress.acme.authority import (
     DNS_01,
     HTTP_01,

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from h9s._pb import core_pb2
-from h9s.api import pods
+from h9s.api.workloads import pods
 from h9s.errors import UsageError
 from h9s.kubelet.devices.assignment import Device, assign, extended_capacity, positions, variable_name
 from h9s.kubelet.devices.patterns import parse_devices

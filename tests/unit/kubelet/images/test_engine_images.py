@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
-from h9s.api.loaded_images import fallback_tag
+from h9s.api.images.loaded_images import fallback_tag
 from h9s.kubelet.docker.image_loader import DockerImageLoader
 from h9s.kubelet.images.engine_images import EngineImages
 from h9s.kubelet.runtime import RuntimeFailureError

@@ -5,7 +5,7 @@ from pathlib import Path
 from unittest.mock import patch
 
 from h9s._pb.images_pb2 import LoadedImage
-from h9s.api.loaded_images import object_name
+from h9s.api.images.loaded_images import object_name
 from h9s.errors import InvalidError
 from h9s.syntax.image_names import short_name
 from tests.image_archives import Image, MemoryEngine

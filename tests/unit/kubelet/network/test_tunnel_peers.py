@@ -2,7 +2,7 @@ from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
 
 from h9s._pb import core_pb2
-from h9s.conventions.node_addresses import WIREGUARD_KEY, address_of
+from h9s.api.nodes.node_addresses import WIREGUARD_KEY, address_of
 from h9s.kubelet.network.peer_routes import Peer, peers_of
 from h9s.kubelet.network.tunnel_peers import Heard, compute_peers, update_heard
 from h9s.network.wireguard import WireGuardPeer

@@ -10,10 +10,10 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api.volumes.replication_records import ROLLED_BACK
 from h9s.client import Client
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
-from h9s.conventions.volume_records import ROLLED_BACK
 from h9s.errors import ForbiddenError
 from h9s.kubelet.replication.rollbacks import RollbackGuard
 from h9s.testing.fake_api import FakeApi

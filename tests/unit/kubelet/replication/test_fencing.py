@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api.replication import current_nodes
+from h9s.api.volumes.replication import current_nodes
+from h9s.api.volumes.replication_records import failed
 from h9s.client import Client
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
-from h9s.conventions.volume_records import failed
 from h9s.kubelet.replication import fencing, handler
 from h9s.kubelet.replication.observed import Device
 from h9s.programs.runner import Finished, run_program

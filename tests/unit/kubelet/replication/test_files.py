@@ -11,9 +11,9 @@ from unittest.mock import Mock
 import pytest
 
 from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
-from h9s.conventions.volume_records import next_epoch
+from h9s.api.volumes.replication_records import next_epoch
 from h9s.errors import DiskFullError
-from h9s.kubelet.replication import drbd, files, guard
+from h9s.kubelet.replication import drbd, files, firewall
 from h9s.kubelet.replication.files import MIB, CopyFiles
 from h9s.kubelet.replication.observed import Device
 from h9s.kubelet.replication.snapshot import device_obstacle
@@ -122,7 +122,7 @@ def test_the_states_of_devices_are_read():
 
 
 def test_only_addresses_reach_nftables():
-    commands = guard.renewal({17400: "192.0.2.1", 17401: "}; flush ruleset"}, ["", "10.244.0.2", "5432"])
+    commands = firewall.renewal({17400: "192.0.2.1", 17401: "}; flush ruleset"}, ["", "10.244.0.2", "5432"])
     assert [line.partition("h9s-replication ")[2] for line in commands.splitlines()[4:]] == [
         "ports { 17400, 17401 }",
         "peers { 192.0.2.1 . 17400 }",

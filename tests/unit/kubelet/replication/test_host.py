@@ -8,7 +8,7 @@ import pytest
 
 from h9s._pb.core_pb2 import Node
 from h9s._pb.meta_pb2 import ObjectMeta
-from h9s.api import replication
+from h9s.api.volumes import replication
 from h9s.kubelet.replication import drbd, fence_trial, fencing, support
 from h9s.kubelet.replication import host as module
 from h9s.kubelet.replication.observed import Step

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from h9s._pb import volumes_pb2
-from h9s.api import storage
 from h9s.api.objects import from_object
+from h9s.api.volumes import storage
 from h9s.errors import InvalidError
 from h9s.kubelet.volumes.local_path import (
     LocalPathProvisioner,

@@ -3,7 +3,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from h9s._pb import config_pb2, core_pb2, volumes_pb2
-from h9s.api.pods import references_in
+from h9s.api.workloads.pods import references_in
 from h9s.kubelet.containers.environment import Referenced
 from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.containers.run_options import VolumeError

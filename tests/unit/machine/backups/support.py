@@ -9,7 +9,7 @@ import yaml
 from h9s import pki
 from h9s._pb import backup_pb2
 from h9s.apiserver.secret_encryption import SecretKey, save_keys
-from h9s.host.layout import Layout
+from h9s.machine_parts.layout import Layout
 from h9s.store.state_snapshot import encode
 from tests.unit.apiserver.test_settings import changed
 

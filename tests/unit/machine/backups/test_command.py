@@ -6,11 +6,11 @@ import pytest
 from click.testing import CliRunner
 
 from h9s.errors import UsageError
-from h9s.host.layout import Layout
 from h9s.machine.__main__ import cli
 from h9s.machine.commands import state_snapshot
 from h9s.machine.identity import MachineIdentity
 from h9s.machine.state_snapshots.files import new_path
+from h9s.machine_parts.layout import Layout
 
 
 @pytest.fixture

@@ -17,12 +17,12 @@ from h9s.apiserver.secret_encryption import SecretEncryption, load_keys
 from h9s.clock import SystemClock
 from h9s.errors import DamagedError, RefusedError, UnauthenticatedError, UsageError
 from h9s.files.state_snapshot import MAGIC, encode_frame
-from h9s.host.layout import Layout
-from h9s.host.settings import MachineSettings
 from h9s.machine.backups.restore import restore
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.joining.tokens import JoinTokens
 from h9s.machine.service import StartRequest
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 from h9s.raft.snapshots.inspection import inspect
 from h9s.store.state_machine import StateMachine
 from tests.unit.machine.backups.support import records_of, server_machine

@@ -17,11 +17,11 @@ from h9s.api.defaults import set_defaults
 from h9s.api.kinds import kind_of
 from h9s.backups.new_cluster import with_objects
 from h9s.clock import SystemClock, system_random
-from h9s.host.layout import Layout
-from h9s.host.settings import load_settings
 from h9s.machine.backups import restored_settings
 from h9s.machine.joining import defaults
 from h9s.machine.joining.server_files import Cluster
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import load_settings
 from h9s.raft.snapshots.inspection import inspect
 from h9s.store.state_machine import StateMachine
 from h9s.store.state_snapshot import with_revision_gap

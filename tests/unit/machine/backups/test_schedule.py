@@ -11,10 +11,10 @@ from typing import Any
 
 from h9s.clock import LoopClock
 from h9s.errors import UnavailableError
-from h9s.host.layout import Layout
-from h9s.host.settings import StateSnapshotSettings
 from h9s.machine.state_snapshots.files import list_state_snapshots, new_path, remove_abandoned, unfinished
 from h9s.machine.state_snapshots.schedule import ScheduledStateSnapshots
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import StateSnapshotSettings
 from h9s.monitoring.metrics import REGISTRY
 from h9s.testing.virtual_loop import run_virtual
 

@@ -11,10 +11,10 @@ from click.testing import CliRunner
 
 from h9s.clock import system_random
 from h9s.errors import UsageError
-from h9s.local.layout import Layout
-from h9s.local.manager import LocalCluster, exclusive, existing_cluster
-from h9s.local.ports import find_base_port
-from h9s.local.settings import Settings, save_settings
+from h9s.local_cluster.layout import Layout
+from h9s.local_cluster.manager import LocalCluster, exclusive, existing_cluster
+from h9s.local_cluster.ports import find_base_port
+from h9s.local_cluster.settings import Settings, save_settings
 from h9s.machine.__main__ import cli
 
 

@@ -7,9 +7,9 @@ import pytest
 from click.testing import CliRunner
 
 from h9s.errors import UsageError
-from h9s.host.layout import Layout
 from h9s.machine.__main__ import cli
 from h9s.machine.commands import down
+from h9s.machine_parts.layout import Layout
 
 
 def run(*arguments: str) -> None:

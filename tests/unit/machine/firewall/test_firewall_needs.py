@@ -3,13 +3,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 from h9s._pb import core_pb2, network_pb2
-from h9s.api.replication import NODE_OFFER, Offer
-from h9s.conventions.node_addresses import SOURCE_ADDRESSES
-from h9s.host.layout import Ports
-from h9s.host.settings import MachineSettings
+from h9s.api.nodes.node_addresses import SOURCE_ADDRESSES
+from h9s.api.volumes.replication import NODE_OFFER, Offer
 from h9s.kubelet.network.peer_routes import OVERLAY_PORT
 from h9s.machine.firewall import firewalld, ufw
 from h9s.machine.firewall.needs import VXLAN_PORT, WIREGUARD_PORT, ClusterFacts, Machine, needs_of
+from h9s.machine_parts.layout import Ports
+from h9s.machine_parts.settings import MachineSettings
 from h9s.network import wireguard
 
 SETTINGS = MachineSettings(node_name="h1", vip="192.0.2.240")

@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from h9s.host.layout import Layout
-from h9s.host.settings import MachineSettings
 from h9s.machine.controller.firewall_updater import FirewallUpdater
 from h9s.machine.firewall.firewall import Applied, Firewall, FirewallError
 from h9s.machine.firewall.firewalld import Firewalld
 from h9s.machine.firewall.needs import Machine, Needs, Opening
 from h9s.machine.firewall.ufw import Ufw
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 
 ONE, OTHER = Needs(forwarded="10.1.0.0/16"), Needs(forwarded="10.2.0.0/16")
 

@@ -7,12 +7,12 @@ import pytest
 
 from h9s.clock import SystemClock
 from h9s.errors import H9sError, RefusedError
-from h9s.host.layout import Layout
-from h9s.host.settings import MachineSettings
 from h9s.machine.commands import check_files
 from h9s.machine.joining.server import found
 from h9s.machine.joining.tokens import JoinTokens
 from h9s.machine.upgrade.compatibility import ask, require_compatible, stored_feature_level
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
 from h9s.raft.log import records
 from h9s.raft.log.journal_recovery import segment_name
 from h9s.raft.log.storage import FileStorage

@@ -3,10 +3,10 @@
 import pytest
 
 from h9s.errors import RefusedError, UsageError
-from h9s.host.layout import Layout
 from h9s.machine.installation import Installation
 from h9s.machine.supervisor.state import SupervisorState
 from h9s.machine.upgrade.installed import InstalledVersions
+from h9s.machine_parts.layout import Layout
 
 
 class Machine:

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from h9s._pb import coordination_pb2
+from h9s.api.machines.upgrades import NAMESPACE, RESERVATION, UPGRADE
 from h9s.clock import now_timestamp
-from h9s.conventions.upgrades import NAMESPACE, RESERVATION, UPGRADE
 from h9s.errors import RefusedError
 from h9s.machine.upgrade.lease import MaintenanceLock, upgrade_lease
 from h9s.testing.fake_api import FakeApi

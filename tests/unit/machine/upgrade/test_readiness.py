@@ -3,8 +3,8 @@
 import pytest
 
 from h9s._pb import cluster_pb2, core_pb2, meta_pb2
-from h9s.api.components import HOWBELET_RESTARTING, READY
-from h9s.client.maintenance import restart_sequence
+from h9s.api.cluster.components import HOWBELET_RESTARTING, READY
+from h9s.client.machines.maintenance_plans import restart_sequence
 from h9s.machine.supervisor.state import ComponentState, SupervisorState
 from h9s.machine.upgrade.readiness import (
     broken_component,

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from h9s._pb import core_pb2, meta_pb2, networking_pb2
-from h9s.client.shared_informers import CheckpointFile
+from h9s.client.caches.shared_informers import CheckpointFile
 from h9s.network.nftables import NftablesError
 from h9s.proxy.policy.enforcement import PolicyEnforcement
 from h9s.testing.fake_api import FakeApi

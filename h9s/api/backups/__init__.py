@@ -1,0 +1,1 @@
+"""What components agree on about backups to a target, and about restoring them."""

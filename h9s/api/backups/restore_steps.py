@@ -1,0 +1,148 @@
+"""The steps of a restore's plan: their types, which of them a status holds, and what they allow. Pure.
+
+A step *destroys* if it replaces the data of a claim or deletes an object. Three rules protect the user:
+
+1. A status lists every step that destroys, however long the plan is. Only other steps are left out.
+2. A plan whose destroying steps do not fit into a status is refused.
+3. A restore is planned again when it is confirmed, and after a failover. It may then destroy only what its
+   status has listed.
+
+Up to 0.4.0, a status had only sentences. `_from_sentence` is the one place that reads them.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupRestoreStatus, RestoreStep
+from h9s.api.backups import backups
+from h9s.errors import RefusedError
+
+#: The types of steps. `RestoreStep` in the protocol explains them.
+CREATE, REPLACE, REPLACE_DATA, DELETE = "Create", "Replace", "ReplaceData", "Delete"
+FILL, LOAD, KEEP, LEAVE_OUT = "Fill", "Load", "Keep", "LeaveOut"
+REACH, ADAPT, WARNING, MORE, UNKNOWN = "Reach", "Adapt", "Warning", "More", "Unknown"
+
+#: A status lists this many steps, or more if more of them destroy.
+MOST_STEPS = 1500
+#: An object has room for about a megabyte.
+_MOST_BYTES = 1_000_000
+#: What protobuf adds to a step and to its sentence in a status.
+_FRAMING_BYTES = 6
+#: If a plan is too long, these steps get their places before the harmless ones, in this order.
+_PREFERRED = (REACH, WARNING, REPLACE, LEAVE_OUT)
+
+_RELEASED_REPLACE_DATA = re.compile(r"replace the data of claim ([^/]+)/([^:]+):")
+_RELEASED_MORE = re.compile(r"and \d+ more")
+
+
+def step(type_: str, text: str) -> RestoreStep:
+    """Return a step that destroys nothing, and so needs no record of its object."""
+    return RestoreStep(type=type_, text=text)
+
+
+def warning(text: str) -> RestoreStep:
+    """Return a step that only warns."""
+    return step(WARNING, f"warning: {text}")
+
+
+def destroys(step: RestoreStep) -> bool:
+    """Whether the step replaces the data of a claim, or deletes an object."""
+    return step.type in (REPLACE_DATA, DELETE)
+
+
+def require_room(steps: Sequence[RestoreStep]) -> None:
+    """Raise RefusedError unless a status can list all steps that destroy."""
+    destroying = [each for each in steps if destroys(each)]
+    if sum(map(_size, destroying)) > _MOST_BYTES:
+        raise RefusedError(
+            f"it would replace or delete {len(destroying):,} claims and Helm revisions, which is more than a "
+            "plan can show. Restore it in parts, with --stack or --claim"
+        )
+
+
+def listed(steps: Sequence[RestoreStep]) -> list[RestoreStep]:
+    """Return the steps that a status holds, in their order. A last one counts those that are left out."""
+    by_importance = sorted(range(len(steps)), key=lambda index: _importance(steps[index]))
+    chosen: list[int] = []
+    size = 0
+    for index in by_importance:
+        size += _size(steps[index])
+        is_harmless = _importance(steps[index]) > _PREFERRED.index(WARNING)
+        if size > _MOST_BYTES or (len(chosen) >= MOST_STEPS and is_harmless):
+            break
+        chosen.append(index)
+    kept = [steps[index] for index in sorted(chosen)]
+    if len(kept) < len(steps):
+        kept.append(step(MORE, f"and {len(steps) - len(kept)} more steps, which replace no claim's data"))
+    return kept
+
+
+def _importance(step: RestoreStep) -> int:
+    """Lower numbers get their places first."""
+    if destroys(step):
+        return -1
+    return _PREFERRED.index(step.type) if step.type in _PREFERRED else len(_PREFERRED)
+
+
+def _size(step: RestoreStep) -> int:
+    """A status has each text twice, because released clients read `steps`."""
+    return step.ByteSize() + len(step.text.encode()) + _FRAMING_BYTES
+
+
+def steps_of(status: BackupRestoreStatus) -> list[RestoreStep]:
+    """Return the steps that the status lists, whichever version has written it."""
+    if _is_typed(status):
+        return list(status.plan)
+    return [_from_sentence(each) for each in status.steps]
+
+
+def _is_typed(status: BackupRestoreStatus) -> bool:
+    """An older coordinator that takes a restore over writes new sentences, and leaves `plan` as it was."""
+    return [each.text for each in status.plan] == list(status.steps)
+
+
+def _from_sentence(text: str) -> RestoreStep:
+    """Read a step of 0.4.0 or earlier. Those versions no longer change, so neither do their sentences."""
+    if claim := _RELEASED_REPLACE_DATA.match(text):
+        return RestoreStep(
+            type=REPLACE_DATA, text=text, kind="PersistentVolumeClaim", namespace=claim[1], name=claim[2]
+        )
+    if _RELEASED_MORE.fullmatch(text):
+        return step(MORE, text)
+    return step(REACH if text.startswith(backups.REACHES) else UNKNOWN, text)
+
+
+def require_shown(steps: Sequence[RestoreStep], status: BackupRestoreStatus) -> None:
+    """Raise RefusedError if one of the steps destroys something that the status has not listed.
+
+    An object of the same name with another uid is something else. Sentences have no uids, so for a status
+    without types, the name decides."""
+    shown = {_subject(each): each.uid for each in steps_of(status) if destroys(each)}
+    for each in filter(destroys, steps):
+        if _subject(each) not in shown:
+            raise RefusedError(f"the plan has changed since it was shown, and would now {each.text}")
+        if shown[_subject(each)] not in ("", each.uid):
+            raise RefusedError(
+                f"the plan has changed since it was shown: {each.kind} {each.namespace}/{each.name} was "
+                "deleted and created again"
+            )
+
+
+def _subject(step: RestoreStep) -> tuple[str, str, str]:
+    return step.kind, step.namespace, step.name
+
+
+def is_exposed_copy(restore: BackupRestore) -> bool:
+    """Whether the restore asks for an isolated copy, but its plan does not isolate it."""
+    spec = restore.spec
+    wants_isolation = bool(spec.copy_to) and not spec.claim_name and backups.REACH_ALL not in spec.reach
+    return wants_isolation and not any(each.type == REACH for each in steps_of(restore.status))
+
+
+def may_hide_claims(restore: BackupRestore) -> bool:
+    """Whether the plan may replace claims that it does not list, because an older version has cut it off."""
+    if restore.spec.existing != backups.REPLACE or _is_typed(restore.status):
+        return False
+    return any(each.type == MORE for each in steps_of(restore.status))

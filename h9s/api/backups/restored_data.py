@@ -1,0 +1,59 @@
+"""Which data of an application stays at its present state while a restore takes other data back. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from pathlib import PurePosixPath
+
+from h9s._pb.cluster_backups_pb2 import BackupPart
+from h9s._pb.core_pb2 import Pod
+from h9s.api.stacks.stack_volumes import is_helper, may_hold_data
+from h9s.api.volumes import host_folders, storage
+from h9s.api.workloads import pods
+
+
+def claim_place(name: str) -> str:
+    """What `data_of` calls a claim."""
+    return f"claim {name}"
+
+
+def places_of(part: BackupPart) -> Iterator[str]:
+    """What `data_of` calls a part of a backup. A stack's host folder is both a claim and a path."""
+    if "/" not in part.name:
+        yield claim_place(part.name)
+    if part.source.HasField("nfs"):
+        yield f"NFS {storage.nfs_export(part.source.nfs)}"
+    elif part.source.HasField("host_path"):
+        yield f"host path {part.source.host_path.path}"
+
+
+def data_of(pod: Pod) -> Iterator[str]:
+    """What the pod may write to and what outlives it, as messages name that."""
+    mounts = (mount for each in pods.all_containers(pod) for mount in each.volume_mounts)
+    written = {mount.name for mount in mounts if not mount.read_only}
+    for volume in () if is_helper(pod) else (each for each in pod.spec.volumes if each.name in written):
+        if volume.HasField("persistent_volume_claim"):
+            yield claim_place(volume.persistent_volume_claim.claim_name)
+        elif volume.HasField("nfs"):
+            yield f"NFS {storage.nfs_export(volume.nfs)}"
+        elif may_hold_data(volume.host_path.path):
+            path = PurePosixPath(host_folders.plain(volume.host_path.path))
+            ties = {host_folders.claim_name(str(each)) for each in (path, *path.parents)}
+            tie = min(ties.intersection(storage.claim_names(pod)), default="")
+            yield claim_place(tie) if tie else f"host path {volume.host_path.path}"
+
+
+def beside(namespace_pods: Iterable[Pod], restored: Collection[str]) -> set[str]:
+    """The other data of the pods that write to any of `restored`, or to a folder in one."""
+    folders = tuple(f"{each.rstrip('/')}/" for each in restored)
+    found: set[str] = set()
+    for pod in namespace_pods:
+        own = set(data_of(pod))
+        kept = {place for place in own if not f"{place}/".startswith(folders)}
+        found |= kept if kept != own else set()
+    return found
+
+
+def mixture(kept: Iterable[str]) -> str:
+    """The warning about data that is not restored."""
+    return f"this stays as it is, and may not match the restored data: {', '.join(sorted(kept))}"

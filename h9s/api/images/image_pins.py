@@ -1,0 +1,202 @@
+"""ImagePins and StandbyImageSets: which pods have a pin, and what nodes report. Pure.
+
+The name of a pod's pin follows from the pod alone. So it also fits pods that an earlier version has started,
+and nothing is added to what users write.
+"""
+
+from __future__ import annotations
+
+import copy
+import hashlib
+import re
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from h9s._pb import core_pb2
+from h9s._pb.image_pins_pb2 import ImagePin, PinnedImage, StandbyImage, StandbyImageReport, StandbyImageSet
+from h9s.api.objects import Key, eventual_controller_of
+from h9s.api.stacks.stack_labels import NEW_IMAGE, STACK_LABEL
+from h9s.api.workloads.config_changes import CONFIG_CHANGE
+from h9s.api.workloads.pods import top_controller
+
+#: Of an ImagePin: a checksum of its workload's kind and name.
+WORKLOAD_LABEL = "h9s.io/workload"
+#: Of an ImagePin: `true` if one of its images was loaded.
+LOADED_LABEL = "h9s.io/loaded"
+PRESENT, PULLING, FAILED = STATES = ("Present", "Pulling", "Failed")
+#: The message of one reason for Failed, which other nodes may not have.
+NO_ROOM = "the disk of the node's images has no room for it"
+ALWAYS, NEVER = "Always", "Never"
+_RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
+#: The labels and annotations that a restart changes, or that differ between the pods of a revision.
+_NOT_OF_TEMPLATE = frozenset(
+    {_RESTARTED_AT, CONFIG_CHANGE, "pod-template-hash", "controller-revision-hash"}
+    | {"statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index"}
+)
+
+
+class Workload(NamedTuple):
+    """The topmost owner of a pod, or the pod itself."""
+
+    namespace: str
+    kind: str
+    name: str
+
+
+def has_claim(spec: core_pb2.PodSpec) -> bool:
+    """Whether the pod has a claim that outlasts it."""
+    return any(each.HasField("persistent_volume_claim") for each in spec.volumes)
+
+
+def keeps_version(pod: core_pb2.Pod) -> bool:
+    """Whether the pod is part of a stack or has a claim."""
+    return STACK_LABEL in pod.metadata.labels or has_claim(pod.spec)
+
+
+def containers(pod: core_pb2.Pod) -> list[core_pb2.Container]:
+    """Those that belong to the pod's revision, which ephemeral ones do not."""
+    return [*pod.spec.init_containers, *pod.spec.containers]
+
+
+def workload_of(pod: core_pb2.Pod) -> Workload | None:
+    """The workload whose pin the pod has. Single pods and Jobs have one only if they keep their version."""
+    metadata, owner = pod.metadata, eventual_controller_of(pod)
+    kind, name = ("Pod", metadata.name) if owner is None else (owner.kind, owner.name)
+    if kind in ("Pod", "Job") and not keeps_version(pod):
+        return None
+    return Workload(metadata.namespace, *top_controller(pod, kind, name))
+
+
+def pin_key(pod: core_pb2.Pod) -> Key | None:
+    """The namespace and the name of the pod's pin, if it has one."""
+    workload = workload_of(pod)
+    if workload is None:
+        return None
+    labels = pod.metadata.labels
+    revision = labels.get("pod-template-hash") or labels.get("controller-revision-hash") or _programs(pod)
+    readable = re.sub("[^a-z0-9]+", "-", workload.name.lower())[:50].strip("-") or "pin"
+    return workload.namespace, f"{readable}-{_checksum(workload.kind, workload.name, revision)}"
+
+
+def _programs(pod: core_pb2.Pod) -> str:
+    """Stands for the revision where the owner has none. The rest of a spec can differ from pod to pod."""
+    parts = [pod.metadata.annotations.get(NEW_IMAGE, "")]
+    for each in containers(pod):
+        parts += (each.name, each.image, each.image_pull_policy, *each.command, *each.args)
+        parts += (f"{variable.name}={variable.value}" for variable in each.env)
+    return _checksum(*parts)
+
+
+def _template(pod: core_pb2.Pod) -> str:
+    """A checksum of what the pod has from its template, without the parts that controllers fill in."""
+    spec, metadata = copy.deepcopy(pod.spec), pod.metadata
+    spec.node_name = spec.hostname = ""
+    spec.ClearField("affinity")
+    del spec.volumes[:], spec.scheduling_gates[:]
+    for each in (*spec.init_containers, *spec.containers):
+        del each.volume_mounts[:]
+    marks = sorted((*metadata.labels.items(), *metadata.annotations.items()))
+    return _checksum(
+        spec.SerializeToString(deterministic=True).hex(),
+        *(f"{key}={value}" for key, value in marks if key not in _NOT_OF_TEMPLATE),
+        *(name for each in pod.spec.volumes if (name := each.config_map.name or each.secret.secret_name)),
+    )
+
+
+def _checksum(*parts: str) -> str:
+    return hashlib.sha256("\0".join(parts).encode(errors="replace")).hexdigest()[:12]
+
+
+def new_pin(pod: core_pb2.Pod) -> ImagePin:
+    """The pin of a pod that has one, without images."""
+    workload, key = workload_of(pod), pin_key(pod)
+    assert workload is not None, "only some pods have a pin"
+    assert key is not None
+    pin = ImagePin()
+    pin.metadata.namespace, pin.metadata.name = key
+    pin.metadata.labels[WORKLOAD_LABEL] = _checksum(workload.kind, workload.name)
+    if STACK_LABEL in pod.metadata.labels:
+        pin.metadata.labels[STACK_LABEL] = pod.metadata.labels[STACK_LABEL]
+    pin.spec.workload_kind, pin.spec.workload_name = workload.kind, workload.name
+    pin.spec.config_change = pod.metadata.annotations.get(CONFIG_CHANGE, "")
+    pin.spec.restarted_at = pod.metadata.annotations.get(_RESTARTED_AT, "")
+    pin.spec.template_checksum = _template(pod)
+    return pin
+
+
+def inherits_from(new: ImagePin, others: Sequence[ImagePin]) -> ImagePin | None:
+    """The pin whose images a new one takes over. `others`: those of its workload, the latest first.
+
+    That is the latest if nobody has asked for the new revision: a restore has changed the template, or a
+    changed ConfigMap or Secret. After a rollback that has kept the marks of restarts, it is the one that last
+    had this template.
+    """
+    own, last = new.spec, others[0].spec
+    if last.restored or own.config_change not in ("", last.config_change):
+        return others[0]
+    same = next((each for each in others if each.spec.template_checksum == own.template_checksum), None)
+    if same is None or same is others[0] or own.restarted_at != last.restarted_at:
+        return None
+    # With the same marks, the two revisions differ in something that the checksum leaves out.
+    has_same_marks = (same.spec.restarted_at, same.spec.config_change) == (
+        own.restarted_at,
+        own.config_change,
+    )
+    return None if has_same_marks else same
+
+
+def is_for(entry: PinnedImage, container: core_pb2.Container) -> bool:
+    """Whether it is the container's. Those that follow a tag share no entry with those that do not."""
+    follows = container.image_pull_policy == ALWAYS
+    return entry.image == container.image and (entry.pull_policy == ALWAYS) == follows
+
+
+def entry_of(pin: ImagePin, container: core_pb2.Container) -> PinnedImage | None:
+    """What the pin says of the container's image."""
+    return next((each for each in pin.spec.images if is_for(each, container)), None)
+
+
+def covers(entry: PinnedImage, platform: str) -> bool:
+    """Whether it says which image a node of this platform runs."""
+    return bool(entry.digest) or any(each.platform == platform for each in entry.platforms)
+
+
+def last_use(pin: ImagePin) -> tuple[bool, int, int]:
+    """Orders the pins of a workload; the one that is in use comes last."""
+    spec = pin.spec
+    return (
+        not spec.HasField("idle_since"),
+        spec.idle_since.ToNanoseconds(),
+        pin.metadata.creation_timestamp.seconds,
+    )
+
+
+def has_images(node: core_pb2.Node) -> bool:
+    """Whether the node's runtime uses images."""
+    return node.status.node_info.container_runtime_version.startswith("docker:")
+
+
+def standby_key(wanted: StandbyImage) -> str:
+    """Under which a node reports about it. It changes with the image."""
+    version = hashlib.sha256(wanted.image.SerializeToString(deterministic=True)).hexdigest()[:12]
+    return f"{wanted.namespace}/{wanted.pin}/{version}"
+
+
+def reports(
+    images: StandbyImageSet | None, pin: Key | None = None
+) -> Iterator[tuple[StandbyImage, StandbyImageReport]]:
+    """What a node should keep, for one pin or all, each with its report, which may be empty."""
+    if images is not None:
+        by_key = {each.key: each for each in images.status.images}
+        for wanted in images.spec.images:
+            if pin is None or pin == (wanted.namespace, wanted.pin):
+                yield wanted, by_key.get(standby_key(wanted)) or StandbyImageReport()
+
+
+def pin_states(images: StandbyImageSet | None, pin: Key | None = None) -> dict[Key, str]:
+    """By pin: Present if the node has all its images, Failed if it cannot get one, and else Pulling."""
+    found: dict[Key, str] = {}
+    for wanted, report in reports(images, pin):
+        key = wanted.namespace, wanted.pin
+        found[key] = max(found.get(key, PRESENT), report.state or PULLING, key=STATES.index)
+    return found

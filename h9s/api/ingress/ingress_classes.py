@@ -1,0 +1,94 @@
+"""Which Ingresses howbe-ingress serves, and what the owners of the others are told. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+
+from h9s._pb.core_pb2 import Node
+from h9s._pb.networking_pb2 import Ingress, IngressClass
+from h9s.api import conditions
+from h9s.api.cluster.components import INGRESS_CONTROLLER_READY, READY
+from h9s.errors import FieldError
+
+#: The controller in an IngressClass for howbe-ingress.
+CONTROLLER = "h9s.io/ingress"
+#: The class that is served even without an IngressClass object.
+DEFAULT_CLASS = "howbe"
+CLASS_ANNOTATION = "kubernetes.io/ingress.class"
+DEFAULT_CLASS_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
+#: On Nodes, followed by a port, since a machine may have several howbe-ingresses: the other classes that the
+#: one at this port serves without an IngressClass object, separated by commas.
+NODE_CLASSES_PREFIX = "h9s.io/ingress-classes-"
+
+
+def class_of(ingress: Ingress) -> str:
+    """The class that the field names, else the old annotation; "" if neither does."""
+    return ingress.spec.ingress_class_name or ingress.metadata.annotations.get(CLASS_ANNOTATION, "")
+
+
+def our_classes(classes: Iterable[IngressClass], names: Collection[str]) -> set[str]:
+    """The names of the classes to serve; "" for Ingresses without a class, unless another controller's class
+    is the default. `names`: classes to serve even without an IngressClass object."""
+    ours, foreign = {"", *names}, set()
+    for one in classes:
+        if one.spec.controller == CONTROLLER:
+            ours.add(one.metadata.name)
+        else:
+            foreign.add(one.metadata.name)
+            if one.metadata.annotations.get(DEFAULT_CLASS_ANNOTATION) == "true":
+                foreign.add("")
+    return ours - foreign
+
+
+def is_ours(ingress: Ingress, classes: Iterable[IngressClass], nodes: Iterable[Node]) -> bool:
+    """Whether its class is one of howbe-ingress."""
+    return class_of(ingress) in our_classes(classes, announced_classes(nodes))
+
+
+def serves(node: Node) -> bool:
+    """Whether howbe-ingress works there. Its condition stays as it was while the node is not ready."""
+    return all(conditions.is_true(node.status.conditions, each) for each in (READY, INGRESS_CONTROLLER_READY))
+
+
+def announced_classes(nodes: Iterable[Node]) -> set[str]:
+    """The classes that these machines serve without an IngressClass object."""
+    return {DEFAULT_CLASS} | {
+        name
+        for node in nodes
+        for key, text in node.metadata.annotations.items()
+        if key.startswith(NODE_CLASSES_PREFIX)
+        for name in text.split(",")
+    }
+
+
+def canary_annotation(ingress: Ingress) -> str:
+    """The annotation that makes the Ingress a canary, or "". A misspelt value counts as true."""
+    found = (
+        key
+        for key, text in ingress.metadata.annotations.items()
+        if key.endswith("ingress.kubernetes.io/canary")
+        and text.strip().lower() not in ("", "false", "f", "0")
+    )
+    return min(found, default="")
+
+
+def why_unserved(
+    ingress: Ingress, classes: Sequence[IngressClass], names: Collection[str]
+) -> Iterator[FieldError]:
+    """Why no request gets to the Ingress; nothing about one of another controller. `names`: the classes that
+    any machine serves without an IngressClass object."""
+    name = class_of(ingress)
+    if name not in our_classes(classes, names):
+        if not name or any(one.metadata.name == name for one in classes):
+            return
+        is_field = bool(ingress.spec.ingress_class_name)
+        yield FieldError(
+            "spec.ingressClassName" if is_field else f"metadata.annotations[{CLASS_ANNOTATION}]",
+            f"no controller has the class {name[:253]!r}, so this Ingress gets no requests: use the class "
+            f"{DEFAULT_CLASS}, or let h9s serve this one with its option --ingress-class",
+        )
+    if annotation := canary_annotation(ingress):
+        yield FieldError(
+            f"metadata.annotations[{annotation}]",
+            "canaries are not served: this Ingress gets no requests, the main one gets all",
+        )

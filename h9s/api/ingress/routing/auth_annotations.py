@@ -1,0 +1,112 @@
+"""Parses the values of the annotations that put a sign-in service in front of an Ingress. No I/O.
+
+Each parser raises ValueError. Templates keep nginx's variables, in the form `${name}`; scripts.lua fills them
+in.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+from urllib.parse import parse_qs, quote
+
+from h9s.api.ingress.auth_urls import AuthUrl, parse_auth_url
+
+#: The variables that scripts.lua knows, and nginx's other names for them.
+_VARIABLES = (
+    *("scheme", "host", "http_host", "request_uri", "escaped_request_uri"),
+    *("request_method", "remote_addr"),
+)
+_SYNONYMS = {
+    "best_http_host": "http_host",
+    "server_name": "host",
+    "pass_access_scheme": "scheme",
+    "proxy_add_x_forwarded_for": "remote_addr",
+}
+_VARIABLE = re.compile(r"\$(?:\{(\w*)\}|(\w*))")
+_MAX_LENGTH, _MAX_VARIABLES, _MAX_HEADERS = 1024, 16, 64
+_HEADER = re.compile(r"[A-Za-z0-9_-]{1,128}")
+#: These say where a message ends, or what becomes of its connection.
+_FRAMING = {"connection", "content-length", "expect", "keep-alive", "te", "transfer-encoding", "upgrade"}
+_COMMENT = re.compile(r"(?:\s|#[^\n]*+)*")
+_SET_HEADER = re.compile(r"""proxy_set_header\s+([\w-]+)\s+(?:"([^"\\]*)"|'([^'\\]*)'|([^\s;"'\\]+))\s*;""")
+
+
+class ExternalAuth(NamedTuple):
+    """The service that decides about each request. The target of `url`, `signin` and the values of
+    `request_headers` are templates; a header whose value is empty is not sent."""
+
+    url: AuthUrl
+    method: str
+    signin: str
+    request_headers: tuple[tuple[str, str], ...]
+    response_headers: tuple[str, ...]
+    always_sets_cookies: bool
+
+
+def parse_url(text: str) -> AuthUrl:
+    """For `auth-url`."""
+    url = parse_auth_url(text)
+    return url._replace(target=_url_template(url.target.partition("#")[0]))
+
+
+def parse_signin(text: str, parameter: str) -> str:
+    """For `auth-signin`. Unless its query has `parameter`, that is added, with the URL of the request."""
+    template = _url_template(text)
+    if not re.match(r"(https?|\$\{scheme\})://.|/(?![/$])", template):
+        raise ValueError("expected a URL or a path")
+    query = template.partition("?")[2]
+    if parameter in parse_qs(query):
+        return template
+    separator = "&" if query else "" if template.endswith("?") else "?"
+    return f"{template}{separator}{parameter}=${{scheme}}://${{http_host}}${{escaped_request_uri}}"
+
+
+def parse_header_names(text: str) -> tuple[str, ...]:
+    """For `auth-response-headers`; in lower case."""
+    names = tuple(dict.fromkeys(_header_name(name) for name in text.replace(",", " ").split()))
+    if len(names) > _MAX_HEADERS or "host" in names:
+        raise ValueError(f"expected at most {_MAX_HEADERS} headers, and not Host")
+    return names
+
+
+def parse_snippet(text: str) -> dict[str, str]:
+    """For `auth-snippet`: the headers that it sets, with names in lower case."""
+    if len(text) > 16 * _MAX_LENGTH:
+        raise ValueError(f"expected at most {16 * _MAX_LENGTH} characters")
+    headers: dict[str, str] = {}
+    while text := _COMMENT.sub("", text, count=1):
+        found = _SET_HEADER.match(text)
+        if found is None or len(headers) == _MAX_HEADERS:
+            raise ValueError(f"expected only lines `proxy_set_header NAME VALUE;`, at most {_MAX_HEADERS}")
+        name, value = found[1], found[2] or found[3] or found[4] or ""
+        # Recipes take away the length of the body, which is never sent.
+        if value or name.lower() not in _FRAMING:
+            headers[_header_name(name)] = parse_template(value)
+        text = text[found.end() :]
+    return headers
+
+
+def parse_template(text: str) -> str:
+    """For the value of a header."""
+    if not text.isprintable() or len(text) > _MAX_LENGTH or text.count("$") > _MAX_VARIABLES:
+        raise ValueError(f"expected one line of at most {_MAX_LENGTH} characters and {_MAX_VARIABLES} `$`")
+    return _VARIABLE.sub(_variable, text)
+
+
+def _url_template(text: str) -> str:
+    return quote(parse_template(text), safe="%/:?#[]@!$&'()*+,;={}")
+
+
+def _variable(found: re.Match[str]) -> str:
+    name = found[1] or found[2] or ""
+    name = _SYNONYMS.get(name, name)
+    if name not in _VARIABLES:
+        raise ValueError(f"${name[:60]} is not one of the variables ${', $'.join(_VARIABLES)}")
+    return f"${{{name}}}"
+
+
+def _header_name(text: str) -> str:
+    if not _HEADER.fullmatch(text) or text.lower() in _FRAMING:
+        raise ValueError(f"{text[:60]!r} is not a header that can be set")
+    return text.lower()

@@ -1,0 +1,388 @@
+"""Combines all Ingresses into routing rules: which requests go to which port of which Service. No I/O.
+
+An invalid reference in one Ingress does not affect the others: it becomes a problem, and its requests get the
+status 503. If two Ingresses claim the same host and path, the older one gets it, unless that would
+open a Service that the younger one protects.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple, TypeAlias
+from urllib.parse import quote
+
+from h9s._pb import core_pb2, networking_pb2, services_pb2
+from h9s.api.access.confinement import CONFINED, is_confined
+from h9s.api.ingress.auth_urls import REQUEST_HOST, AuthUrl, allowed_auth_urls, confined_auth_problem
+from h9s.api.ingress.ingress_backends import find_port, service_keys_of
+from h9s.api.ingress.ingress_classes import DEFAULT_CLASS, canary_annotation, class_of, our_classes
+from h9s.api.ingress.ingress_secrets import NGINX_PREFIX
+from h9s.api.ingress.routing.annotations import NO_ANNOTATIONS, Annotations, BackendOptions, annotations_of
+from h9s.api.ingress.routing.path_patterns import PatternError, literal_of, pattern_of
+from h9s.api.ingress.routing.protections import UNAPPLIED
+from h9s.api.network.cluster_network import DEFAULT_DOMAIN
+from h9s.api.objects import key_of
+
+#: HAProxy would split a longer line of a map into two; no request line is that long.
+MAX_PATH_LENGTH = 4096
+#: All printable characters: only characters that are invalid in a request line are encoded.
+_PATH_CHARACTERS = "".join(map(chr, range(0x21, 0x7F)))
+#: A path that cert-manager adds to an Ingress. The authority has no password, and follows no rewrite.
+_CHALLENGE = re.compile(r"/\.well-known/acme-challenge/[\w-]+")
+#: An Exact path with one of these is meant as a regular expression, which it is for ingress-nginx.
+_OPERATOR = re.compile(r"[(\[|*+?$\\]")
+#: A path that is routed as it is written: without variables, escapes and dot segments.
+_PLAIN_PATH = re.compile(r"(/[\w~-][\w.~-]*)+/?", re.ASCII)
+#: The protocol of a target: HTTPS with a certificate that the machine trusts.
+VERIFIED = "verified"
+
+#: (namespace, name).
+Key: TypeAlias = tuple[str, str]
+
+
+class Target(NamedTuple):
+    """A port of a Service. `ingress`: the name of an Ingress whose annotations need a backend of its own.
+
+    A sign-in service has a `protocol` if that is not the Service's. One outside the cluster has no namespace,
+    and its host as `service`."""
+
+    namespace: str
+    service: str
+    port: int
+    ingress: str = ""
+    protocol: str = ""
+
+
+class Match(NamedTuple):
+    """The requests that a rule matches. Host: an exact name, `*.` and a domain, or "" for all others. Path:
+    exact, a regular expression, or a prefix of whole path elements, which ends in "/"."""
+
+    host: str
+    path: str
+    exact: bool
+    regex: bool = False
+
+
+class Origin(NamedTuple):
+    """The Ingress that a route comes from. `www_of`: the route only redirects to this host, which has `www.`
+    more or less. `asks`: the sign-in service that decides about its requests."""
+
+    ingress: Key
+    annotations: Annotations
+    www_of: str = ""
+    asks: Target | None = None
+
+
+class Problem(NamedTuple):
+    """An error in an Ingress, to be reported as an event."""
+
+    ingress: Key
+    reason: str
+    message: str
+
+
+class Certificate(NamedTuple):
+    """A Secret with the certificate for some hosts; without hosts, for the names in the certificate."""
+
+    secret: Key
+    hosts: tuple[str, ...]
+    ingress: Key
+
+
+@dataclass(frozen=True)
+class Rules:
+    """The rules of all Ingresses. Requests whose target is None get the status 503."""
+
+    routes: Mapping[Match, Target | None]
+    certificates: tuple[Certificate, ...]
+    problems: tuple[Problem, ...]
+    #: The Ingresses that get this controller's addresses: those that it serves, and their canaries.
+    ingresses: tuple[Key, ...]
+    origins: Mapping[Match, Origin] = field(default_factory=dict)
+
+    @property
+    def targets(self) -> set[Target]:
+        """All targets."""
+        asked = (origin.asks for origin in self.origins.values())
+        return {target for target in (*self.routes.values(), *asked) if target is not None}
+
+
+def served_ingresses(
+    ingresses: Iterable[networking_pb2.Ingress],
+    classes: Iterable[networking_pb2.IngressClass],
+    names: Collection[str],
+) -> list[networking_pb2.Ingress]:
+    """The Ingresses of this controller's classes, the oldest first. `names`: see `our_classes`."""
+    ours = our_classes(classes, names)
+    living = (one for one in ingresses if not one.metadata.HasField("deletion_timestamp"))
+    return sorted((one for one in living if class_of(one) in ours), key=_age)
+
+
+def rules_of(
+    ingresses: Iterable[networking_pb2.Ingress],
+    classes: Iterable[networking_pb2.IngressClass],
+    services: Mapping[Key, services_pb2.Service],
+    *,
+    names: Collection[str] = (DEFAULT_CLASS,),
+    namespaces: Iterable[core_pb2.Namespace] | None = None,
+    domain: str = DEFAULT_DOMAIN,
+) -> Rules:
+    """The rules of all Ingresses that this controller serves. `names`: see `our_classes`. A namespace that
+    is not among `namespaces` counts as confined; with None, none does. `domain`: the cluster's."""
+    ours = served_ingresses(ingresses, classes, names)
+    chosen = [one for one in ours if not canary_annotation(one)]
+    asked = {
+        key_of(one): annotations_of(one, filter(None, map(services.get, service_keys_of(one))))
+        for one in chosen
+    }
+    collected = _RuleCollector(services, asked)
+    for ingress in chosen:
+        collected.add(ingress)
+    for ingress in chosen:
+        collected.add_default(ingress)
+    collected.close_guarded_hosts(chosen)
+    collected.add_sign_in_services(chosen, namespaces, domain)
+    collected.add_www_redirects()
+    return Rules(
+        routes=collected.routes,
+        certificates=tuple(collected.certificates),
+        problems=tuple(collected.problems),
+        ingresses=tuple(key_of(one) for one in ours),
+        origins=collected.origins,
+    )
+
+
+class _NoServiceError(Exception):
+    """An `auth-url` leads to nothing that may be asked."""
+
+
+class _RuleCollector:
+    """Collects the rules; the oldest Ingress must be added first."""
+
+    def __init__(
+        self, services: Mapping[Key, services_pb2.Service], annotations: Mapping[Key, Annotations]
+    ) -> None:
+        self._services = services
+        self._annotations = annotations
+        self.origins: dict[Match, Origin] = {}
+        self.routes: dict[Match, Target | None] = {}
+        self.certificates: list[Certificate] = []
+        self.problems: dict[Problem, None] = {}
+
+    def add(self, ingress: networking_pb2.Ingress) -> None:
+        """Add an Ingress's certificates and rules."""
+        key, spec = key_of(ingress), ingress.spec
+        for reason, message in self._annotations[key].problems:
+            self._problem(key, reason, message)
+        for tls in spec.tls:
+            if tls.secret_name:
+                hosts = tuple(host.lower() for host in tls.hosts if host)
+                self.certificates.append(Certificate((key[0], tls.secret_name), hosts, key))
+        for rule in spec.rules:
+            for path in rule.http.paths:
+                self._add_path(key, rule.host.lower(), path)
+
+    def add_default(self, ingress: networking_pb2.Ingress) -> None:
+        """Add an Ingress's default backend, for the other paths at its hosts and for hosts without an
+        Ingress."""
+        key, spec = key_of(ingress), ingress.spec
+        if spec.HasField("default_backend"):
+            origin, target = Origin(key, self._annotations[key]), self._target(key, spec.default_backend)
+            for host in dict.fromkeys([*(rule.host.lower() for rule in spec.rules), ""]):
+                self._claim(Match(host, "/", exact=False), origin, target, is_default=True)
+
+    def close_guarded_hosts(self, ingresses: Iterable[networking_pb2.Ingress]) -> None:
+        """Close the paths that another Ingress of their namespace wants to protect with its whole host."""
+        asking = {
+            (one.metadata.namespace, rule.host.lower()): one.metadata.name
+            for one in ingresses
+            if self._annotations[key_of(one)].host_guard
+            for rule in one.spec.rules
+        }
+        for match, origin in self.origins.items():
+            other = asking.get((origin.ingress[0], match.host))
+            if other and not origin.annotations.backend.is_closed and not _is_challenge(match.path):
+                guard = self._annotations[origin.ingress[0], other].host_guard.removeprefix(NGINX_PREFIX)
+                message = f"requests for {match.host or '*'} get 503: ingress {other!r} has {guard}"
+                self._close(match, "ClosedHost" if guard == "auth-tls-secret" else UNAPPLIED, message)
+
+    def add_sign_in_services(
+        self,
+        ingresses: Iterable[networking_pb2.Ingress],
+        namespaces: Iterable[core_pb2.Namespace] | None,
+        domain: str,
+    ) -> None:
+        """Find the target of each `auth-url`, and close the routes for which there is none."""
+        by_key = {key_of(one): one for one in ingresses}
+        known = {one.metadata.name: one.metadata for one in namespaces or ()}
+        by_host: dict[str, dict[Match, tuple[Origin, Target | None]]] = defaultdict(dict)
+        for match, origin in self.origins.items():
+            by_host[match.host][match] = origin, self.routes[match]
+        for match, origin in self.origins.items():
+            if (auth := origin.annotations.backend.external_auth) is None:
+                continue
+            ingress, url, namespace = by_key[origin.ingress], auth.url, known.get(origin.ingress[0])
+            try:
+                if namespaces is not None and (namespace is None or is_confined(namespace)):
+                    allowed = allowed_auth_urls(namespace) if namespace else ()
+                    if problem := confined_auth_problem(ingress, allowed, domain):
+                        raise _NoServiceError(f"{CONFINED}: {problem}")
+                if service := url.service(domain):
+                    asks = self._named_service(url, service)
+                elif url.is_own_host(ingress):
+                    host = match.host if url.host == REQUEST_HOST else url.host
+                    asks = _routed_service(url, origin.ingress[0], by_host[host])
+                else:
+                    # Not by the rules for that host: whoever may make an Ingress could claim it.
+                    asks = Target("", url.host, url.port, protocol=VERIFIED if url.is_https else "")
+            except _NoServiceError as error:
+                self._close(match, "BadAuthURL", f"{error}; requests for {match.host or '*'} get 503")
+            else:
+                self.origins[match] = origin._replace(asks=asks)
+
+    def _named_service(self, url: AuthUrl, key: Key) -> Target:
+        service, name = self._services.get(key), f"service {key[1]!r} in namespace {key[0]!r}"
+        if service is None:
+            raise _NoServiceError(f"auth-url: there is no {name}")
+        if service.spec.type == "ExternalName":
+            raise _NoServiceError(f"auth-url: {name} has the type ExternalName: name its host instead")
+        if find_port(service, networking_pb2.ServiceBackendPort(number=url.port)) is None:
+            raise _NoServiceError(f"auth-url: {name} has no port {url.port}")
+        return Target(*key, url.port, protocol="https" if url.is_https else "http")
+
+    def _close(self, match: Match, reason: str, message: str) -> None:
+        origin = self.origins[match]
+        self._problem(origin.ingress, reason, message)
+        self.origins[match] = origin._replace(annotations=origin.annotations.closed())
+        self.routes[match] = None
+
+    def add_www_redirects(self) -> None:
+        """Add routes for the hosts with or without `www.` that have no rule."""
+        hosts = {match.host for match in self.routes}
+        for match, origin in list(self.origins.items()):
+            host = match.host
+            other = host.removeprefix("www.") if host.startswith("www.") else f"www.{host}"
+            if origin.annotations.www_redirect and host and "*" not in host and other not in hosts:
+                redirected = Match(other, "/", exact=False)
+                self.routes[redirected] = None
+                self.origins[redirected] = Origin(origin.ingress, NO_ANNOTATIONS, www_of=host)
+
+    def _add_path(self, ingress: Key, host: str, path: networking_pb2.HTTPIngressPath) -> None:
+        annotations = NO_ANNOTATIONS if _is_challenge(path.path) else self._annotations[ingress]
+        match = match_of(host, path.path, path.path_type)
+        message = ""
+        if len(match.path) > MAX_PATH_LENGTH:
+            message = f"a path has {len(match.path)} characters; the limit is {MAX_PATH_LENGTH}"
+        elif annotations.has_regex_paths and (not match.exact or _OPERATOR.search(path.path)):
+            try:
+                match = Match(host, pattern_of(path.path).text, exact=False, regex=True)
+            except PatternError as error:
+                message = f"{path.path[:100]!r} is not accepted as a regular expression: {error}"
+        if not message:
+            # Pods get no request of an Ingress that redirects, so its Service need not exist.
+            target = None if annotations.backend.redirect else self._target(ingress, path.backend)
+            self._claim(match, Origin(ingress, annotations), target)
+            return
+        if annotations.backend.protects:
+            # Its requests must not go to a shorter path, which may be open.
+            start = literal_of(path.path)[:200]
+            message += f"; requests for {start or '/'}... get 503"
+            closed = Match(host, start.replace(".", r"\.") + ".*", exact=False, regex=True)
+            self._claim(closed, Origin(ingress, annotations.closed()), None)
+        self._problem(ingress, "BadPath", message)
+
+    def _claim(
+        self, match: Match, origin: Origin, target: Target | None, *, is_default: bool = False
+    ) -> None:
+        options = origin.annotations.backend
+        if holder := self.origins.get(match):
+            held = self.routes[match]
+            is_same_service = held is not None and target is not None and held[:2] == target[:2]
+            wins = is_same_service and options.protects and not holder.annotations.backend.protects
+            if wins or not is_default:
+                message = f"{match.host or '*'}{match.path} is already used by another Ingress or rule"
+                self._problem((holder if wins else origin).ingress, "DuplicatePath", message)
+            if not wins:
+                return
+        if target is not None and options != BackendOptions():
+            target = target._replace(ingress=origin.ingress[1])
+        self.routes[match], self.origins[match] = target, origin
+
+    def _target(self, ingress: Key, backend: networking_pb2.IngressBackend) -> Target | None:
+        if not backend.HasField("service"):
+            kind, name = backend.resource.kind, backend.resource.name
+            self._problem(ingress, "BadBackend", f"a backend must be a service, not {kind} {name!r}")
+            return None
+        wanted = backend.service
+        service = self._services.get((ingress[0], wanted.name))
+        if service is None:
+            self._problem(ingress, "MissingService", f"there is no service {wanted.name!r}")
+            return None
+        if service.spec.type == "ExternalName":
+            self._problem(
+                ingress,
+                "BadBackend",
+                f"service {wanted.name!r} has the type ExternalName",
+            )
+            return None
+        port = find_port(service, wanted.port)
+        if port is None:
+            text = wanted.port.name or wanted.port.number
+            self._problem(ingress, "MissingPort", f"service {wanted.name!r} has no TCP port {text}")
+            return None
+        return Target(ingress[0], wanted.name, port.port)
+
+    def _problem(self, ingress: Key, reason: str, message: str) -> None:
+        self.problems[Problem(ingress, reason, message)] = None
+
+
+def _routed_service(
+    url: AuthUrl, namespace: str, routes: Mapping[Match, tuple[Origin, Target | None]]
+) -> Target:
+    """The target that the routes of a host have for the path of a URL. Whatever else is asked may answer with
+    200, so any doubt raises _NoServiceError. `namespace`: that of the Ingress which asks."""
+    path = url.target.partition("?")[0]
+
+    def rank(match: Match) -> tuple[int, bool]:
+        """As in scripts.lua, but a regular expression is taken to match if its plain beginning does."""
+        if match.exact:
+            return MAX_PATH_LENGTH + 1 if match.path == path else 0, False
+        if match.regex:
+            return len(match.path) if path.lower().startswith(pattern_of(match.path).literal) else 0, True
+        return len(match.path.rstrip("/")) if f"{path}/".startswith(match.path) else 0, False
+
+    best = max(routes, key=rank, default=None)
+    # The rule for "/" is that of the application, which may answer any path with 200.
+    if best is not None and rank(best)[0] > 1 and not best.regex and _PLAIN_PATH.fullmatch(path):
+        origin, target = routes[best]
+        options = origin.annotations.backend
+        is_plain = not (options.protects or options.rewrite_target)
+        if target is not None and target.namespace == namespace and is_plain:
+            return target._replace(ingress="", protocol=options.protocol)
+    raise _NoServiceError(
+        f"auth-url: {path[:100]} needs a rule of its own at this host that points to a Service of this "
+        "namespace, without protection or a rewrite, and no regular expression that may match it; or use the "
+        "Service: http://NAME.NAMESPACE.svc/..."
+    )
+
+
+def match_of(host: str, path: str, path_type: str) -> Match:
+    """The requests that an Ingress's path matches. A path of type ImplementationSpecific is a prefix, which
+    may end in `*`."""
+    text = quote(path, safe=_PATH_CHARACTERS)
+    if path_type == "Exact":
+        return Match(host.lower(), text, exact=True)
+    if path_type != "Prefix":
+        text = text.rstrip("*")
+    return Match(host.lower(), "/" + text.strip("/") + "/" if text.strip("/") else "/", exact=False)
+
+
+def _is_challenge(path: str) -> bool:
+    return _CHALLENGE.fullmatch(path.removesuffix("/")) is not None
+
+
+def _age(ingress: networking_pb2.Ingress) -> tuple[int, Key]:
+    return ingress.metadata.creation_timestamp.seconds, key_of(ingress)

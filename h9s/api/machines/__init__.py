@@ -1,0 +1,1 @@
+"""What components agree on about installed machines: names, defaults, upgrades, reboots and hangs."""

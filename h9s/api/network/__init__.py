@@ -1,0 +1,1 @@
+"""What components agree on about the network: address ranges, Services and virtual addresses."""

@@ -1,0 +1,1 @@
+"""What components agree on about Nodes: heartbeats, addresses, labels, devices and drains."""

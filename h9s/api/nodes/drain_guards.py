@@ -1,0 +1,41 @@
+"""The pod that holds up the drain of a node while replicated volumes need that node. Pure.
+
+`kubectl drain` cordons a node, lists its pods once, evicts them, and waits until they are gone. It asks about
+nothing else, and goes on even if the cordon is refused. So a node with copies gets one more pod when it is
+cordoned, whose eviction is refused until the machine may be turned off. That *guard* never runs: it has the
+phase Succeeded from the start, and its node is its controller, so that a drain needs no option for it.
+"""
+
+from __future__ import annotations
+
+from h9s._pb.core_pb2 import Node, Pod
+from h9s.api.defaults import set_defaults
+from h9s.api.objects import new_controller_ref
+from h9s.api.workloads import pods
+
+NAMESPACE = "h9s-system"
+_LONGEST_NAME = 253
+
+
+def name_for(node: str) -> str:
+    """The name of this node's guard."""
+    return f"copies-on-{node}"[:_LONGEST_NAME].rstrip(".-")
+
+
+def is_guard(pod: Pod) -> bool:
+    """Whether the pod is the guard of its node."""
+    return pod.metadata.namespace == NAMESPACE and pod.metadata.name == name_for(pod.spec.node_name)
+
+
+def new_guard(node: Node) -> Pod:
+    """The node's guard, with its status."""
+    guard, name = Pod(), node.metadata.name
+    guard.metadata.namespace, guard.metadata.name = NAMESPACE, name_for(name)
+    guard.metadata.owner_references.append(new_controller_ref(node))
+    guard.spec.node_name, guard.spec.restart_policy = name, "Never"
+    guard.spec.automount_service_account_token = False
+    guard.spec.containers.add(name="none", image="none", image_pull_policy="Never")
+    set_defaults(guard)
+    guard.status.phase, guard.status.reason = pods.SUCCEEDED, "DrainGuard"
+    guard.status.message = f"it never runs, and holds up a drain while replicated volumes need node {name}"
+    return guard

@@ -1,0 +1,66 @@
+"""The heartbeats of nodes as Kubernetes shows them: times in their conditions, and a Lease each. Pure.
+
+Heartbeats are not stored. But the leader changes a node's condition Ready within seconds when they end, and
+notes the last one there. So a node whose condition says that it sends heartbeats has just sent one.
+"""
+
+from __future__ import annotations
+
+import uuid
+
+from h9s._pb.coordination_pb2 import Lease
+from h9s._pb.core_pb2 import Node
+from h9s.api import conditions
+from h9s.api.cluster import components
+
+LEASE_NAMESPACE = "kube-node-lease"
+#: As a kubelet renews its Lease. Within one period, all gateways show the same.
+PERIOD_SECONDS, _LEASE_SECONDS = 10, 40
+#: A machine may only be restarting. No advice gives up its data before it has been away for this long.
+GIVE_UP_SECONDS = 600
+#: The leader and the howbelet keep these. Whoever writes other conditions may give them times too.
+_OWN_CONDITIONS = (
+    *components.LIVENESS,
+    components.MEMORY_PRESSURE,
+    components.DISK_PRESSURE,
+    components.PID_PRESSURE,
+)
+
+
+def last_heartbeat(node: Node, now: float) -> int:
+    """In seconds since 1970; 0 if none of its howbelet is known."""
+    ready = conditions.get(node.status.conditions, components.READY)
+    if ready is None:
+        return 0
+    if ready.reason == components.HOWBELET_READY:
+        return max(int(now // PERIOD_SECONDS) * PERIOD_SECONDS, ready.last_transition_time.seconds)
+    # Older leaders have noted none.
+    return ready.last_heartbeat_time.seconds or ready.last_transition_time.seconds
+
+
+def give_up_time(node: Node) -> int:
+    """Return from when advice may give up the data of a node that is not ready, in seconds since 1970."""
+    ready = conditions.get(node.status.conditions, components.READY)
+    since = ready.last_transition_time if ready else node.metadata.creation_timestamp
+    return since.seconds + GIVE_UP_SECONDS
+
+
+def show_heartbeats(node: Node, now: float) -> None:
+    """Give the node's conditions the time of the last heartbeat, in place."""
+    if heard := last_heartbeat(node, now):
+        for condition in node.status.conditions:
+            if condition.type in _OWN_CONDITIONS or not condition.HasField("last_heartbeat_time"):
+                condition.last_heartbeat_time.FromSeconds(heard)
+
+
+def lease_of(node: Node, now: float) -> Lease:
+    """The Lease that a kubelet would keep."""
+    lease, own = Lease(), node.metadata
+    metadata = lease.metadata
+    metadata.namespace, metadata.name = LEASE_NAMESPACE, own.name
+    metadata.uid = str(uuid.uuid5(uuid.NAMESPACE_URL, f"{LEASE_NAMESPACE}/{own.uid}"))
+    metadata.creation_timestamp.CopyFrom(own.creation_timestamp)
+    metadata.owner_references.add(api_version="v1", kind="Node", name=own.name, uid=own.uid)
+    lease.spec.holder_identity, lease.spec.lease_duration_seconds = own.name, _LEASE_SECONDS
+    lease.spec.renew_time.FromSeconds(last_heartbeat(node, now) or own.creation_timestamp.seconds)
+    return lease

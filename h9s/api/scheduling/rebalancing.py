@@ -1,0 +1,48 @@
+"""How a pod is told to move, and the ConfigMap that makes the cluster rebalance by itself. Pure."""
+
+from __future__ import annotations
+
+import copy
+
+from h9s._pb import core_pb2
+from h9s.api.workloads import pods
+
+#: On a pod that is to move: its own uid, so that no template or copy can carry the order.
+MOVE = "h9s.io/move"
+#: On a moving pod once its replacement is created, so that there is only one.
+MOVE_STARTED = "h9s.io/move-started"
+#: On the pod that takes its place: the node that was left.
+MOVED_FROM = "h9s.io/moved-from"
+#: On a pod whose move was given up: when, in seconds since 1970, then a space and why.
+MOVE_FAILED = "h9s.io/move-failed"
+
+NAMESPACE, NAME = "kube-system", "h9s-rebalance"
+#: On that ConfigMap: the last return of a machine, and how many pods have moved for it.
+PROGRESS = "h9s.io/rebalanced"
+
+
+def ordered_to_move(pod: core_pb2.Pod) -> core_pb2.Pod:
+    """A copy of the pod with the order."""
+    changed = copy.deepcopy(pod)
+    changed.metadata.annotations[MOVE] = pod.metadata.uid
+    for name in (MOVE_STARTED, MOVE_FAILED):
+        changed.metadata.annotations.pop(name, "")
+    return changed
+
+
+def has_order(pod: core_pb2.Pod) -> bool:
+    """Whether the pod was told to move."""
+    return pod.metadata.annotations.get(MOVE) == pod.metadata.uid
+
+
+def is_moving(pod: core_pb2.Pod) -> bool:
+    """Whether the next move has to wait for this pod: it has the order, and has not stopped yet."""
+    return has_order(pod) and not (
+        pods.is_terminal(pod) or pods.is_deleted_for_good(pod) or pods.is_on_lost_node(pod)
+    )
+
+
+def last_failure(pod: core_pb2.Pod) -> tuple[int, str]:
+    """When and why the pod's move was given up; 0 and "" if none was."""
+    when, _, why = pod.metadata.annotations.get(MOVE_FAILED, "").partition(" ")
+    return (int(when), why) if when.isdecimal() and len(when) < 12 else (0, "")

@@ -1,0 +1,1 @@
+"""What components agree on about stacks: their labels, names, networks, volumes and syncs."""

@@ -1,0 +1,97 @@
+"""How the volumes of a stack keep their data, and how files get in and out of a claim.
+
+A service's *unnamed volumes* are its anonymous ones and its image's VOLUMEs. One claim holds them all. Only
+the node knows the image, so that claim is made when a howbelet asks for it: a service without such volumes
+stays free to run anywhere.
+
+The howbelet holds the container back and names its VOLUMEs, a controller creates the claim and deletes the
+pod, and later pods get the claim.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from urllib.parse import quote, unquote
+
+from h9s._pb import core_pb2, meta_pb2, volumes_pb2
+from h9s.api.workloads import pods
+from h9s.syntax.image_names import SANDBOX_REPOSITORY
+
+#: Of a Deployment or Job, and from there of its pods: the claim for the VOLUMEs of their images.
+IMAGE_VOLUMES = "h9s.io/image-volumes"
+#: Of a pod: `CLAIM/CONTAINER` or `CLAIM/CONTAINER:ro`, one per line. It gets these unnamed volumes too.
+VOLUMES_FROM = "h9s.io/volumes-from"
+#: Why a container waits whose image has VOLUMEs while its pod lacks the claim. The message names them.
+NEEDS_CLAIM, NEEDS_CLAIM_FOR = "WaitingForVolume", "it gets a volume for the data in "
+#: Of a claim for VOLUMEs: the folders that it was made for, one per line.
+UNNAMED = "h9s.io/unnamed-volumes"
+
+#: Of a claim: the folder or file of the project that it stands for.
+FOLDER = "h9s.io/folder"
+#: Of a claim: `true` if it is a read-only copy, which a deploy deletes when nothing uses it.
+IS_COPY = "h9s.io/is-copy"
+#: Of a claim: `true` once the stack mounts the SMB share in whose place an earlier version made it.
+REPLACED = "h9s.io/replaced-by-share"
+#: Of a claim: `PUSHED,PULLED`, the last fingerprints of local files; `pending` before the first push ends.
+CONTENT, PENDING = "h9s.io/content", "pending"
+#: In place of `PUSHED` while a later push writes among the old files. It stays if howbectl is killed.
+PARTIAL = "partial"
+#: Of a claim: `true` if it stands for a single file, which it has under the name `file`.
+IS_FILE, FILE = "h9s.io/is-file", "file"
+
+#: Of a pod that may run the archiver. `helper`: it exists for that. `stopped`: its containers are stopped.
+TRANSFER, HELPER, STOPPED = "h9s.io/transfer", "helper", "stopped"
+HELPER_IMAGE = f"{SANDBOX_REPOSITORY}:1"
+#: A command that the howbelet runs for a container, whose image need not have tar. `pack PATH` writes an
+#: archive, and `unpack FOLDER` reads one. `list` names the VOLUMEs that end with the container.
+ARCHIVE, PACK, UNPACK, LIST = "/h9s/archive", "pack", "unpack", "list"
+#: `unpack` first writes the names that the volume has, each with a null byte, and this one if they are all.
+END_OF_NAMES = "."
+#: `replace` writes a line, and reads an archive whose folder `TOP` becomes the content of the pod's claim.
+REPLACE, TOP = "replace", "files"
+#: In the refusal of a command that is unknown, or that the pod may not run.
+NOT_FOR_TRANSFER = "is not meant for this transfer of files"
+
+#: Desktops mount disks below /run/media.
+_NO_DATA = re.compile(r"/(?:dev|proc|sys|(?:var/)?run(?!/media(?:/|$))|etc/localtime|etc/timezone)(?:/|$)")
+
+
+def may_hold_data(host_path: str) -> bool:
+    """False for the paths of a machine that people mount without `:ro`, although nothing is kept there."""
+    return bool(host_path) and not _NO_DATA.match(host_path)
+
+
+def is_helper(pod: core_pb2.Pod) -> bool:
+    """Whether the pod only lends its mounts to a transfer: it runs no program that could touch them."""
+    is_marked = pod.metadata.annotations.get(TRANSFER) == HELPER
+    return is_marked and all(each.image == HELPER_IMAGE for each in pods.all_containers(pod))
+
+
+def folder_in_claim(container: str, path: str) -> str:
+    """Where the claim has the unnamed volume that a container has at `path`."""
+    return f"{container}/{quote(posixpath.normpath(path).strip('/'), safe='')}"
+
+
+def path_in_container(folder: str) -> str:
+    """The reverse of `folder_in_claim`."""
+    return "/" + unquote(posixpath.basename(folder))
+
+
+def new_claim(metadata: meta_pb2.ObjectMeta) -> volumes_pb2.PersistentVolumeClaim:
+    """A claim of the default class, like those of named volumes."""
+    claim = volumes_pb2.PersistentVolumeClaim(metadata=metadata)
+    claim.spec.access_modes.append("ReadWriteOnce")
+    claim.spec.resources.requests["storage"] = "1Gi"
+    return claim
+
+
+def volume_of_claim(spec: core_pb2.PodSpec, claim: str) -> str:
+    """The name of the pod's volume for this claim; "" if it has none."""
+    names = (each.name for each in spec.volumes if each.persistent_volume_claim.claim_name == claim)
+    return next(names, "") if claim else ""
+
+
+def mount_paths(container: core_pb2.Container) -> set[str]:
+    """Where the container has volumes. As in Docker, only one at the same path replaces a VOLUME."""
+    return {posixpath.normpath(posixpath.join("/", each.mount_path)) for each in container.volume_mounts}

@@ -1,0 +1,1 @@
+"""What components agree on about volumes: claims, replication, snapshots, host folders and shares."""

@@ -1,0 +1,196 @@
+"""The folders of machines in which stacks keep their data, and the claims that stand for them.
+
+A deploy makes one claim for each such folder, and a controller binds it to a volume that names the path and
+the node. So the scheduler, plans, backups and moves treat the folder as they treat other volumes. Templates
+keep their hostPath: pod security still judges it, older howbelets still mount it, and no pod restarts when a
+tie is made. Admission adds the claim to each new pod.
+
+A move *adopts* the folder: the claim gets a volume of the cluster with a copy of the files, and admission
+mounts that in place of the hostPath. Nothing here ever deletes or replaces the folder itself.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import posixpath
+import re
+from collections.abc import Mapping
+
+from h9s._pb.core_pb2 import Pod, PodSpec
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
+from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
+from h9s.api.volumes import storage
+
+#: The feature level from which all servers know these claims.
+LEVEL = 13
+#: Among the declared features of a node whose howbelet can freeze, copy and close a host folder.
+NODE_FEATURE = "HostFolders"
+#: Of a stack's claim, and of its volume until it is adopted: the folder of a machine that it stands for.
+FOLDER = "h9s.io/host-folder"
+#: Of a volume: the folder whose place it has taken. Unlike a claim, a namespace's editor cannot write it.
+ADOPTED_FOLDER = "h9s.io/adopted-folder"
+#: Of a folder's claim: `SERVICE=NODE,...`, the services that use that path on another node. Without a
+#: node, a service runs anywhere.
+APART = "h9s.io/services-apart"
+#: Of a folder's claim: services, separated by commas, whose new volumes must be made on the folder's node.
+PLACED_WITH = "h9s.io/placed-with"
+#: Of the class local-path, for the whole cluster, or of a workload: paths, separated by commas, at and below
+#: which all machines have the same files.
+SHARED = "h9s.io/shared-paths"
+#: The reason of a pod's event when its tied folder no longer exists on the machine.
+FOLDER_MISSING = "HostFolderMissing"
+#: The states of a path on a node.
+MISSING, EMPTY, FILLED, ON_NETWORK, UNKNOWN = "Missing", "Empty", "Filled", "Shared", "Unknown"
+
+_PREFIX = "host-"
+_LONGEST_NAME = 54
+_ENGINES = ("/docker.sock", "/podman.sock", "/containerd.sock")
+#: Applications have folders of their own in these, but they themselves are the system's.
+_SYSTEM_ROOTS = re.compile(r"/|/(etc|tmp|usr|usr/local|usr/share|var|var/cache|var/lib|var/tmp)")
+_SYSTEM_TREES = re.compile(
+    r"""/(
+        bin|boot|dev|lib(32|64)?|proc|sbin|snap|sys|(var/)?run(?!/media(/|$))|tmp/\.X11-unix|var/(lock|log)
+        |etc/(cni|docker|group|h9s|hostname|hosts|kubernetes|localtime|machine-id|mtab|[a-z]+-release|passwd
+            |ca-certificates|pki|resolv\.conf|shadow|ssl/certs|systemd|timezone|udev)
+        |usr/((local/)?(s?bin|include|lib(32|64|exec)?|src|share/(ca-certificates|fonts|zoneinfo)))
+        |var/lib/(containerd|dbus|docker(?!/volumes/.)|h9s|h9s-volumes|kubelet)
+    )(/|$)""",
+    re.VERBOSE,
+)
+
+
+def plain(path: str) -> str:
+    """The one spelling of an absolute path."""
+    return posixpath.normpath("/" + path.lstrip("/"))
+
+
+def is_inside(path: str, folder: str) -> bool:
+    """Whether a plain path is the folder or lies below it."""
+    return path == folder or path.startswith(folder.rstrip("/") + "/")
+
+
+def overlaps(one: str, other: str) -> bool:
+    """Whether one of two plain paths is inside the other."""
+    return is_inside(one, other) or is_inside(other, one)
+
+
+def is_system_path(path: str) -> bool:
+    """Whether each machine has its own by nature, so that a container that mounts it may run on any."""
+    return bool(_SYSTEM_ROOTS.fullmatch(path) or _SYSTEM_TREES.match(path) or path.endswith(_ENGINES))
+
+
+def is_shared(path: str, annotations: Mapping[str, str]) -> bool:
+    """Whether `SHARED` among these annotations covers the path."""
+    prefixes = (each.strip() for each in annotations.get(SHARED, "").split(","))
+    return any(is_inside(path, plain(each)) for each in prefixes if each.startswith("/"))
+
+
+def data_paths(spec: PodSpec) -> dict[str, bool]:
+    """The hostPaths that containers mount and that are not the system's, and whether any may write there."""
+    paths = {
+        each.name: path
+        for each in spec.volumes
+        if each.HasField("host_path") and not each.host_path.type.endswith(("Device", "Socket"))
+        if not is_system_path(path := plain(each.host_path.path))
+    }
+    found: dict[str, bool] = {}
+    for container in (*spec.init_containers, *spec.containers) if paths else ():
+        for mount in (each for each in container.volume_mounts if each.name in paths):
+            found[paths[mount.name]] = found.get(paths[mount.name], False) or not mount.read_only
+    return found
+
+
+def mounts(spec: PodSpec, folder: str) -> bool:
+    """Whether the pod has the folder of its machine, or a part of it."""
+    return bool(folder) and any(is_inside(path, folder) for path in data_paths(spec))
+
+
+def claim_name(folder: str) -> str:
+    """`/srv/notes` has the claim `host-srv-notes`. No two paths have the same."""
+    name = _PREFIX + re.sub(r"[^a-z0-9]+", "-", folder.lower()).strip("-")
+    if re.fullmatch(r"[a-z0-9/]+", folder) and len(name) <= _LONGEST_NAME:
+        return name
+    return f"{name[:_LONGEST_NAME].rstrip('-')}-{hashlib.sha256(folder.encode()).hexdigest()[:8]}"
+
+
+def possible_claims(pod: Pod) -> set[str]:
+    """The names of the claims that would stand for the pod's folders. A pod that is older than its tie does
+    not have its claim among its volumes."""
+    found = set()
+    for path in data_paths(pod.spec) if STACK_LABEL in pod.metadata.labels else ():
+        parts = path.split("/")
+        found |= {claim_name("/".join(parts[:end])) for end in range(2, len(parts) + 1)}
+    return found
+
+
+def folder_of(claim: PersistentVolumeClaim) -> str:
+    """The path that the claim stands for; "" for an ordinary claim."""
+    path = claim.metadata.annotations.get(FOLDER, "")
+    return path if path and claim_name(path) == claim.metadata.name and path == plain(path) else ""
+
+
+def node_of(claim: PersistentVolumeClaim) -> str:
+    """The node that has the folder; "" until the scheduler has chosen one for a new folder."""
+    return claim.metadata.annotations.get(storage.SELECTED_NODE, "")
+
+
+def volume_name(claim: PersistentVolumeClaim) -> str:
+    """That of the volume which names the folder."""
+    return _PREFIX + claim.metadata.uid
+
+
+def is_folder(volume: PersistentVolume) -> bool:
+    """Whether the volume only names a folder of a machine."""
+    is_marked = volume.metadata.name.startswith(_PREFIX) and FOLDER in volume.metadata.annotations
+    return is_marked and volume.spec.HasField("host_path")
+
+
+def is_adopted(claim: PersistentVolumeClaim) -> bool:
+    """Whether a volume of the cluster has taken the place of the claim's folder."""
+    name = claim.spec.volume_name
+    return bool(folder_of(claim) and name) and not name.startswith(_PREFIX)
+
+
+def confirms_adoption(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
+    """Whether the volume is the claim's, and says that it has taken the place of the claim's folder."""
+    is_marked = volume.metadata.annotations.get(ADOPTED_FOLDER) == folder_of(claim)
+    return is_marked and storage.refers_to(volume, claim)
+
+
+def is_tie(claim: PersistentVolumeClaim) -> bool:
+    """Whether the claim stands for a folder that is still on its machine."""
+    return bool(folder_of(claim)) and not is_adopted(claim)
+
+
+def services_apart(claim: PersistentVolumeClaim) -> dict[str, str]:
+    """`APART`: the node of each service."""
+    entries = (each.partition("=") for each in claim.metadata.annotations.get(APART, "").split(","))
+    return {service: node for service, _, node in entries if service}
+
+
+def is_for(claim: PersistentVolumeClaim, labels: Mapping[str, str]) -> bool:
+    """Whether it is the claim of a folder, and of the stack of a pod with these labels."""
+    own = claim.metadata
+    is_of_stack = SERVICE_LABEL in labels and own.labels.get(STACK_LABEL, "") == labels.get(STACK_LABEL)
+    return is_of_stack and bool(folder_of(claim)) and not own.HasField("deletion_timestamp")
+
+
+def mount_adopted(spec: PodSpec, claim: PersistentVolumeClaim) -> None:
+    """Put the claim in the place of its folder and of all parts of it, in place."""
+    folder = folder_of(claim)
+    parts = {
+        each.name: path.removeprefix(folder).lstrip("/")
+        for each in spec.volumes
+        if each.HasField("host_path") and is_inside(path := plain(each.host_path.path), folder)
+    }
+    if not parts:
+        return
+    name = next(iter(parts))
+    for container in (*spec.init_containers, *spec.containers):
+        for mount in (each for each in container.volume_mounts if each.name in parts):
+            mount.sub_path = "/".join(filter(None, (parts[mount.name], mount.sub_path)))
+            mount.name = name
+    for index in reversed(range(len(spec.volumes))):
+        if spec.volumes[index].name in parts:
+            del spec.volumes[index]
+    spec.volumes.add(name=name).persistent_volume_claim.claim_name = claim.metadata.name

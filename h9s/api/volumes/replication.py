@@ -1,0 +1,179 @@
+"""Replicated volumes: the words of their records, and what nodes offer.
+
+`h9s.api.volumes.replication_records` has the changes of a record, and says why they are safe.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import NamedTuple
+
+from h9s._pb import core_pb2, volumes_pb2
+from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
+from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.api.volumes import storage
+from h9s.syntax.durations import parse_duration
+from h9s.syntax.quantity import byte_count, format_bytes
+
+#: The provisioner, and the finalizer of its volumes and their records.
+PROVISIONER = "h9s.io/replicated"
+#: Its built-in class.
+CLASS = "replicated"
+#: On a StorageClass: how long a copy may be away before another node gets a new one. Default: 10m.
+REPLACE_AFTER = "h9s.io/replace-after"
+#: On a StorageClass: how many bytes a second all resyncs of a node may take together. Default: 40Mi.
+RESYNC_RATE = "h9s.io/resync-rate"
+#: On a claim: "true" if its replicated volume grows when it fills up. That is the default in a stack.
+AUTO_GROW = "h9s.io/auto-grow"
+#: On a Node: its room for copies of replicated volumes, or why it takes none.
+NODE_OFFER = "h9s.io/replication"
+#: Among the declared features of a node whose howbelet knows replicated volumes, and moves volumes.
+NODE_FEATURE = "ReplicatedVolumes"
+#: The condition of a claim that repeats the phase and the message of its volume's record.
+CONDITION = "Replicated"
+#: In that message, if a node has no room for a larger copy.
+CANNOT_GROW = "it cannot grow"
+#: The reason of the event about a claim whose volume had no room left.
+RAN_FULL = "VolumeFull"
+
+#: Below the node ports and the kernel's ephemeral ports. Each volume of the cluster has one.
+PORTS = range(17400, 18400)
+
+#: The states of a copy.
+NEW, CURRENT, STALE = "New", "Current", "Stale"
+#: The states of the link.
+OPEN, CLOSING, CLOSED = "Open", "Closing", "Closed"
+#: The phases.
+CREATING, REPLICATED, DEGRADED = "Creating", "Replicated", "Degraded"
+UNAVAILABLE, DELETING = "Unavailable", "Deleting"
+
+#: DRBD's states of a disk.
+UP_TO_DATE, CONSISTENT, OUTDATED, INCONSISTENT = "UpToDate", "Consistent", "Outdated", "Inconsistent"
+#: DRBD's states of a connection in which each write reaches both nodes, and none is left to copy.
+ESTABLISHED = frozenset({"Connected", "VerifyS", "VerifyT"})
+#: All states in which the nodes are connected.
+CONNECTED = ESTABLISHED | {
+    *("StartingSyncS", "StartingSyncT", "WFBitMapS", "WFBitMapT", "WFSyncUUID"),
+    *("SyncSource", "SyncTarget", "PausedSyncS", "PausedSyncT"),
+}
+
+_MIB = 1 << 20
+#: A smaller file system would be mostly journal.
+_SMALLEST = 32 * _MIB
+#: A file on ext4 has less than 16Ti.
+LARGEST_BYTES = 15 << 40
+
+
+class Offer(NamedTuple):
+    """What a node says about copies."""
+
+    #: Why it takes none; "" if it does.
+    problem: str = ""
+    #: What they may take of its disk without causing DiskPressure.
+    free_bytes: int = 0
+    #: Those of `PORTS` that other programs use as the minor number of a DRBD device.
+    foreign_ports: tuple[int, ...] = ()
+    #: The folders of copies that no record names. They are kept.
+    unknown: tuple[str, ...] = ()
+    #: Why its kernel cannot run the fence handler. It then takes no new copies, but those that it has go on.
+    fence_problem: str = ""
+
+    @property
+    def refusal(self) -> str:
+        """Why it takes no new copy of any size; "" if it does."""
+        return self.problem or self.fence_problem
+
+    def obstacle(self, size_bytes: int) -> str:
+        """Why the node cannot take a new copy of this size; "" if it can."""
+        return self.refusal or self.growth_obstacle(size_bytes)
+
+    def growth_obstacle(self, size_bytes: int) -> str:
+        """Why the node cannot give a copy so many more bytes; "" if it can."""
+        if self.problem or size_bytes <= self.free_bytes:
+            return self.problem
+        return f"its disk has space for {format_bytes(self.free_bytes)}, not for {format_bytes(size_bytes)}"
+
+    def annotation(self) -> str:
+        """The value of `NODE_OFFER`."""
+        return json.dumps({name: value for name, value in self._asdict().items() if value})
+
+
+def is_outdated(node: core_pb2.Node) -> bool:
+    """Whether its howbelet lacks `NODE_FEATURE`. It may have gone back from one that left an offer."""
+    return bool(node.status.node_info.kubelet_version) and NODE_FEATURE not in node.status.declared_features
+
+
+def offer_of(node: core_pb2.Node) -> Offer:
+    """The node's offer. One that is missing or damaged has a problem."""
+    try:
+        found = json.loads("" if is_outdated(node) else node.metadata.annotations.get(NODE_OFFER, ""))
+        return Offer(
+            str(found.get("problem", "")),
+            int(found.get("free_bytes", 0)),
+            tuple(map(int, found.get("foreign_ports", ()))),
+            tuple(map(str, found.get("unknown", ()))),
+            str(found.get("fence_problem", "")),
+        )
+    except (ValueError, TypeError, AttributeError, OverflowError):
+        return Offer("its version of h9s has no replicated volumes: upgrade it")
+
+
+def is_replicated(volume: volumes_pb2.PersistentVolume) -> bool:
+    """Whether this provisioner has made the volume. Its hostname label then names the primary."""
+    return volume.metadata.annotations.get(storage.PROVISIONED_BY) == PROVISIONER
+
+
+def refusal(claim: volumes_pb2.PersistentVolumeClaim, *, size_bytes: int = 0) -> str:
+    """Why the claim cannot have a replicated volume of this size, or else of the size that it requests; ""
+    if it can."""
+    for mode in sorted({"ReadWriteMany", "ReadOnlyMany"}.intersection(claim.spec.access_modes)):
+        return (
+            f"a replicated volume can be used on only one node at a time, not {mode}: choose ReadWriteOnce, "
+            "or NFS"
+        )
+    if (size_bytes or byte_count(claim.spec.resources.requests.get("storage") or "0")) > LARGEST_BYTES:
+        return f"a replicated volume can be at most {format_bytes(LARGEST_BYTES)}"
+    if claim.spec.volume_mode == "Block":
+        return "a replicated volume cannot have volumeMode Block"
+    return "a claim with a selector gets no new volume" if claim.spec.HasField("selector") else ""
+
+
+def grows_by_itself(claim: volumes_pb2.PersistentVolumeClaim) -> bool:
+    """A Compose file gives its volumes no size."""
+    default = "true" if STACK_LABEL in claim.metadata.labels else "false"
+    return claim.metadata.annotations.get(AUTO_GROW, default) == "true"
+
+
+def replace_after(storage_class: volumes_pb2.StorageClass) -> float:
+    """`REPLACE_AFTER` in seconds. Raises ValueError, but not for a class that was stored."""
+    return parse_duration(storage_class.metadata.annotations.get(REPLACE_AFTER, "10m"))
+
+
+def resync_rate(storage_class: volumes_pb2.StorageClass) -> int:
+    """`RESYNC_RATE` in bytes a second; by default a third of a gigabit link. Raises InvalidError."""
+    return byte_count(storage_class.metadata.annotations.get(RESYNC_RATE, "40Mi"))
+
+
+def volume_bytes(requested: int) -> int:
+    """The size of a volume for a request: whole mebibytes."""
+    return max(-(-requested // _MIB) * _MIB, _SMALLEST)
+
+
+def copy_on(record: ReplicatedVolume, node: str) -> VolumeCopy | None:
+    """The copy on this node, unless it is retired."""
+    return next((each for each in record.status.copies if each.node_name == node), None)
+
+
+def peer_of(record: ReplicatedVolume, node: str) -> VolumeCopy | None:
+    """The other copy than the one on this node."""
+    return next((each for each in record.status.copies if each.node_name != node), None)
+
+
+def current_nodes(record: ReplicatedVolume) -> list[str]:
+    """The nodes whose copies are recorded as current."""
+    return sorted(each.node_name for each in record.status.copies if each.state == CURRENT)
+
+
+def is_proven(copy: VolumeCopy) -> bool:
+    """Whether the copy could be promoted without its peer, going by its last report."""
+    return copy.state == CURRENT and bool(copy.attachment) and copy.attachment == copy.report.attachment

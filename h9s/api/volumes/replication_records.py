@@ -1,0 +1,307 @@
+"""The changes of a replicated volume's record. Pure: each returns a changed copy.
+
+Every change is written by compare-and-swap on the version that was read, and may arrive late. No copy that
+has missed a confirmed write is promoted, because:
+
+1. A primary that loses its peer confirms nothing until `fenced` is stored. A peer that takes its place stores
+   `taken_over` first. Only one of the two can win.
+2. `fenced` always raises the epoch. So a `proven` that was decided before the peer was lost fails.
+3. A disk that fails stops no write, and may look well after a reboot. So Current is not enough: a copy is
+   promoted only in the attachment that the record names.
+4. Even a stale peer may have caught up, and then have taken the writes of a primary without a disk. So the
+   record names a copy *alone* only while the link is Closed, which a disconnected primary stores.
+5. A record from a backup counts for nothing until the copies have said what they remember.
+
+Because of 3, a copy that returns from a blackout without its peer waits for a person. It could start by
+itself if a failed disk were always recorded before another write is confirmed, but DRBD 8.4 cannot do that.
+It confirms a write that either disk has taken, and does not wait for its handler `local-io-error`. A primary
+goes on confirming while that handler runs on its peer. On the primary itself the handler holds later writes
+back, but not the one that the disk has refused. So neither survivor can tell that it has every confirmed
+write, and a disk that fails just before the power does is no unlikely case. Waiting longer would prove
+nothing either. `tests/sim/test_blackout.py` shows the loss for both, and `tests/lab/volumes/test_drbd.py`
+what DRBD does.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Collection
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from h9s._pb.replication_pb2 import RememberedStatus, ReplicatedVolume, VolumeCopy
+from h9s.api.volumes.replication import (
+    CLOSED,
+    CLOSING,
+    CURRENT,
+    NEW,
+    OPEN,
+    STALE,
+    UNAVAILABLE,
+    copy_on,
+    is_proven,
+    peer_of,
+)
+from h9s.errors import RefusedError
+
+#: After a restore the epoch continues this much higher, beyond what a node that is away can remember.
+_EPOCH_GAP = 10**6
+#: The failure of a copy that is set aside instead of removed: a person may have wanted its old content.
+ROLLED_BACK = "its machine was rolled back"
+#: With a node's name, the Lease in which it keeps the counter of its disk (`kubelet.replication.rollbacks`).
+DISK_LEASE_PREFIX = "h9s-disk-"
+
+
+def next_epoch(record: ReplicatedVolume) -> ReplicatedVolume:
+    """A copy to change, in the next epoch."""
+    changed = copy.deepcopy(record)
+    changed.status.epoch += 1
+    return changed
+
+
+def with_link(record: ReplicatedVolume, link: str) -> ReplicatedVolume:
+    """The peer opens the link. Only a primary that is proven and disconnected may close it."""
+    changed = next_epoch(record)
+    changed.status.link = link
+    return _with_peer_met(changed) if link == OPEN else changed
+
+
+def _with_peer_met(record: ReplicatedVolume) -> ReplicatedVolume:
+    for each in record.status.copies:
+        each.from_zeros = False
+    return record
+
+
+def created(record: ReplicatedVolume, node: str, public_key: str) -> ReplicatedVolume:
+    """The node has made its copy's files. The first copy is current: nothing was written yet."""
+    changed = next_epoch(record)
+    own = _copy(changed, node)
+    own.public_key = public_key
+    if node == record.status.primary and not record.status.formatted:
+        own.state, own.from_zeros = CURRENT, True
+    return changed
+
+
+def proven(record: ReplicatedVolume, node: str, attachment: str) -> ReplicatedVolume:
+    """The primary has seen that the copy on this node has every confirmed write."""
+    changed = next_epoch(record)
+    found = _copy(changed, node)
+    found.state, found.attachment = CURRENT, attachment
+    found.ClearField("stale_since")
+    # An older howbelet opens the link without noting that.
+    return changed if node == record.status.primary else _with_peer_met(changed)
+
+
+def fenced(record: ReplicatedVolume, now: Timestamp) -> ReplicatedVolume:
+    """The primary goes on without its peer."""
+    changed = next_epoch(record)
+    if (peer := peer_of(changed, record.status.primary)) is not None:
+        _make_stale(changed, peer, now)
+    return changed
+
+
+def failed(record: ReplicatedVolume, node: str, why: str, now: Timestamp) -> ReplicatedVolume:
+    """The copy on this node is never used again, unless a person promotes it."""
+    changed = next_epoch(record)
+    found = _copy(changed, node)
+    found.failure = why
+    _make_stale(changed, found, now)
+    return changed
+
+
+def rolled_back(record: ReplicatedVolume, node: str, now: Timestamp) -> ReplicatedVolume | None:
+    """The node's disk is older than it once was. None if that changes nothing, as for a last copy."""
+    changed = next_epoch(record)
+    # A retired copy may be recalled.
+    everything = (*changed.status.copies, *changed.status.retired)
+    own = [each for each in everything if each.node_name == node and each.public_key and not each.failure]
+    if not own or len(everything) == 1 or record.status.restored:
+        return None
+    for each in own:
+        each.failure = ROLLED_BACK
+        if each in changed.status.copies:
+            _make_stale(changed, each, now)
+    return changed
+
+
+def handed_over(record: ReplicatedVolume) -> ReplicatedVolume:
+    """The primary has stopped writing, and leaves its place to the successor."""
+    changed = next_epoch(record)
+    changed.status.primary, changed.status.successor = record.status.successor, ""
+    return changed
+
+
+def taken_over(record: ReplicatedVolume, now: Timestamp) -> ReplicatedVolume:
+    """The successor has disconnected, and deposes the primary."""
+    changed = handed_over(record)
+    _make_stale(changed, _copy(changed, record.status.primary), now)
+    changed.status.link = CLOSED
+    return changed
+
+
+def with_new_copy(record: ReplicatedVolume, node: str, copy_id: str, address: str) -> ReplicatedVolume:
+    """A first copy, or a second one while the link is closed."""
+    changed = with_link(record, CLOSED)
+    changed.status.copies.add(node_name=node, id=copy_id, state=NEW, address=address)
+    changed.status.primary = record.status.primary or node
+    changed.status.comparison.differing_bytes = 0
+    return changed
+
+
+def retired(record: ReplicatedVolume, node: str, now: Timestamp) -> ReplicatedVolume:
+    """The copy on this node makes room for another."""
+    changed = next_epoch(record)
+    found = _copy(changed, node)
+    _make_stale(changed, found, now)
+    changed.status.retired.append(found)
+    changed.status.copies.remove(found)
+    if node == record.status.primary:
+        changed.status.primary = ""
+    return changed
+
+
+def may_need_retired(record: ReplicatedVolume) -> bool:
+    """Whether the primary has yet to close the link to the copy that was retired last."""
+    status = record.status
+    return len(status.copies) == 1 and status.link != CLOSED and bool(status.retired)
+
+
+def recalled(record: ReplicatedVolume) -> ReplicatedVolume:
+    """The copy that was retired last is the peer again, so that the primary can prove itself."""
+    changed = next_epoch(record)
+    changed.status.copies.append(changed.status.retired.pop())
+    return changed
+
+
+def without_retired(record: ReplicatedVolume, gone: VolumeCopy) -> ReplicatedVolume:
+    """A retired copy does not exist any more."""
+    changed = next_epoch(record)
+    changed.status.retired.remove(gone)
+    return changed
+
+
+def promoted_by_hand(record: ReplicatedVolume, node: str, now: Timestamp) -> ReplicatedVolume:
+    """A person gives up all writes that the copy on this node lacks. It may be a retired one. Raises
+    RefusedError if the node has no copy that ever had the data."""
+    changed = _adopt(record, newest_memory(record)) if record.status.restored else next_epoch(record)
+    status = changed.status
+    everything = [copy.deepcopy(each) for each in (*status.copies, *status.retired)]
+    chosen = next((each for each in everything if each.node_name == node and each.state != NEW), None)
+    if chosen is None:
+        raise RefusedError(f"node {node!r} has no copy that ever had the data")
+    everything.remove(chosen)
+    for other in everything:
+        _make_stale(changed, other, now)
+    chosen.state, chosen.attachment, chosen.failure = CURRENT, "", ""
+    chosen.ClearField("stale_since")
+    del status.copies[:], status.retired[:]
+    status.copies.append(chosen)
+    status.retired.extend(everything)
+    status.primary, status.successor, status.link, status.forced = node, "", CLOSED, True
+    return changed
+
+
+def promote_all_command(node: str) -> str:
+    """How a person promotes the other copies of all volumes that wait for this node."""
+    return f"`howbectl volume promote --lost-node {node}`"
+
+
+def waits_for(record: ReplicatedVolume, node: str, ready: Collection[str]) -> bool:
+    """Whether the volume is unavailable until this node returns, or a person gives it up in favor of the
+    copy on one of the `ready` nodes."""
+    status, left = record.status, peer_of(record, node)
+    if status.phase != UNAVAILABLE or status.restored or copy_on(record, node) is None:
+        return False
+    if left is None or left.node_name not in ready or left.state == NEW:
+        return False
+    if status.primary == node:
+        return not (status.successor and is_proven(left))
+    return left.attachment != left.report.attachment and status.link != CLOSED
+
+
+def _copy(record: ReplicatedVolume, node: str) -> VolumeCopy:
+    found = copy_on(record, node)
+    assert found is not None
+    return found
+
+
+def _make_stale(record: ReplicatedVolume, found: VolumeCopy, now: Timestamp) -> None:
+    found.attachment = ""
+    if found.state == CURRENT:
+        found.state = STALE
+    if not found.HasField("stale_since"):
+        found.stale_since.CopyFrom(now)
+    if record.status.successor == found.node_name:
+        record.status.successor = ""
+    if record.status.link == OPEN:
+        record.status.link = CLOSING
+
+
+# -- a restored backup of the cluster
+
+
+def from_backup(record: ReplicatedVolume) -> ReplicatedVolume:
+    """What a restore stores in place of the record. So does every other step that may lose commits."""
+    changed = copy.deepcopy(record)
+    changed.status.restored = True
+    changed.status.remembered.clear()
+    changed.spec.node_name = ""
+    return changed
+
+
+def memory_of(record: ReplicatedVolume, size_bytes: int) -> RememberedStatus:
+    """What a copy of this size reports, if this is the last record that it has acted on."""
+    status = record.status
+    return RememberedStatus(
+        epoch=status.epoch,
+        primary=status.primary,
+        copies=status.copies,
+        link=status.link,
+        formatted=status.formatted,
+        retired=status.retired,
+        size_bytes=size_bytes,
+        port=record.spec.port,
+    )
+
+
+def newest_memory(record: ReplicatedVolume) -> RememberedStatus:
+    """The latest state that the backup or any node knows of."""
+    reported = (each for _, each in sorted(record.status.remembered.items()))
+    return max((memory_of(record, record.spec.size_bytes), *reported), key=lambda each: each.epoch)
+
+
+def awaited_nodes(record: ReplicatedVolume) -> list[str]:
+    """The nodes that have yet to report, or that lack a copy which may have had the data. Then it may have
+    moved on to nodes that nobody knows of."""
+    newest, reports = newest_memory(record), record.status.remembered
+    return [
+        each.node_name
+        for each in newest.copies
+        if each.node_name not in reports
+        or (not reports[each.node_name].epoch and (each.state == CURRENT or each.node_name == newest.primary))
+    ]
+
+
+def recovered(record: ReplicatedVolume) -> ReplicatedVolume | None:
+    """The record as the copies remember it; None while any is awaited."""
+    newest = newest_memory(record)
+    return None if awaited_nodes(record) or not newest.copies else _adopt(record, newest)
+
+
+def _adopt(record: ReplicatedVolume, memory: RememberedStatus) -> ReplicatedVolume:
+    changed = copy.deepcopy(record)
+    sizes = (each.size_bytes for each in record.status.remembered.values())
+    changed.spec.size_bytes, changed.spec.port = max((record.spec.size_bytes, *sizes)), memory.port
+    status = changed.status
+    status.epoch, status.primary, status.successor = memory.epoch + _EPOCH_GAP, memory.primary, ""
+    status.link, status.formatted = memory.link, memory.formatted
+    status.restored = status.forced = False
+    status.remembered.clear()
+    del status.copies[:], status.retired[:]
+    status.copies.extend(memory.copies)
+    status.retired.extend(memory.retired)
+    for each in status.copies:
+        # A handler may have fenced the peer after the primary's last note, so both prove themselves anew.
+        each.attachment = ""
+        each.ClearField("report")
+    return changed

@@ -1,0 +1,1 @@
+"""What follows from the fields of pods and of their templates."""

@@ -1,0 +1,433 @@
+"""What a restore creates and replaces. `deliveries` chooses the nodes. Pure; raises RefusedError."""
+
+from __future__ import annotations
+
+import copy
+import hashlib
+from collections.abc import Iterator, Sequence
+from typing import cast
+
+from h9s._pb.api_pb2 import Operation
+from h9s._pb.batch_pb2 import Job
+from h9s._pb.cluster_backups_pb2 import BackupPart, BackupRestore, ClusterBackup, RestoreStep
+from h9s._pb.config_pb2 import Secret, ServiceAccount
+from h9s._pb.core_pb2 import Namespace, Pod
+from h9s._pb.image_pins_pb2 import ImagePin
+from h9s._pb.images_pb2 import LoadedImage
+from h9s._pb.networking_pb2 import NetworkPolicy
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.services_pb2 import Service
+from h9s._pb.snapshots_pb2 import ClaimRestore
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
+from h9s.api.access import tokens
+from h9s.api.backups import backups, restore_steps, restored_data
+from h9s.api.backups.restore_steps import CREATE, DELETE, KEEP, LEAVE_OUT, LOAD, REPLACE
+from h9s.api.images import loaded_images
+from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.objects import new_controller_ref, object_name
+from h9s.api.patch.undo import restored
+from h9s.api.volumes import host_folders, storage
+from h9s.apiserver.allocations import required_allocations
+from h9s.backups import helm, isolation, objects
+from h9s.backups.deliveries import Delivery, Placement, require_class
+from h9s.backups.inventory import groups_of, is_awaited, is_provisioned, node_problem, uses
+from h9s.backups.present import Present
+from h9s.backups.state import SavedState
+from h9s.client import operations
+from h9s.errors import RefusedError
+from h9s.placement.volume_matching import requested_bytes
+from h9s.stacks.members import stack_of
+
+_REVISION = "deployment.kubernetes.io/revision"
+
+
+class Plan:
+    """`chosen`: saved objects; for a restore of all that is lost, the claims and LoadedImages."""
+
+    def __init__(
+        self,
+        restore: BackupRestore,
+        backup: ClusterBackup,
+        state: SavedState,
+        chosen: Sequence[ApiObject],
+        present: Present,
+    ) -> None:
+        self._restore, self._spec, self._backup = restore, restore.spec, backup
+        self._state, self._present = state, present
+        self.steps: list[RestoreStep] = []
+        #: The data that would be replaced.
+        self.replaced: list[str] = []
+        #: What cannot be restored, and why.
+        self.missing: list[str] = []
+        self.unplaced: list[BackupPart] = []
+        self.namespace: Namespace | None = None
+        #: Those that ClaimRestores will create.
+        self.new_claims: list[PersistentVolumeClaim] = []
+        #: Those of each object.
+        self.writes: list[list[Operation]] = []
+        self.images: dict[str, list[LoadedImage]] = {}
+        self._deliveries: dict[tuple[str, str], Delivery] = {}
+        #: The claims of host folders that are created, once it is known where their files go.
+        self._ties: list[PersistentVolumeClaim] = []
+        self._places = present.nodes_of_claims(self._spec)
+        require_class(self._spec, present)
+        self._warnings: list[str] = []
+        #: The pods that are created with a `nodeName`, each with its item of `writes`.
+        self._named_pods: list[tuple[Pod, list[Operation]]] = []
+        #: The claims that get no volume from the restore, and have none, by name.
+        self._unbound: dict[str, PersistentVolumeClaim] = {}
+        self._deletions: list[list[Operation]] = []
+        if self._spec.copy_to and not self._spec.claim_name:
+            self._isolate(chosen)
+        left_out = self._settle_helm_releases(chosen)
+        restored_objects = [each for each in chosen if each.metadata.uid not in left_out]
+        #: Helm's saved records, of the releases that are restored.
+        self.helm_records = list(filter(helm.is_record, restored_objects))
+        for saved in restored_objects:
+            self._add(saved, present.objects.get(saved.metadata.uid))
+        # These come last, so that a release has records even if the restore fails between two commits.
+        self.writes += self._deletions
+        pods = state.of(Pod)
+        self._add_folders(pods)
+        placement = Placement(self._spec, state, present, self._deliveries)
+        parts = (part for part in backup.status.parts if part.type != backups.IMAGE)
+        #: Those of each belong to the same pods.
+        self.groups = placement.place_all(groups_of(parts, pods))
+        self.steps += placement.steps
+        self.missing += placement.missing
+        self.unplaced += placement.unplaced
+        self._create_ties()
+        self._check_named_nodes()
+        self.steps += map(restore_steps.warning, [*self._warnings, *self._mixtures(pods)])
+
+    def require_no_new_revision(self, records: Sequence[ApiObject]) -> None:
+        """Raise RefusedError if one of Helm's current `records` would outlast the restore of its release
+        because the plan does not know it."""
+        known = {each.metadata.uid for each in self._present.helm_records}
+        for release in helm.changed_releases(self.helm_records, records):
+            for record in release.surplus:
+                if record.metadata.uid not in known:
+                    raise RefusedError(
+                        f"Helm release {release.name} has got revision {helm.revision_of(record)} since the "
+                        "plan was shown"
+                    )
+
+    def _say(self, type_: str, text: str) -> None:
+        self.steps.append(restore_steps.step(type_, text))
+
+    def _settle_helm_releases(self, chosen: Sequence[ApiObject]) -> set[str]:
+        """Give each Helm release the records that describe its objects after the restore.
+
+        Return the uids of the saved records that must not be restored."""
+        left_out: set[str] = set()
+        for release in helm.changed_releases(chosen, self._present.helm_records):
+            if not self._may_replace(f"Helm release {release.name}"):
+                left_out.update(each.metadata.uid for each in release.saved)
+                continue
+            for record in release.surplus:
+                metadata = record.metadata
+                text = (
+                    f"delete {object_name(record)}: the backup does not have revision "
+                    f"{helm.revision_of(record)} of Helm release {release.name}"
+                )
+                self.steps.append(
+                    RestoreStep(
+                        type=DELETE,
+                        text=text,
+                        kind=kind_of(record).kind,
+                        namespace=metadata.namespace,
+                        name=metadata.name,
+                        uid=metadata.uid,
+                    )
+                )
+                self._deletions.append([operations.delete(record)])
+            if release.surplus:
+                self._warnings.append(
+                    f"objects that Helm release {release.name} has gained since the backup stay, and "
+                    "`helm uninstall` will not remove them"
+                )
+        return left_out
+
+    def _isolate(self, chosen: Sequence[ApiObject]) -> None:
+        """The copy's policy is the first of the writes, so that no pod starts without it."""
+        spec, present = self._spec, self._present
+        policy = isolation.policy_of(spec, present.api)
+        current = next((it for it in present.policies if it.metadata.name == policy.metadata.name), None)
+        self.steps.append(isolation.summary(spec))
+        if not isolation.is_isolated(spec):
+            self.writes += [] if current is None else [[operations.delete(current)]]
+            return
+        if current is None:
+            isolation.require_no_strangers(spec, chosen, present.pods)
+        self.writes.append([operations.create(policy) if current is None else operations.update(policy)])
+        copied = {it.metadata.name for it in chosen if isinstance(it, NetworkPolicy)}
+        staying = (
+            it for it in present.policies if spec.existing == backups.KEEP or it.metadata.name not in copied
+        )
+        self._warnings += isolation.gaps(present.nodes.values(), staying)
+
+    def _mixtures(self, saved_pods: Sequence[Pod]) -> Iterator[str]:
+        """Name the data that stays as it is: that of the same pods, and the claims of a whole namespace."""
+        spec = self._spec
+        for namespace in sorted({namespace for namespace, _ in self._deliveries}):
+            parts = (each.part for key, each in self._deliveries.items() if key[0] == namespace)
+            delivered = {place for part in parts for place in restored_data.places_of(part)}
+            users = [it for it in self._present.pods if it.metadata.namespace == (spec.copy_to or namespace)]
+            users += [it for it in saved_pods if it.metadata.namespace == namespace and not spec.copy_to]
+            kept = restored_data.beside(users, delivered)
+            claims = {restored_data.claim_place(name) for home, name in self._places if home == namespace}
+            kept = {it for it in kept if it in claims or not it.startswith(restored_data.claim_place(""))}
+            if spec.namespace and not (spec.stack or spec.claim_name):
+                kept |= claims - delivered
+            if kept:
+                yield f"in namespace {spec.copy_to or namespace}, {restored_data.mixture(kept)}"
+
+    def _add(self, saved: ApiObject, current: ApiObject | None) -> None:
+        if current is not None and current.metadata.HasField("deletion_timestamp") and self._spec.namespace:
+            raise RefusedError(f"{object_name(current)} is being deleted: wait until it is gone")
+        new = objects.renewed(saved, self._spec, self.steps)
+        self._warnings += objects.ties_of(new, self._spec)
+        if current is None and not self._spec.namespace:
+            return
+        if isinstance(saved, PersistentVolumeClaim):
+            self._add_claim(
+                saved, cast("PersistentVolumeClaim", new), cast("PersistentVolumeClaim | None", current)
+            )
+        elif isinstance(new, LoadedImage):
+            self._add_image(new, cast("LoadedImage | None", current))
+        elif current is None:
+            self._create(new, saved)
+        elif isinstance(current, PersistentVolume) and current.status.phase == "Released":
+            # Its claim comes back with another uid.
+            freed = copy.deepcopy(current)
+            freed.spec.claim_ref.uid = ""
+            self.writes.append([operations.update(freed)])
+        elif new.metadata.namespace:
+            self._replace(new, current)
+
+    def _create_ties(self) -> None:
+        """They come first, so that no pod starts without."""
+        for claim in self._ties:
+            for each in self._deliveries.values():
+                if each.node and each.fills(claim):
+                    claim.metadata.annotations[storage.SELECTED_NODE] = each.node
+            self._say(CREATE, f"create {object_name(claim)}")
+            self.writes.insert(0, [operations.create(claim)])
+
+    def _create(self, new: ApiObject, saved: ApiObject, remark: str = "") -> None:
+        if isinstance(new, Service) and any(
+            each in self._present.allocations for each in required_allocations(new)
+        ):
+            objects.give_up_addresses(new)
+            remark = ": with other node ports or another address, because its own are taken"
+        is_built_in = isinstance(new, ServiceAccount) and new.metadata.name == "default"
+        writes = [operations.update(new) if is_built_in and self.namespace else operations.create(new)]
+        if isinstance(saved, Job) and objects.has_finished(saved):
+            writes.append(operations.update_status(Job(metadata=new.metadata, status=saved.status)))
+            remark = ": as finished, so it does not run again"
+        self._say(CREATE, f"create {object_name(new)}{remark}")
+        if isinstance(new, Namespace):
+            self.namespace = new
+        else:
+            self.writes.append(writes)
+        if isinstance(new, Pod) and new.spec.node_name:
+            self._named_pods.append((new, writes))
+
+    def _check_named_nodes(self) -> None:
+        """A pod keeps the node that its creator has named, unless it could not start there."""
+        for pod, writes in self._named_pods:
+            named = pod.spec.node_name
+            if cause := self._why_not_on(named, pod):
+                pod.spec.node_name = ""
+                writes[:] = [operations.create(pod)]
+                self._warnings.append(f"{object_name(pod)} loses its nodeName {named}, because {cause}")
+
+    def _why_not_on(self, node: str, pod: Pod) -> str:
+        """Why the pod could not start with this `nodeName`; "" if it could."""
+        if problem := node_problem(self._present.nodes.get(node), node):
+            return problem
+        if elsewhere := self._nodes_with_data_of(pod) - {node}:
+            return f"its data is on {min(elsewhere)}"
+        for name in storage.claim_names(pod):
+            if name in self._unbound and self._waits_for_scheduler(self._unbound[name]):
+                return f"claim {name} gets a volume only when the scheduler places the pod"
+        return ""
+
+    def _waits_for_scheduler(self, claim: PersistentVolumeClaim) -> bool:
+        classes, name = self._present.classes, storage.class_of(claim)
+        found = storage.default_class(classes.values()) if name is None else classes.get(name)
+        return found is not None and storage.waits_for_first_consumer(found)
+
+    def _nodes_with_data_of(self, pod: Pod) -> set[str]:
+        """Where the pod's claims and host paths are after the restore."""
+        namespace = self._spec.namespace
+        saved = self._state.find(Pod, namespace, pod.metadata.name) or pod
+        filled = (each for each in self._deliveries.values() if each.is_host_path and uses(saved, each.part))
+        nodes = {each.node for each in filled}
+        for name in storage.claim_names(pod):
+            delivery = self._deliveries.get((namespace, name))
+            if delivery is not None and delivery.order is not None:
+                nodes.add(delivery.node)
+            else:
+                nodes.add(self._places.get((namespace, name)) or "")
+        return nodes - {""}
+
+    def _replace(self, new: ApiObject, current: ApiObject) -> None:
+        if isinstance(new, ImagePin) and new.spec.images == cast("ImagePin", current).spec.images:
+            return
+        if isinstance(new, Pod | Job) or (isinstance(new, Secret) and new.type == tokens.SECRET_TYPE):
+            self._say(KEEP, f"keep {object_name(new)}: it cannot be changed")
+            return
+        if isinstance(new, Service) and isinstance(current, Service):
+            new.spec.cluster_ip, new.spec.cluster_ips[:] = current.spec.cluster_ip, current.spec.cluster_ips
+            ports = {(each.port, each.protocol): each.node_port for each in current.spec.ports}
+            for port in new.spec.ports:
+                port.node_port = port.node_port and ports.get((port.port, port.protocol), 0)
+        if _REVISION in current.metadata.annotations:
+            new.metadata.annotations[_REVISION] = current.metadata.annotations[_REVISION]
+        wanted = restored(current, new, kind_of(current))
+        if wanted != current and self._may_replace(object_name(new)):
+            self._say(REPLACE, f"replace {object_name(new)}")
+            # Controllers write its status while the volumes are downloaded.
+            wanted.metadata.resource_version = ""
+            self.writes.append([operations.update(wanted, uid=current.metadata.uid)])
+
+    def _may_replace(self, name: str) -> bool:
+        """After a failover, the restore finds what it has made itself."""
+        is_resumed = self._restore.status.phase == backups.RUNNING
+        if self._spec.existing == backups.KEEP or (is_resumed and not self._spec.existing):
+            self._say(KEEP, f"keep {name}")
+            return False
+        self.replaced.append(name)
+        return True
+
+    def _add_image(self, new: LoadedImage, current: LoadedImage | None) -> None:
+        name = f"image {new.spec.image}"
+        if current is not None and current.spec.archive != new.spec.archive:
+            if current.spec.platforms != new.spec.platforms:
+                self._say(KEEP, f"keep {name}: it differs from the backup's, but all namespaces share it")
+        elif current is None or not self._present.nodes.keys() & loaded_images.holders(current):
+            part = backups.find_part(self._backup, "", new.spec.archive)
+            if part is None or not part.snapshot:
+                self.missing.append(f"the backup lacks {name}: load it again")
+            else:
+                self.images.setdefault(part.name, []).append(new)
+                self._say(LOAD, f"load {name}")
+
+    def _add_claim(
+        self, saved: PersistentVolumeClaim, new: PersistentVolumeClaim, current: PersistentVolumeClaim | None
+    ) -> None:
+        key, present = (saved.metadata.namespace, saved.metadata.name), self._present
+        part, old = (
+            backups.find_part(self._backup, *key),
+            self._state.find(PersistentVolume, "", saved.spec.volume_name),
+        )
+        volume = None if current is None else present.volumes.get(current.spec.volume_name)
+        is_adopted = current is not None and host_folders.is_adopted(current)
+        if old is not None and not (is_provisioned(old) or self._spec.copy_to or is_adopted):
+            if part is not None and part.snapshot:
+                self._deliveries[key] = Delivery(part)
+            elif self._spec.namespace:
+                lack = f"the files of {object_name(new)} ({part.problem if part else 'not covered'})"
+                if self._spec.claim_name:
+                    self.missing.append(f"the backup lacks {lack}")
+                elif part is not None and current is None:
+                    self._refuse_to_start_without(part)
+                self._say(LEAVE_OUT, f"leave out {lack}")
+            if current is None and host_folders.is_tie(saved):
+                new.spec.volume_name = ""
+                new.metadata.annotations[storage.SELECTED_NODE] = host_folders.node_of(saved)
+                self._ties.append(new)
+            elif current is None:
+                self._create(new, saved)
+            return
+        new.spec.volume_name = ""
+        new.spec.ClearField("selector")
+        name = "backup-" + hashlib.sha256(f"{self._restore.metadata.uid} {key}".encode()).hexdigest()[:16]
+        uid = "" if current is None else current.metadata.uid
+        if part is None or not part.snapshot:
+            self._add_empty_claim(new, current, part, has_volume=volume is not None)
+        elif name in present.orders:
+            earlier = present.orders[name]
+            claim_uid = earlier.status.claim_uid or uid
+            self._deliveries[key] = Delivery(part, earlier.spec.node_name, earlier, claim_uid)
+        elif volume is None or (self._spec.namespace and self._may_replace(object_name(new))):
+            if volume is not None and not is_provisioned(volume):
+                raise RefusedError(
+                    f"{object_name(new)} now has a volume that h9s has not made: delete the claim first"
+                )
+            order = ClaimRestore()
+            order.metadata.namespace, order.metadata.name = new.metadata.namespace, name
+            order.metadata.owner_references.append(new_controller_ref(self._restore))
+            order.spec.claim_name, order.spec.backup_restore_uid = key[1], self._restore.metadata.uid
+            order.spec.create_only = volume is None
+            order.spec.storage_class_name = (
+                self._spec.storage_class_name or storage.class_of(current or saved) or ""
+            )
+            record = self._state.find(ReplicatedVolume, "", saved.spec.volume_name)
+            order.status.backup.claim.CopyFrom(new)
+            order.status.backup.needed_bytes = (
+                record.spec.size_bytes
+                if record
+                else max(storage.room_for(part.size_bytes, part.files), requested_bytes(saved))
+            )
+            if old is not None and not self._spec.copy_to:
+                order.status.backup.reclaim_policy = old.spec.persistent_volume_reclaim_policy
+            self._deliveries[key] = Delivery(part, order=order, claim_uid=uid)
+            self.new_claims += [new] if current is None else []
+
+    def _add_empty_claim(
+        self,
+        new: PersistentVolumeClaim,
+        current: PersistentVolumeClaim | None,
+        part: BackupPart | None,
+        *,
+        has_volume: bool,
+    ) -> None:
+        """A database must not start on an empty volume because its part has not arrived."""
+        is_lost = current is None or (bool(current.spec.volume_name) and not has_volume)
+        if self._spec.claim_name or (part is not None and is_lost):
+            self.missing.append(
+                f"the backup lacks claim "
+                f"{part.namespace if part else self._spec.namespace}/{new.metadata.name} "
+                f"({f'at that time, {part.problem}' if part else 'not covered'}): "
+                "restore it from another backup with --claim, or create it anew"
+            )
+        elif current is None:
+            if new.spec.storage_class_name not in self._present.classes:
+                new.spec.ClearField("storage_class_name")
+            self._create(new, new, ": empty, because the backup does not cover it")
+            self._unbound[new.metadata.name] = new
+        elif self._spec.namespace:
+            if not current.spec.volume_name:
+                self._unbound[new.metadata.name] = current
+            self._say(KEEP, f"keep {object_name(new)}: the backup does not have its data")
+
+    def _add_folders(self, pods: Sequence[Pod]) -> None:
+        spec = self._spec
+        members = [
+            pod
+            for pod in pods
+            if spec.namespace in ("", pod.metadata.namespace) and spec.stack in ("", stack_of(pod))
+        ]
+        for part in self._backup.status.parts:
+            if not spec.namespace and is_awaited(part) and not part.snapshot:
+                cure = "use another backup, or delete its pods to let them start without"
+                self.missing.append(f"the backup lacks {backups.part_name(part)} ({part.problem}): {cure}")
+                self.unplaced.append(part)
+            elif "/" in part.name and not spec.claim_name and any(uses(pod, part) for pod in members):
+                if part.snapshot and part.source.ByteSize() and not spec.copy_to:
+                    self._deliveries[part.namespace, part.name] = Delivery(part)
+                else:
+                    why = part.problem or "`howbectl backup get` has its files"
+                    self._say(LEAVE_OUT, f"leave out {backups.part_name(part)}: {why}")
+                    if not (spec.copy_to or any(uses(pod, part) for pod in self._present.pods)):
+                        self._refuse_to_start_without(part)
+
+    def _refuse_to_start_without(self, part: BackupPart) -> None:
+        """Its pods would take an empty folder for their data."""
+        if is_awaited(part) and self._spec.existing != backups.KEEP:
+            self.missing.append(
+                f"the backup lacks {backups.part_name(part)} (at that time, {part.problem}): use another "
+                "backup, or add --keep-existing to start its pods on what the folder has"
+            )

@@ -1,0 +1,63 @@
+"""Creates a ClaimSnapshot or ClaimRestore, and waits for its end."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import aclosing, suppress
+from typing import TYPE_CHECKING
+
+from h9s.api.kinds import is_unknown_kind
+from h9s.api.volumes import snapshots
+from h9s.cli.errors import CommandError
+from h9s.cli.printers.tables import printable
+from h9s.errors import AlreadyExistsError, CompactedError, InvalidError, NotFoundError
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+
+async def carry_out(
+    client: Client, order: snapshots.S, show: Callable[[snapshots.S], None] = lambda _: None
+) -> snapshots.S:
+    """Create the object and return it as it ends. Only a snapshot that is ready stays. Raises CommandError
+    if it has failed. `show` gets each state before the end."""
+    try:
+        created = await client.create(order)
+    except AlreadyExistsError as error:
+        raise CommandError(f"snapshot {order.metadata.name!r} exists already") from error
+    except InvalidError as error:
+        if is_unknown_kind(error):
+            raise CommandError("the cluster runs a version of h9s without snapshots: upgrade it") from error
+        raise
+    show(created)
+    ended = await _end_of(client, created, show)
+    metadata = ended.metadata
+    if ended.status.phase != snapshots.READY:
+        with suppress(NotFoundError):
+            await client.delete(type(ended), metadata.name, metadata.namespace, uid=metadata.uid)
+    if ended.status.phase == snapshots.FAILED:
+        raise CommandError(printable(ended.status.message))
+    return ended
+
+
+async def _end_of(client: Client, order: snapshots.S, show: Callable[[snapshots.S], None]) -> snapshots.S:
+    from h9s.client.results import EventType
+
+    cls, name, namespace = type(order), order.metadata.name, order.metadata.namespace
+    after = int(order.metadata.resource_version)
+    while not snapshots.is_over(order):
+        try:
+            async with aclosing(client.watch(cls, namespace, name=name, after_revision=after)) as changes:
+                async for batch in changes:
+                    for event in batch.events:
+                        if event.type is EventType.DELETED:
+                            raise CommandError(f"{cls.__name__.lower()} {name!r} was deleted meanwhile")
+                        if snapshots.is_over(event.object):
+                            return event.object
+                        show(event.object)
+        except CompactedError:
+            listing = await client.list(cls, namespace, field_selector=f"metadata.name={name}")
+            if not listing.items:
+                raise CommandError(f"{cls.__name__.lower()} {name!r} was deleted meanwhile") from None
+            order, after = listing.items[0], listing.revision
+    return order

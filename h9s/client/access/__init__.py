@@ -1,0 +1,1 @@
+"""The credentials of users and components: certificates, tokens, sessions and kubeconfigs."""

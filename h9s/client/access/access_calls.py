@@ -1,0 +1,98 @@
+"""Credentials of users, tokens, and questions about permissions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from h9s._pb import access_pb2, extensions_pb2
+from h9s.client.connection import transport as methods
+from h9s.client.connection.calls import Calls
+
+
+class Access:
+    """Any replica answers. One of a version without users raises UnsupportedError."""
+
+    def __init__(self, calls: Calls) -> None:
+        self._calls = calls
+
+    async def identify(self) -> access_pb2.UserInfo:
+        """Who this client is for the apiservers. Raises UnauthenticatedError, and ForbiddenError if the
+        client is delegated for a REST request that its user may not make."""
+        return await self._calls.call_any(methods.IDENTIFY, access_pb2.IdentifyRequest())
+
+    async def issue_certificate(
+        self, user: str, request_pem: bytes, *, expiration_seconds: int = 0
+    ) -> access_pb2.IssueCertificateResponse:
+        """A certificate of an existing User for the key of a signing request (`h9s.pki.make_csr`); by
+        default for a year. Raises NotFoundError, InvalidError."""
+        request = access_pb2.IssueCertificateRequest(
+            user=user, certificate_signing_request_pem=request_pem, expiration_seconds=expiration_seconds
+        )
+        return await self._calls.call_any(methods.ISSUE_CERTIFICATE, request)
+
+    async def issue_front_proxy_certificate(self, request_pem: bytes) -> access_pb2.IssueCertificateResponse:
+        """The certificate that the services of APIServices trust to name users. Gateways only."""
+        request = access_pb2.IssueFrontProxyCertificateRequest(certificate_signing_request_pem=request_pem)
+        return await self._calls.call_any(methods.ISSUE_FRONT_PROXY_CERTIFICATE, request)
+
+    async def create_token(
+        self,
+        name: str,
+        namespace: str,
+        *,
+        audiences: Iterable[str] = (),
+        expiration_seconds: int = 0,
+        bound_object: access_pb2.BoundObject | None = None,
+        timeout: float | None = None,
+    ) -> access_pb2.CreateTokenResponse:
+        """A token of a ServiceAccount, or with the namespace "" of a User; by default for the cluster's API
+        and an hour. Raises NotFoundError, InvalidError, and ConflictError if the bound object has another
+        uid."""
+        request = access_pb2.CreateTokenRequest(
+            namespace=namespace,
+            name=name,
+            audiences=audiences,
+            expiration_seconds=expiration_seconds,
+            bound_object=bound_object,
+        )
+        return await self._calls.call_any(methods.CREATE_TOKEN, request, timeout=timeout)
+
+    async def review_token(self, token: str, audiences: Iterable[str] = ()) -> access_pb2.ReviewTokenResponse:
+        """Whose the token is, or why it is not valid."""
+        request = access_pb2.ReviewTokenRequest(token=token, audiences=audiences)
+        return await self._calls.call_any(methods.REVIEW_TOKEN, request)
+
+    async def review_scrape(self, token: str, *, timeout: float) -> access_pb2.ReviewScrapeResponse:
+        """Whether the token's holder may read the metrics of this node. Nodes only."""
+        request = access_pb2.ReviewScrapeRequest(token=token)
+        return await self._calls.call_any(methods.REVIEW_SCRAPE, request, timeout=timeout)
+
+    async def issue_metrics_certificate(self, request_pem: bytes, *, timeout: float) -> bytes:
+        """A server certificate for the address from which this node calls. Nodes only."""
+        request = access_pb2.IssueMetricsCertificateRequest(certificate_signing_request_pem=request_pem)
+        answer = await self._calls.call_any(methods.ISSUE_METRICS_CERTIFICATE, request, timeout=timeout)
+        return answer.certificate_pem
+
+    async def token_keys(self) -> bytes:
+        """The public keys that verify tokens, as a JSON Web Key Set."""
+        return (await self._calls.call_any(methods.TOKEN_KEYS, access_pb2.TokenKeysRequest())).key_set_json
+
+    async def review_access(
+        self, access: access_pb2.RequestInfo, *, user: access_pb2.UserInfo | None = None, local: bool = False
+    ) -> access_pb2.ReviewAccessResponse:
+        """Whether this client, or `user`, may make a request. `local`: as a LocalSubjectAccessReview."""
+        request = access_pb2.ReviewAccessRequest(access=access, user=user, local=local)
+        return await self._calls.call_any(methods.REVIEW_ACCESS, request)
+
+    async def review_rules(self, namespace: str) -> access_pb2.ReviewRulesResponse:
+        """What this client may do in a namespace."""
+        request = access_pb2.ReviewRulesRequest(namespace=namespace)
+        return await self._calls.call_any(methods.REVIEW_RULES, request)
+
+    async def discover(
+        self, with_schemas: Iterable[str] = ()
+    ) -> Sequence[extensions_pb2.CustomResourceDefinition]:
+        """The definitions of all custom kinds; only those with these names have their schemas. Needs no
+        permission."""
+        request = access_pb2.DiscoverRequest(with_schemas=with_schemas)
+        return (await self._calls.call_any(methods.DISCOVER, request)).definitions

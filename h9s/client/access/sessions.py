@@ -1,0 +1,63 @@
+"""Sign-in links and sessions of the web page, and signing in at an OpenID Connect provider."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from h9s._pb import access_pb2
+from h9s.client.connection import transport as methods
+from h9s.client.connection.calls import Calls
+from h9s.errors import UnsupportedError
+
+_ATTEMPT_BYTES = 16
+
+
+class Sessions:
+    """The leader answers. All raise UnsupportedError until all apiservers have sessions."""
+
+    def __init__(self, calls: Calls) -> None:
+        self._calls = calls
+
+    async def create_link(self, *, timeout: float | None = None) -> access_pb2.CreateSignInLinkResponse:
+        """The code of a new link for this client's user; see `h9s.api.access.sessions.sign_in_link`. Raises
+        ForbiddenError unless the client has the certificate of an administrator or a user."""
+        return await self._call(methods.CREATE_SIGN_IN_LINK, access_pb2.CreateSignInLinkRequest(), timeout)
+
+    async def sign_in(self, code: str, request: access_pb2.RequestInfo) -> access_pb2.SignInResponse:
+        """Use up a link. Succeeds also if the leader is lost before it answers. Gateways only."""
+        attempt = self._calls.rng.randbytes(_ATTEMPT_BYTES)
+        message = access_pb2.SignInRequest(code=code, attempt=attempt, request=request)
+        return await self._call(methods.SIGN_IN, message)
+
+    async def sign_out(self, token: str, request: access_pb2.RequestInfo) -> None:
+        """End the token's session, if it has one. Gateways only."""
+        await self._call(methods.SIGN_OUT, access_pb2.SignOutRequest(token=token, request=request))
+
+    async def try_provider(self, setting: Mapping[str, bytes]) -> access_pb2.TryProviderResponse:
+        """Try the data of a setting (`h9s.api.access.oidc`). Raises InvalidError, or RefusedError with what
+        is wrong at the provider."""
+        return await self._call_provider(methods.TRY_PROVIDER, access_pb2.TryProviderRequest(setting=setting))
+
+    async def ask_provider(self, request: access_pb2.AskProviderRequest) -> access_pb2.AskProviderResponse:
+        """One step of signing in. Raises RefusedError if the provider does not answer. Gateways only."""
+        return await self._call_provider(
+            methods.ASK_PROVIDER, request, at_leader=request.step == "redeem-page"
+        )
+
+    async def _call_provider(
+        self, method: methods.Method[methods.Q, methods.R], request: methods.Q, *, at_leader: bool = False
+    ) -> methods.R:
+        call = self._calls.call_leader if at_leader else self._calls.call_any
+        try:
+            # A code works once, so a slow provider is no reason to ask again.
+            return await call(method, request, patient=True)
+        except UnsupportedError as error:
+            raise UnsupportedError("there is no OpenID Connect until all apiservers are upgraded") from error
+
+    async def _call(
+        self, method: methods.Method[methods.Q, methods.R], request: methods.Q, timeout: float | None = None
+    ) -> methods.R:
+        try:
+            return await self._calls.call_leader(method, request, timeout=timeout)
+        except UnsupportedError as error:
+            raise UnsupportedError("there are no sign-in links until all apiservers are upgraded") from error

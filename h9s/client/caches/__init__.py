@@ -1,0 +1,1 @@
+"""Copies of several kinds or of single objects, which watches keep up to date."""

@@ -1,0 +1,1 @@
+"""The calls about the whole cluster: its apiservers, its gateways and its settings."""

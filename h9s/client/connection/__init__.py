@@ -1,0 +1,1 @@
+"""How calls reach an apiserver: the transport, the choice of a server, failovers and errors."""

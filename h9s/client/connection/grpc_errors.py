@@ -1,0 +1,179 @@
+"""From the errors of gRPC calls to the exceptions of `h9s.errors`.
+
+A server sends its own exception as an ErrorDetail. Without one, the connection failed; if a certificate is
+the reason, the message says which one and why.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+import grpc
+import grpc.aio
+
+from h9s._pb import api_pb2, core_pb2
+from h9s.api.backups.generations import OUTDATED, REPLACED
+from h9s.api.nodes.node_addresses import unreachable
+from h9s.client.connection.transport import NotConnectedError, RefusedCertificateError, UntrustedServerError
+from h9s.clock import Clock
+from h9s.config import ClientConfig
+from h9s.errors import (
+    BY_REASON,
+    AdmissionError,
+    FieldError,
+    ForbiddenError,
+    H9sError,
+    InternalError,
+    InvalidError,
+    NotLeaderError,
+    RequestExpiredError,
+    TimeoutExpiredError,
+    TooLargeError,
+    UnauthenticatedError,
+    UnavailableError,
+    UnsupportedError,
+)
+
+#: The key of the serialized ErrorDetail in a failed call's trailing metadata.
+TRAILER = "h9s-error-bin"
+
+#: What gRPC says, with the code UNAVAILABLE, if there is no connection, and if that is because of the
+#: server's certificate.
+_NO_CONNECTION = "failed to connect"
+_NOT_TRUSTED = ("CERTIFICATE_VERIFY_FAILED", "Hostname Verification Check failed")
+#: What BoringSSL says of a certificate at the wrong time, and what we say.
+_NOT_VALID_NOW = {
+    "certificate has expired": "has expired",
+    "certificate is not yet valid": "is not valid yet",
+}
+#: What gRPC says, with the code INTERNAL, of a write on a call whose connection is gone.
+_BROKEN_CALL = "Internal error from Core"
+_UNKNOWN_METHOD = "Method not found!"
+#: What it says if a connection ends during the TLS handshake, and of a key that it cannot use. A server that
+#: does not accept a client's certificate only closes the connection.
+_HANDSHAKE_FAILED = ("Socket closed", "Connection reset by peer", "Failed to create security handshaker")
+#: What it says if the TCP connection stood, but its own time for the handshakes ran out.
+_HANDSHAKE_TOO_SLOW = ("Endpoint closing", "Handshake timed out", "before receiving SETTINGS frame")
+#: What an apiserver of an earlier version says to a gateway. During an upgrade, another one may serve it.
+_GATEWAYS_UNKNOWN = "organization is 'h9s:gateway'"
+#: What one says that knows no users, to a gateway and to others.
+_USERS_UNKNOWN = (
+    "gateways ask only for people and their programs (h9s:admin)",
+    "ask for others: only gateways may",
+)
+
+_BY_CODE: dict[grpc.StatusCode, type[H9sError]] = {
+    grpc.StatusCode.UNAVAILABLE: UnavailableError,
+    # Not cancelled by this client: the server went away during the call.
+    grpc.StatusCode.CANCELLED: UnavailableError,
+    grpc.StatusCode.DEADLINE_EXCEEDED: TimeoutExpiredError,
+    grpc.StatusCode.UNAUTHENTICATED: UnauthenticatedError,
+    grpc.StatusCode.PERMISSION_DENIED: ForbiddenError,
+    grpc.StatusCode.RESOURCE_EXHAUSTED: TooLargeError,
+    grpc.StatusCode.UNIMPLEMENTED: UnsupportedError,
+}
+
+
+def to_error(detail: api_pb2.ErrorDetail) -> H9sError:
+    """The same exception class with the same fields; InternalError for an unknown reason."""
+    error = _error_of_reason(detail)
+    error.details = dict(detail.details)
+    return error
+
+
+def _error_of_reason(detail: api_pb2.ErrorDetail) -> H9sError:
+    operation = detail.operation if detail.HasField("operation") else None
+    cls = BY_REASON.get(detail.reason, InternalError)
+    field_errors = [FieldError(problem.path, problem.message) for problem in detail.field_errors]
+    if issubclass(cls, InvalidError):
+        return cls(detail.message, field_errors=field_errors, operation=operation)
+    if issubclass(cls, AdmissionError):
+        code, reason = detail.status_code, detail.status_reason
+        return cls(
+            detail.message, code=code, status_reason=reason, field_errors=field_errors, operation=operation
+        )
+    if issubclass(cls, NotLeaderError):
+        return cls(detail.message, leader_address=detail.leader_address, operation=operation)
+    if issubclass(cls, RequestExpiredError):
+        return cls(detail.message, server_time_ms=detail.server_time_ms, operation=operation)
+    if issubclass(cls, UnavailableError):
+        return cls(detail.message, retry_after=detail.retry_after_ms / 1000, operation=operation)
+    return cls(detail.message, operation=operation)
+
+
+def error_of_call(error: grpc.aio.AioRpcError, server: str) -> H9sError:
+    """What the server raised, or what happened to the connection."""
+    for key, value in error.trailing_metadata() or ():
+        if key == TRAILER and isinstance(value, bytes):
+            raised = to_error(api_pb2.ErrorDetail.FromString(value))
+            if isinstance(raised, UnauthenticatedError) and _GATEWAYS_UNKNOWN in raised.message:
+                return NotConnectedError(f"{server} is too old for gateways: upgrade it")
+            if isinstance(raised, ForbiddenError) and raised.message.endswith(_USERS_UNKNOWN):
+                return NotConnectedError(f"{server} is too old for users and tokens: upgrade it")
+            if isinstance(raised, UnavailableError) and raised.message.startswith((OUTDATED, REPLACED)):
+                return UntrustedServerError(f"{server}: {raised.message}")
+            return raised
+    details = error.details() or error.code().name
+    if details == _BROKEN_CALL:
+        return UnavailableError(f"{server}: the connection broke")
+    if details == _UNKNOWN_METHOD:
+        return UnsupportedError(f"{server} is too old for this request: upgrade it")
+    if error.code() is grpc.StatusCode.UNAVAILABLE and _NO_CONNECTION in details:
+        reason = details.partition("last error: ")[2] or details
+        if any(sign in details for sign in _NOT_TRUSTED):
+            return UntrustedServerError(f"{server} is not a server of this cluster: {reason}")
+        return NotConnectedError(f"{server}: {reason}")
+    cls = _BY_CODE.get(error.code(), InternalError)
+    return cls(f"{server}: {details}")
+
+
+def is_slow_handshake(error: BaseException) -> bool:
+    """Whether a translated error says that the server is there, but connecting to it took too long."""
+    return isinstance(error, NotConnectedError) and any(sign in error.message for sign in _HANDSHAKE_TOO_SLOW)
+
+
+def translate(error: BaseException, server: str, config: ClientConfig, *, clock: Clock) -> BaseException:
+    """The exception to raise for what a call to `server` raised. `config`, `clock`: to check this client's
+    own certificate."""
+    if isinstance(error, grpc.aio.AioRpcError):
+        return _explain_certificate(error_of_call(error, server), server, config, clock=clock)
+    if isinstance(error, asyncio.CancelledError):
+        # gRPC raises this too if the call was cancelled (its channel closed) and not the task.
+        task = asyncio.current_task()
+        if task is not None and task.cancelling():
+            return error
+        return UnavailableError(f"{server}: the call was cancelled")
+    return UnavailableError(f"{server}: the call has ended: {error}")
+
+
+def _explain_certificate(error: H9sError, server: str, config: ClientConfig, *, clock: Clock) -> H9sError:
+    """The error, or a clearer one if a certificate is the cause."""
+    if not isinstance(error, NotConnectedError):
+        return error
+    # Not at the top: commands start faster without.
+    from h9s.monitoring.certificates import TLS_FAILURES, problem_of
+    from h9s.pki import Credential
+
+    if isinstance(error, UntrustedServerError):
+        TLS_FAILURES.labels("server").inc()
+        for problem, words in _NOT_VALID_NOW.items():
+            if problem in error.message:
+                return UntrustedServerError(
+                    f"the certificate of {server} {words}, or this machine's clock is wrong"
+                )
+        return error
+    if not config.certificate or not any(sign in error.message for sign in _HANDSHAKE_FAILED):
+        return error
+    own = Credential(certificate=config.certificate, key=config.key)
+    if problem := problem_of(own, config.ca, now=clock.wall()):
+        TLS_FAILURES.labels("client").inc()
+        return RefusedCertificateError(f"{server} does not accept this client's certificate: {problem}")
+    return error
+
+
+def howbelet_error(error: grpc.aio.AioRpcError, node: core_pb2.Node, address: str) -> H9sError:
+    """The error of a call to the howbelet of `node`: its own, or that it cannot be reached."""
+    is_from_howbelet = any(key == TRAILER for key, _ in error.trailing_metadata() or ())
+    if error.code() is grpc.StatusCode.UNAVAILABLE and not is_from_howbelet:
+        return unreachable(node, address, error.details() or "no connection")
+    return error_of_call(error, f"the howbelet of node {node.metadata.name!r}")

@@ -1,0 +1,1 @@
+"""What all daemons that are clients of the API share: their configuration and their Leases."""

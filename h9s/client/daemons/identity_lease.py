@@ -1,0 +1,79 @@
+"""Identity leases: each scheduler, controller manager and notifier has one while it runs, leader or standby.
+
+A process writes its Lease with a long duration, and then only tells the leader of the apiservers that it is
+alive, which does not enter the log. The leader ends the Lease when that stops. So readers judge these Leases
+like any other, by `renewTime` and duration. Leader election uses another Lease, see `h9s.client.election`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import hashlib
+import logging
+from typing import NoReturn
+
+from h9s._pb import coordination_pb2, meta_pb2
+from h9s.api.cluster.components import COMPONENT_LABEL
+from h9s.client.client import Client
+from h9s.client.election import NAMESPACE
+from h9s.clock import now_timestamp
+from h9s.concurrency.time_limit import time_limit
+from h9s.errors import H9sError, NotFoundError, UnsupportedError
+
+logger = logging.getLogger(__name__)
+
+#: The duration of a Lease that the leader watches, and the one that is used with older apiservers.
+WATCHED_SECONDS, DURATION_SECONDS = 3600, 40
+KEEP_ALIVE_SECONDS = 15
+_STOP_SECONDS = 1.0
+
+
+class IdentityLease:
+    """The identity lease of one process."""
+
+    def __init__(self, client: Client, component: str, identity: str, **labels: str) -> None:
+        """`identity`: distinguishes the process from others of its component."""
+        digest = hashlib.sha256(identity.encode()).hexdigest()[:16]
+        self._client = client
+        self._lease = coordination_pb2.Lease(
+            metadata=meta_pb2.ObjectMeta(
+                name=f"{component}-{digest}", namespace=NAMESPACE, labels={COMPONENT_LABEL: component}
+            ),
+            spec=coordination_pb2.LeaseSpec(holder_identity=identity),
+        )
+        self._lease.metadata.labels.update(labels)
+
+    async def run(self) -> NoReturn:
+        """Renew the Lease until cancelled, then delete it: a process that was stopped is not reported
+        missing."""
+        try:
+            while True:
+                try:
+                    await self._renew()
+                except H9sError as error:
+                    logger.warning("cannot renew this process's identity lease: %s", error.message)
+                await asyncio.sleep(KEEP_ALIVE_SECONDS)
+        finally:
+            try:
+                async with time_limit(_STOP_SECONDS):
+                    await self._client.delete(coordination_pb2.Lease, self._lease.metadata.name, NAMESPACE)
+            except (H9sError, TimeoutError) as error:
+                logger.info("cannot delete this process's identity lease, it will expire: %s", error)
+
+    async def _renew(self) -> None:
+        client, lease = self._client, copy.deepcopy(self._lease)
+        try:
+            is_held = await client.keep_alive(lease.metadata.name)
+            lease.spec.lease_duration_seconds = WATCHED_SECONDS
+        except UnsupportedError:
+            is_held, lease.spec.lease_duration_seconds = False, DURATION_SECONDS
+        # Readers judge by the wall clock, which may have been set since the last write.
+        if is_held and abs(client.clock.wall() - lease.spec.renew_time.seconds) < WATCHED_SECONDS / 2:
+            return
+        lease.spec.renew_time.CopyFrom(now_timestamp(client.clock))
+        try:
+            await client.update(lease)
+        except NotFoundError:
+            await client.create(lease)
+        self._lease = lease

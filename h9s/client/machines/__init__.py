@@ -1,0 +1,1 @@
+"""The calls about installed machines: their join tokens, reboots and drills."""

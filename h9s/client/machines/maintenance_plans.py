@@ -1,0 +1,105 @@
+"""The plan of a reboot or a drill. howbectl shows it first, and the cluster makes it again when it acts."""
+
+from __future__ import annotations
+
+import copy
+from collections import Counter
+from collections.abc import Iterable
+from itertools import filterfalse
+from typing import TYPE_CHECKING
+
+from h9s._pb.cluster_pb2 import ClusterStatusResponse
+from h9s._pb.core_pb2 import Node, Pod
+from h9s._pb.maintenance_pb2 import MaintenanceSpec
+from h9s._pb.plans_pb2 import PlanFinding, PlanResponse
+from h9s.api import conditions
+from h9s.api.cluster.components import READY
+from h9s.api.machines.maintenance import DRILL
+from h9s.api.workloads import pods
+from h9s.client import operations
+from h9s.client.nodes.drain_selection import DrainOptions, EvictionPlan, plan_eviction
+from h9s.presentation import plans
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+
+def restart_sequence(cluster: ClusterStatusResponse, nodes: Iterable[Node]) -> list[str]:
+    """Return all machines in the order of reboots and upgrades: the servers, with the leader as the last of
+    them, and then the workers. Workers that are not ready come last."""
+    leader = cluster.leader_id or cluster.replica_id
+    servers = sorted((each.id for each in cluster.replicas), key=lambda name: (name == leader, name))
+    workers = sorted(
+        (not conditions.is_true(node.status.conditions, READY), node.metadata.name)
+        for node in nodes
+        if node.metadata.name not in servers
+    )
+    return [*servers, *(name for _, name in workers)]
+
+
+def evictions_for(spec: MaintenanceSpec, members: Iterable[Pod]) -> EvictionPlan:
+    """Choose the pods that leave a node before its reboot. Those that have ended stay, with their logs."""
+    options = DrainOptions(
+        ignore_daemon_sets=True,
+        delete_empty_dir_data=spec.delete_empty_dir_data,
+        force=spec.force,
+        only_durable_data=True,
+    )
+    return plan_eviction(filterfalse(pods.is_terminal, members), options)
+
+
+def eviction_refusal(spec: MaintenanceSpec, machine: str, members: Iterable[Pod]) -> str:
+    """Return why the options do not allow to evict these pods of a machine, or ""."""
+    errors = "; it has ".join(evictions_for(spec, members).errors) if spec.action != DRILL else ""
+    if spec.HasField("not_after"):
+        errors = errors.replace("--delete-emptydir-data", "the setting rebootWindow.deleteEmptyDirData")
+    return errors and f"{machine} has {errors}"
+
+
+async def plan_absence(
+    client: Client, spec: MaintenanceSpec, machine: str, node: Node | None
+) -> PlanResponse:
+    """Plan the loss of a machine, after its drain if it is to reboot. A server without pods has no node."""
+    changes = []
+    if spec.action != DRILL and node is not None:
+        cordoned = copy.deepcopy(node)
+        cordoned.spec.unschedulable = True
+        members = (await client.list(Pod, field_selector=f"spec.nodeName={machine}")).items
+        leaving = evictions_for(spec, members).pods_to_evict
+        changes = [operations.update(cordoned), *map(operations.evict, leaving)]
+    return await client.plan(changes, without_nodes=[machine])
+
+
+def predicted(spec: MaintenanceSpec, plan: PlanResponse) -> list[PlanFinding]:
+    """Return what users will notice while the machine is away."""
+    if spec.action == DRILL:
+        return list(plan.losses[0].findings)
+    off = (each for each in plan.losses[0].findings if each.reason in ("NoMajority", "AddressLost"))
+    # A plan evicts all pods at once, but a reboot takes those of a workload one at a time.
+    ending = Counter(plans.title(each.workload) for each in plan.change.pods if each.fate == plans.ENDS)
+    drained = (
+        it for it in plan.change.findings if it.reason != "Pauses" or ending[plans.title(it.object)] < 2
+    )
+    return [*drained, *off]
+
+
+def plan_refusal(spec: MaintenanceSpec, plan: PlanResponse, node: Node | None) -> str:
+    """Return why the machine must be left alone, or ""."""
+    loss = plan.losses[0]
+    machine = loss.nodes[0]
+    if spec.action == DRILL and 2 * loss.voters_left <= loss.voters:
+        return (
+            f"the majority would be lost: without {machine}, {loss.voters_left} of {loss.voters} servers work"
+        )
+    for each in plans.problems(plan.change):
+        if each.object.kind == "Pod":
+            if each.reason == "Blocked":
+                advice = ". Add replicas or relax the budget, which `howbectl get pdb -A` shows"
+                why = plans.sentence(each)
+                return f"{machine} cannot be drained: {why}{advice if 'budget' in why.lower() else ''}"
+        elif node is not None and node.spec.unschedulable:
+            return (
+                f"{machine} would stay cordoned, and then {plans.sentence(each)}. "
+                f"Run `howbectl uncordon {machine}` first"
+            )
+    return ""

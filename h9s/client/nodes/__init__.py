@@ -1,0 +1,1 @@
+"""The calls about nodes: their heartbeats, their proxies and drains."""

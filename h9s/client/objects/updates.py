@@ -1,0 +1,130 @@
+"""Reads objects, merges a change into them and writes them back, without losing the change of another client.
+
+howbectl, the gateway, submissions, stacks and undo all write this way. A write names the resourceVersion that
+was read, also because the field managers that it records are right only for that version. If another client
+was faster, everything starts again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import re
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import TYPE_CHECKING, TypeVar, cast
+
+from h9s._pb.api_pb2 import Operation
+from h9s.api.kinds import ApiObject, M
+from h9s.api.objects import from_object
+from h9s.api.resource_versions import object_revision
+from h9s.api.volumes import smb, storage
+from h9s.client import operations
+from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError, RefusedError
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+S = TypeVar("S")
+T = TypeVar("T")
+
+STATUS_SUBRESOURCES = ("status", "approval")
+#: The errors of a write that another client may have caused.
+RACES = (AlreadyExistsError, ConflictError, NotFoundError)
+#: How often a write is tried. After each race, another client has made progress.
+MAX_ATTEMPTS = 50
+#: The longest pause before the next attempt, in seconds. It is random, so that the same clients do not
+#: collide again.
+_MAX_PAUSE = 0.03
+
+
+def has_moved(_error: H9sError, before: object, after: object) -> bool:
+    """Whether the state has changed. If not, the error has another cause, such as a missing namespace."""
+    return before != after
+
+
+def _is_race(error: H9sError, before: object, after: object) -> bool:
+    return isinstance(error, ConflictError) or before != after
+
+
+async def read_merge_write(
+    client: Client,
+    read: Callable[[], Awaitable[S]],
+    write: Callable[[S], Awaitable[T]],
+    *,
+    attempts: int | None = MAX_ATTEMPTS,
+    is_race: Callable[[H9sError, S, S], bool] = _is_race,
+) -> T:
+    """Pass the state that `read` returns to `write`, which merges and commits; return what that returns.
+
+    After one of `RACES` the state is read again. The error is raised unless `is_race` holds for it and the
+    states before and after; by default it does for a conflict, and whenever the two differ. `attempts`: None
+    means without limit and pauses, for servers: the time limit of their request ends it.
+    """
+    state, failures = await read(), 0
+    while True:
+        try:
+            return await write(state)
+        except RACES as error:
+            failures += 1
+            if failures == attempts:
+                raise
+            if attempts is not None:
+                await asyncio.sleep(client.rng.uniform(0, _MAX_PAUSE))
+            before, state = state, await read()
+            if not is_race(error, before, state):
+                raise
+
+
+async def change_status(
+    client: Client, obj: M, edit: Callable[[M], None], *, guards: Sequence[Operation] = ()
+) -> M:
+    """Let `edit` change the current status in place, and write it if it differs. Raises NotFoundError if the
+    object is gone."""
+
+    async def write(current: M) -> M:
+        if current.metadata.uid != obj.metadata.uid:
+            raise NotFoundError(f"{obj.metadata.name!r} was deleted meanwhile")
+        changed = copy.deepcopy(current)
+        edit(changed)
+        if changed == current:
+            return current
+        response = await client.commit([operations.update_status(changed), *guards])
+        return cast("M", from_object(response.objects[0]))
+
+    return await read_merge_write(
+        client, lambda: client.get(type(obj), obj.metadata.name, obj.metadata.namespace), write
+    )
+
+
+async def require_support(client: Client, objects: Iterable[ApiObject]) -> None:
+    """Raise RefusedError for what an older apiserver would take and misread: it makes an emptyDir of a
+    share."""
+    has_shares = any(storage.mentions(each, "csi") for each in objects)
+    if has_shares and (await client.cluster_status()).feature_level < smb.LEVEL:
+        raise RefusedError(smb.TOO_OLD)
+
+
+def write_operation(
+    wanted: ApiObject, *, exists: bool = True, patch: bool = False, subresource: str = ""
+) -> Operation:
+    """The operation that stores the result of a merge. `patch` and `subresource` say which permission an
+    update needs. `STATUS_SUBRESOURCES` write only the status, with its field managers."""
+    if not exists:
+        return operations.create(wanted)
+    if subresource in STATUS_SUBRESOURCES:
+        operation = operations.update_status(wanted)
+        operation.subresource = "" if subresource == "status" else subresource
+        operation.with_metadata = True
+    else:
+        operation = operations.update(wanted)
+        operation.subresource = subresource
+    operation.patch = patch
+    return operation
+
+
+def given_revision(manifest: ApiObject) -> str:
+    """A manifest's resourceVersion as howbectl prints it, also if kubectl printed the manifest."""
+    metadata = manifest.metadata
+    if not re.fullmatch(r"[0-9]{1,30}", metadata.resource_version):
+        return metadata.resource_version
+    return str(object_revision(int(metadata.resource_version), metadata.namespace, metadata.name))

@@ -1,0 +1,53 @@
+"""Deletes a node's drain guard when the node is uncordoned, and creates it again while a volume needs the
+drained node, so that another drain does not succeed either."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import ClassVar
+
+from h9s._pb.core_pb2 import Node, Pod
+from h9s.api.nodes import drain_guards
+from h9s.api.volumes.last_copies import kept_on, last_on
+from h9s.client import operations
+from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
+from h9s.controllers.decision import NOTHING_TO_DO, Decision
+
+
+class DrainGuardController(Controller[str]):
+    """Keys are names of nodes."""
+
+    name: ClassVar[str] = "drainguard"
+    workers: ClassVar[int] = 1
+
+    def watches(self) -> Sequence[Watch[str]]:
+        return (
+            Watch(self._cluster.nodes, self._keys_of_node),
+            Watch(self._cluster.replicated_volumes, lambda _old, _new: self._cordoned()),
+            Watch(self._cluster.pods, keys_of_old_and_new(_keys_of_pod)),
+        )
+
+    async def decide(self, key: str) -> Decision:
+        cluster = self._cluster
+        if (node := cluster.nodes.get("", key)) is None:
+            return NOTHING_TO_DO
+        if (guard := cluster.pods.get(drain_guards.NAMESPACE, drain_guards.name_for(key))) is not None:
+            ending = (operations.unchanged(node), operations.delete(guard))
+            return NOTHING_TO_DO if node.spec.unschedulable else Decision(ending)
+        records = kept_on(cluster.replicated_volumes.items(), key) if node.spec.unschedulable else []
+        is_primary = any(each.status.primary == key for each in records)
+        if not is_primary and not last_on(records, key, cluster.nodes.items()):
+            return NOTHING_TO_DO
+        guard = drain_guards.new_guard(node)
+        return Decision((operations.create(guard), operations.update_status(guard)))
+
+    def _cordoned(self) -> list[str]:
+        return [node.metadata.name for node in self._cluster.nodes.items() if node.spec.unschedulable]
+
+    def _keys_of_node(self, old: Node | None, new: Node | None) -> Iterable[str]:
+        """Any node may have the other copy of a cordoned one."""
+        return {*self._cordoned(), *(each.metadata.name for each in (old, new) if each is not None)}
+
+
+def _keys_of_pod(pod: Pod) -> Iterable[str]:
+    return (pod.spec.node_name,) if drain_guards.is_guard(pod) else ()

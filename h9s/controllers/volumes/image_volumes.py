@@ -1,0 +1,71 @@
+"""Creates the claim for an image's VOLUMEs when a howbelet asks for it, and replaces the pod, which has not
+started that container: admission gives the claim to the next one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import ClassVar
+
+from h9s._pb import core_pb2, meta_pb2
+from h9s.api.objects import controller_of
+from h9s.api.stacks import stack_volumes
+from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.api.workloads import pods
+from h9s.client import operations
+from h9s.client.informer import Key, key_of
+from h9s.controllers.controller import Controller, Watch
+from h9s.controllers.decision import NOTHING_TO_DO, Decision
+from h9s.controllers.job.changes import without_tracking_finalizer
+from h9s.controllers.job.job_spec import is_tracked
+
+
+def decide(pod: core_pb2.Pod, *, has_claim: bool) -> Decision:
+    """One commit that creates the claim if it is missing, and deletes the pod."""
+    if not (folders := _wanted(pod)):
+        return NOTHING_TO_DO
+    metadata = meta_pb2.ObjectMeta(
+        name=pod.metadata.annotations[stack_volumes.IMAGE_VOLUMES],
+        namespace=pod.metadata.namespace,
+        labels={STACK_LABEL: pod.metadata.labels[STACK_LABEL]},
+        annotations={stack_volumes.UNNAMED: "\n".join(folders)},
+    )
+    changes = [] if has_claim else [operations.create(stack_volumes.new_claim(metadata))]
+    changes.append(operations.delete_unchanged(pod))
+    if is_tracked(pod):
+        # Its Job must not count it as failed.
+        changes.append(operations.update(without_tracking_finalizer(pod)))
+    return Decision(tuple(changes))
+
+
+def _wanted(pod: core_pb2.Pod) -> list[str]:
+    claim = pod.metadata.annotations.get(stack_volumes.IMAGE_VOLUMES)
+    if not claim or STACK_LABEL not in pod.metadata.labels or stack_volumes.volume_of_claim(pod.spec, claim):
+        return []
+    if not pods.is_active(pod) or controller_of(pod) is None:
+        return []
+    return [
+        stack_volumes.folder_in_claim(status.name, path)
+        for status in pods.container_statuses(pod.status)
+        if status.state.waiting.reason == stack_volumes.NEEDS_CLAIM
+        for path in status.state.waiting.message.removeprefix(stack_volumes.NEEDS_CLAIM_FOR).split(", ")
+    ]
+
+
+class ImageVolumeController(Controller[Key]):
+    """Keys are those of pods."""
+
+    name: ClassVar[str] = "image-volume"
+
+    def watches(self) -> Sequence[Watch[Key]]:
+        return (Watch(self._cluster.pods, _keys_of_pod),)
+
+    async def decide(self, key: Key) -> Decision:
+        pod = self._cluster.pods.get(*key)
+        if pod is None or not self._cluster.is_active_namespace(pod.metadata.namespace):
+            return NOTHING_TO_DO
+        claim = pod.metadata.annotations.get(stack_volumes.IMAGE_VOLUMES, "")
+        return decide(pod, has_claim=self._cluster.claims.get(pod.metadata.namespace, claim) is not None)
+
+
+def _keys_of_pod(_: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable[Key]:
+    return [key_of(new)] if new is not None and _wanted(new) else ()

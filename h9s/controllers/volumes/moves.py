@@ -1,0 +1,156 @@
+"""What is particular to a ClaimRestore that moves a volume. Pure; the functions raise RefusedError.
+
+No write is lost, because the old volume is closed in the store before its pods are stopped and it is read.
+It opens again only when the move can no longer succeed.
+"""
+
+from __future__ import annotations
+
+import copy
+from dataclasses import replace
+
+from h9s._pb import core_pb2
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s.api.objects import controller_of
+from h9s.api.volumes import replication, snapshots, storage
+from h9s.api.workloads import pods
+from h9s.client import operations
+from h9s.controllers.decision import NOTHING_TO_DO, Decision
+from h9s.controllers.volumes import host_folder_moves, new_volumes
+from h9s.controllers.volumes.new_volumes import RestoreState, advance
+from h9s.errors import RefusedError
+from h9s.placement import filters, volume_matching
+from h9s.placement.node import observed_node
+from h9s.placement.node_affinity import matches_any
+from h9s.placement.pod_requirements import requirements_of
+
+
+def start(state: RestoreState) -> Decision:
+    """Check a new move, and choose its way."""
+    around, spec = state.around, state.restore.spec
+    current = around.volume_node(spec.claim_name)
+    assert around.claim is not None
+    started = copy.deepcopy(state.restore)
+    status = started.status
+    status.node_name, status.old_node_name = spec.node_name or current, current
+    status.volume_name = status.old_volume_name = around.claim.spec.volume_name
+    status.claim_uid = around.claim.metadata.uid
+    state = replace(state, restore=started)
+    keeps_class = spec.storage_class_name in ("", storage.class_of(around.claim))
+    if state.folder_claim is not None:
+        host_folder_moves.require_adoptable(state.folder_claim, state.workloads)
+        keeps_class = not spec.storage_class_name
+    if keeps_class and status.node_name == current:
+        return advance(started, snapshots.SUCCEEDED, message="it is already there: nothing was moved")
+    for name in (current, status.node_name):
+        around.require_nodes(name)
+        if replication.is_outdated(around.nodes[name]):
+            raise RefusedError(f"node {name!r} runs a version of h9s that cannot move volumes: upgrade it")
+    if keeps_class and around.record is not None:
+        return _start_switch(state, around.record)
+    if not keeps_class:
+        _require_built_in(state, spec.storage_class_name)
+    _require_pods_can_follow(state, status.node_name)
+    status.volume_name = snapshots.new_volume_name(started)
+    status.replicated_bytes = new_volumes.size_for(state, 0)
+    if not status.replicated_bytes:
+        labels = around.nodes[status.node_name].metadata.labels
+        if not volume_matching.allows_node(new_volumes.new_class(state), status.node_name, labels):
+            raise RefusedError(f"the class's allowedTopologies exclude node {status.node_name!r}")
+    elif around.record is None:
+        return advance(started, snapshots.MEASURING)
+    return advance(started)
+
+
+def stop_pods(state: RestoreState, node: str) -> Decision:
+    """Close the old volume, now that the new one can be written on `node`."""
+    _require_pods_can_follow(state, node)
+    closing = new_volumes.close_old_volume(state, node_name=node)
+    if (claim := state.folder_claim) is None:
+        return closing
+    host_folder_moves.require_adoptable(claim, state.workloads)
+    return Decision((*closing.operations, *host_folder_moves.without_earlier_pods(claim, state.pods)))
+
+
+def bind(state: RestoreState, node: str) -> Decision:
+    """End the move, unless workloads that could not follow have appeared while the files were copied."""
+    if state.folder_claim is not None:
+        host_folder_moves.require_adoptable(state.folder_claim, state.workloads)
+    _require_pods_can_follow(state, node)
+    return new_volumes.bind(state, node)
+
+
+def _require_built_in(state: RestoreState, name: str) -> None:
+    found = state.classes.get(name)
+    if found is None:
+        raise RefusedError(f"there is no storage class {name!r}")
+    if found.provisioner not in (replication.PROVISIONER, *storage.LOCAL_PATH_PROVISIONERS):
+        raise RefusedError(f"class {name!r} provisions neither local nor replicated volumes")
+
+
+def _require_pods_can_follow(state: RestoreState, node: str, claims: set[str] | None = None) -> None:
+    """The pods of the claims that move, by default the restore's, are on the node or get successors there."""
+    claims = claims or {state.restore.spec.claim_name}
+    for pod in state.pods:
+        has_to_move = (pod.spec.node_name or state.restore.status.old_node_name) != node
+        is_user = claims.intersection(storage.claim_names(pod))
+        if has_to_move and is_user and (why := _obstacle(state, pod, state.around.nodes[node], claims)):
+            raise RefusedError(f"pod {pod.metadata.name!r} cannot follow to node {node!r}: {why}")
+
+
+def _obstacle(state: RestoreState, pod: core_pb2.Pod, node: core_pb2.Node, claims: set[str]) -> str:
+    owner = controller_of(pod)
+    if owner is not None and owner.uid in state.pinned:
+        return "its template has a nodeName"
+    if owner is None and pod.spec.node_name and not pods.is_on_lost_node(pod):
+        return "it has no owner that would create a new one"
+    for check in filters.STATIC_FILTERS:
+        for reason in check(requirements_of(pod), observed_node(node)):
+            return reason.detail
+    for name in sorted(state.volumes.keys() & set(storage.claim_names(pod)) - claims):
+        terms = volume_matching.node_affinity_terms(state.volumes[name])
+        if terms is not None and not matches_any(terms, node.metadata.name, node.metadata.labels):
+            return f"its claim {name!r} is not there. Scale it to 0, and move each of its claims"
+    return ""
+
+
+def _start_switch(state: RestoreState, record: ReplicatedVolume) -> Decision:
+    restore, group = state.restore, _group_of(state, record)
+    for each in group:
+        if each.spec.node_name:
+            raise RefusedError(
+                f"claim {each.spec.claim_name!r} is on its way to node {each.spec.node_name!r}"
+            )
+        if each.status.phase == replication.UNAVAILABLE:
+            raise RefusedError(f"claim {each.spec.claim_name!r} is unavailable: {each.status.message}")
+    _require_switchable(state, group)
+    asked = copy.deepcopy(record)
+    asked.spec.node_name = restore.status.node_name
+    asked.metadata.annotations[snapshots.SWITCHED_BY] = restore.metadata.uid
+    return Decision((operations.update(asked), *advance(restore, snapshots.SWITCHING).operations))
+
+
+def follow_switch(state: RestoreState) -> Decision:
+    """The controller of replicated volumes does the work. End the move when it has."""
+    record, node = state.around.record, state.restore.status.node_name
+    if record is None or node not in (record.spec.node_name, record.status.primary):
+        raise RefusedError(f"the move to node {node!r} was abandoned")
+    _require_switchable(state, _group_of(state, record))
+    there = replication.copy_on(record, node)
+    if record.spec.node_name or there is None or not there.report.mounted:
+        return NOTHING_TO_DO
+    return advance(state.restore)
+
+
+def _require_switchable(state: RestoreState, group: list[ReplicatedVolume]) -> None:
+    node = state.restore.status.node_name
+    if state.around.nodes[node].spec.unschedulable:
+        raise RefusedError(f"node {node!r} is cordoned")
+    for each in group:
+        new_volumes.require_room(state, each, node)
+    _require_pods_can_follow(state, node, {each.spec.claim_name for each in group})
+
+
+def _group_of(state: RestoreState, record: ReplicatedVolume) -> list[ReplicatedVolume]:
+    name = record.spec.group
+    return [each for each in state.records.values() if each.spec.group == name] if name else [record]

@@ -1,0 +1,327 @@
+"""Checks new ClaimRestores and hands them to a node; binds the new volumes that nodes have unpacked.
+
+A new volume gets its objects only when its content is complete, in the commit that ends the restore. So no
+claim ever has a part of the content.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import ClassVar
+
+from h9s._pb import api_pb2, meta_pb2, volumes_pb2
+from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
+from h9s.api.objects import is_controlled_by, new_controller_ref
+from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.api.volumes import host_folders, snapshots, storage
+from h9s.api.volumes.snapshots import (
+    BINDING,
+    FROM_BACKUP,
+    FROM_CLAIM,
+    FROM_SNAPSHOT,
+    MOVE,
+    PENDING,
+    PREPARING,
+)
+from h9s.api.workloads import pods
+from h9s.client import operations
+from h9s.client.informer import Key
+from h9s.controllers.cluster import Cluster
+from h9s.controllers.controller import Controller, Watch, watch_own
+from h9s.controllers.decision import NOTHING_TO_DO, Decision
+from h9s.controllers.volumes import moves, new_volumes
+from h9s.controllers.volumes.changes import LOST
+from h9s.controllers.volumes.new_volumes import RestoreState, advance
+from h9s.controllers.volumes.snapshots import Surroundings, failure, unfinished
+from h9s.errors import RefusedError
+
+
+def decide(state: RestoreState) -> Decision:
+    """One commit."""
+    restore, snapshot = state.restore, state.snapshot
+    if snapshots.is_over(restore):
+        if snapshot is None or not is_controlled_by(snapshot, restore):
+            return NOTHING_TO_DO
+        is_deleted = snapshot.metadata.HasField("deletion_timestamp")
+        return NOTHING_TO_DO if is_deleted else Decision((operations.delete(snapshot),))
+    try:
+        state.around.require_current(restore)
+        _require_no_rival(state)
+        if restore.status.phase != PENDING:
+            _require_still_possible(state)
+        step = STEPS[state.mode].get(restore.status.phase)
+        decision = step(state) if step else NOTHING_TO_DO
+    except RefusedError as error:
+        return failure(restore, error.message)
+    return replace(decision, if_refused=lambda error: failure(restore, error.message))
+
+
+def _require_no_rival(state: RestoreState) -> None:
+    """Two restores into a local volume take turns on its node. Any others would undo each other's work."""
+    restore = state.restore
+    for rival in state.rivals:
+        modes = {state.mode, mode := snapshots.mode_of(rival)}
+        take_turns = modes <= {FROM_SNAPSHOT, FROM_CLAIM} and not rival.status.replicated_bytes
+        if state.mode == MOVE or (restore.status.phase == PENDING and not take_turns):
+            raise RefusedError(
+                f"claim {restore.spec.claim_name!r} is being {'moved' if mode == MOVE else 'restored'}: "
+                f"wait for that, or delete claimrestore/{rival.metadata.name}"
+            )
+
+
+def _start(state: RestoreState) -> Decision:
+    restore, snapshot, around = state.restore, state.snapshot, state.around
+    spec = restore.spec
+    if around.claim is not None and spec.create_only:
+        raise RefusedError(f"claim {spec.claim_name!r} exists already")
+    if state.folder_claim is not None:
+        folder = host_folders.folder_of(state.folder_claim)
+        raise RefusedError(
+            f"claim {spec.claim_name!r} is the folder {folder} of its machine, which h9s never replaces:"
+            " adopt it first with `howbectl volume move --class`"
+        )
+    if spec.node_name:
+        around.require_nodes(spec.node_name)
+    if snapshot is None or snapshot.status.phase != snapshots.READY:
+        return _await_snapshot(restore, snapshot)
+    source = _usable_source(snapshot, around)
+    # A claim that has lost its volume gets a new one, as if it were new.
+    has_volume = around.claim is not None and around.claim.status.phase != LOST
+    current = around.volume_node(spec.claim_name) if has_volume else ""
+    node = spec.node_name or current or source
+    if problem := around.node_problem(node):
+        raise RefusedError(
+            f"the volume of claim {spec.claim_name!r} cannot be reached: {problem}. To move the claim, "
+            f"specify another node: --node {source}"
+        )
+    taken = snapshot.status
+    needed = taken.replicated_bytes or storage.room_for(taken.size_bytes, taken.files)
+    return _begin(state, node, needed, may_replace=node == current)
+
+
+def _start_from_backup(state: RestoreState) -> Decision:
+    """Always into a new volume, so that the claim keeps its own until the whole BackupRestore can succeed."""
+    restore = state.restore
+    if not restore.status.HasField("backup"):
+        raise RefusedError("only a BackupRestore reads backups: see `howbectl backup restore --help`")
+    state.around.require_nodes(restore.spec.node_name)
+    return _begin(state, restore.spec.node_name, restore.status.backup.needed_bytes, may_replace=False)
+
+
+def _begin(state: RestoreState, node: str, needed_bytes: int, *, may_replace: bool) -> Decision:
+    """A replicated volume is always a new one, because the old one may have no room for both contents."""
+    restore, claim = state.restore, state.around.claim or volumes_pb2.PersistentVolumeClaim()
+    size = new_volumes.size_for(state, needed_bytes)
+    return advance(
+        restore,
+        PREPARING if size else snapshots.UNPACKING,
+        node_name=node,
+        volume_name=claim.spec.volume_name
+        if may_replace and not size
+        else snapshots.new_volume_name(restore),
+        claim_uid=claim.metadata.uid,
+        snapshot_uid=state.snapshot.metadata.uid if state.snapshot else "",
+        replicated_bytes=size,
+    )
+
+
+def _await_snapshot(restore: ClaimRestore, snapshot: ClaimSnapshot | None) -> Decision:
+    name = restore.spec.snapshot_name
+    if snapshot is None and not name:
+        return Decision((operations.check(restore, uid=restore.metadata.uid), _take_snapshot(restore)))
+    if snapshot is None:
+        raise RefusedError(f"there is no snapshot {name!r}")
+    if snapshot.status.phase == snapshots.FAILED:
+        raise RefusedError((f"snapshot {name!r} has failed: " if name else "") + snapshot.status.message)
+    return NOTHING_TO_DO
+
+
+def _take_snapshot(restore: ClaimRestore) -> api_pb2.Operation:
+    snapshot = ClaimSnapshot(
+        metadata=meta_pb2.ObjectMeta(
+            name=snapshots.snapshot_name_of(restore),
+            namespace=restore.metadata.namespace,
+            owner_references=[new_controller_ref(restore)],
+        )
+    )
+    snapshot.spec.claim_name = restore.spec.source_claim_name or restore.spec.claim_name
+    return operations.create(snapshot)
+
+
+def _usable_source(snapshot: ClaimSnapshot, around: Surroundings) -> str:
+    """A node from which the snapshot can be read. Raises RefusedError."""
+    problems = {name: around.node_problem(name) for name in snapshots.nodes_of(snapshot)}
+    for name, problem in problems.items():
+        if not problem:
+            return name
+    raise RefusedError(f"snapshot {snapshot.metadata.name!r} cannot be read: {'; '.join(problems.values())}")
+
+
+def _require_still_possible(state: RestoreState) -> None:
+    restore, snapshot, around = state.restore, state.snapshot, state.around
+    status = restore.status
+    if status.phase == snapshots.REPLACING:
+        if problem := around.node_problem(status.node_name):
+            raise RefusedError(f"{problem}: the volume has either all of its old content or all of the new")
+        return
+    if not snapshots.outlasts_nodes(restore) or status.node_name not in around.nodes:
+        around.require_nodes(status.node_name)
+    if status.snapshot_uid and (snapshot is None or snapshot.metadata.uid != status.snapshot_uid):
+        raise RefusedError(f"snapshot {snapshots.snapshot_name_of(restore)!r} was deleted in the meantime")
+    _require_same_claim(restore, around.claim)
+    if status.old_node_name and status.phase != snapshots.SWITCHING:
+        _require_old_volume_untouched(state)
+    if status.phase == snapshots.UNPACKING and snapshot is not None:
+        _usable_source(snapshot, around)
+
+
+def _require_same_claim(restore: ClaimRestore, claim: volumes_pb2.PersistentVolumeClaim | None) -> None:
+    status = restore.status
+    if claim is not None and not status.claim_uid:
+        raise RefusedError(f"claim {restore.spec.claim_name!r} was created in the meantime")
+    if status.claim_uid and (
+        claim is None
+        or claim.metadata.uid != status.claim_uid
+        or claim.metadata.HasField("deletion_timestamp")
+    ):
+        raise RefusedError(f"claim {restore.spec.claim_name!r} was deleted in the meantime")
+    expected = status.old_volume_name if snapshots.makes_volume(restore) else status.volume_name
+    if claim is not None and expected not in ("", claim.spec.volume_name):
+        raise RefusedError(f"claim {restore.spec.claim_name!r} was moved in the meantime")
+
+
+def _require_old_volume_untouched(state: RestoreState) -> None:
+    restore, around = state.restore, state.around
+    node = around.volume_node(restore.spec.claim_name)
+    if not snapshots.outlasts_nodes(restore):
+        around.require_nodes(restore.status.old_node_name)
+        if node != restore.status.old_node_name:
+            raise RefusedError(f"the volume has moved to node {node!r} in the meantime")
+    assert around.volume is not None
+    is_closed = around.volume.metadata.annotations.get(snapshots.CLOSED_BY) == restore.metadata.uid
+    if not is_closed and restore.status.phase not in (snapshots.MEASURING, PREPARING):
+        raise RefusedError("the volume was opened for pods in the meantime")
+
+
+def _prepare(state: RestoreState) -> Decision:
+    if state.restore.status.replicated_bytes and state.new_record is None:
+        return new_volumes.create_record(state)
+    if not (node := new_volumes.prepared_node(state)):
+        return NOTHING_TO_DO
+    return moves.stop_pods(state, node) if state.mode == MOVE else advance(state.restore, node_name=node)
+
+
+def _read(state: RestoreState) -> Decision:
+    if state.snapshot is None or state.snapshot.status.phase != snapshots.READY:
+        return _await_snapshot(state.restore, state.snapshot)
+    if not (node := new_volumes.prepared_node(state)):
+        return NOTHING_TO_DO
+    return advance(state.restore, node_name=node, snapshot_uid=state.snapshot.metadata.uid)
+
+
+def _bind(state: RestoreState) -> Decision:
+    if not (node := new_volumes.prepared_node(state)):
+        return NOTHING_TO_DO
+    if state.around.record is not None and _must_stop_pods(state, state.around.record.status.primary):
+        return new_volumes.close_old_volume(state)
+    return moves.bind(state, node) if state.mode == MOVE else new_volumes.bind(state, node)
+
+
+def _bind_together(state: RestoreState) -> Decision:
+    """The coordinator says when the claims of a BackupRestore may stop their pods, and when they may bind."""
+    restore, around, backup = state.restore, state.around, state.restore.status.backup
+    if around.volume is not None and restore.spec.create_only:
+        raise RefusedError(f"claim {restore.spec.claim_name!r} was bound to a volume in the meantime")
+    if not (node := new_volumes.prepared_node(state)) or not backup.may_stop:
+        return NOTHING_TO_DO
+    if around.volume is not None and _must_stop_pods(state, around.volume_node(restore.spec.claim_name)):
+        return new_volumes.close_old_volume(state)
+    if backup.may_bind:
+        return new_volumes.bind(state, node)
+    stopped = copy.deepcopy(restore)
+    stopped.status.backup.stopped = True
+    return NOTHING_TO_DO if backup.stopped else Decision((operations.update_status(stopped),))
+
+
+def _must_stop_pods(state: RestoreState, old_node: str) -> bool:
+    """Pods on the node of the new volume are not deleted, and would run on with the old one."""
+    return not (state.restore.status.old_node_name or state.around.node_problem(old_node))
+
+
+#: What the controller does in those phases of `snapshots.TRANSITIONS` in which it is no node's turn.
+STEPS: dict[str, dict[str, Callable[[RestoreState], Decision]]] = {
+    FROM_SNAPSHOT: {PENDING: _start, PREPARING: _prepare, BINDING: _bind},
+    FROM_CLAIM: {PENDING: _start, PREPARING: _prepare, BINDING: _bind},
+    FROM_BACKUP: {PENDING: _start_from_backup, PREPARING: _prepare, BINDING: _bind_together},
+    MOVE: {
+        PENDING: moves.start,
+        PREPARING: _prepare,
+        snapshots.READING: _read,
+        BINDING: _bind,
+        snapshots.SWITCHING: moves.follow_switch,
+    },
+}
+
+
+class RestoreController(Controller[Key]):
+    """Keys are those of restores."""
+
+    name: ClassVar[str] = "claimrestore"
+    workers: ClassVar[int] = 1
+
+    def __init__(self, cluster: Cluster) -> None:
+        super().__init__(cluster)
+        self._restores = cluster.cache.of(ClaimRestore)
+        self._snapshots = cluster.cache.of(ClaimSnapshot)
+
+    def watches(self) -> Sequence[Watch[Key]]:
+        cluster = self._cluster
+        others = (self._snapshots, cluster.claims, cluster.nodes, cluster.volumes, cluster.replicated_volumes)
+        return (
+            watch_own(self._restores),
+            *(Watch(each, lambda _old, _new: unfinished(self._restores)) for each in others),
+        )
+
+    async def decide(self, key: Key) -> Decision:
+        restore = self._restores.get(*key)
+        if restore is None or restore.metadata.HasField("deletion_timestamp"):
+            return NOTHING_TO_DO
+        cluster, namespace = self._cluster, key[0]
+        state = RestoreState(
+            restore,
+            self._snapshots.get(namespace, snapshots.snapshot_name_of(restore)),
+            Surroundings.of(restore, cluster),
+            {each.metadata.name: each for each in cluster.storage_classes.items()},
+            {each.metadata.name: each for each in cluster.replicated_volumes.items()},
+            [
+                each
+                for each in self._restores.items()
+                if (each.metadata.namespace, each.spec.claim_name) == (namespace, restore.spec.claim_name)
+                if each is not restore and snapshots.is_under_way(each)
+            ],
+        )
+        if state.mode == MOVE:
+            claims = (each for each in cluster.claims.items() if each.metadata.namespace == namespace)
+            volumes = {each.metadata.name: cluster.volumes.get("", each.spec.volume_name) for each in claims}
+            owners = (
+                cluster.replica_sets,
+                cluster.stateful_sets,
+                cluster.replication_controllers,
+                cluster.jobs,
+            )
+            state = replace(
+                state,
+                pinned={
+                    w.metadata.uid for each in owners for w in each.items() if w.spec.template.spec.node_name
+                },
+                pods=list(filter(pods.is_active, cluster.pods_by_namespace.get(namespace))),
+                volumes={name: volume for name, volume in volumes.items() if volume is not None},
+            )
+        if state.mode == MOVE and state.folder_claim is not None:
+            kinds = (cluster.deployments, cluster.stateful_sets, cluster.daemon_sets, cluster.cron_jobs)
+            active = filter(pods.is_active, cluster.pods.items())
+            tasks = (each for each in cluster.jobs.items() if STACK_LABEL in each.metadata.labels)
+            state = replace(state, workloads=[*(w for each in kinds for w in each.items()), *tasks, *active])
+        return decide(state)

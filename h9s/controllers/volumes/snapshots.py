@@ -1,0 +1,163 @@
+"""Checks new ClaimSnapshots and hands them to their volume's node; fails those whose node is lost.
+
+Nothing waits for a node when a snapshot is deleted: a howbelet removes the archives that have no object.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, ClassVar
+
+from h9s._pb import core_pb2, volumes_pb2
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
+from h9s.api import conditions
+from h9s.api.volumes import host_folders, replication, snapshots, storage
+from h9s.client import operations
+from h9s.client.informer import Collection, Key, key_of
+from h9s.controllers.cluster import Cluster
+from h9s.controllers.controller import Controller, Watch, watch_own
+from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
+from h9s.controllers.volumes.changes import BOUND
+from h9s.errors import RefusedError
+
+
+@dataclass(frozen=True)
+class Surroundings:
+    """The claim of a snapshot or restore and its volume, if they exist, and all nodes by name."""
+
+    claim: volumes_pb2.PersistentVolumeClaim | None
+    volume: volumes_pb2.PersistentVolume | None
+    nodes: Mapping[str, core_pb2.Node]
+    #: The cluster's.
+    revision: int = 0
+    #: If the volume is replicated.
+    record: ReplicatedVolume | None = None
+
+    @classmethod
+    def of(cls, obj: ClaimSnapshot | ClaimRestore, cluster: Cluster) -> Surroundings:
+        """As the cache has them."""
+        claim = cluster.claims.get(obj.metadata.namespace, obj.spec.claim_name)
+        volume = cluster.volumes.get("", claim.spec.volume_name) if claim is not None else None
+        nodes = {node.metadata.name: node for node in cluster.nodes.items()}
+        record = None if volume is None else cluster.replicated_volumes.get("", volume.metadata.name)
+        return cls(claim, volume, nodes, cluster.cache.revision, record)
+
+    def require_current(self, obj: snapshots.Order) -> None:
+        """Raises RefusedError if it has come back with a backup."""
+        if snapshots.predates_cluster_restore(obj, self.revision):
+            raise RefusedError("it was unfinished when the cluster was restored, and will not be retried")
+
+    def node_problem(self, name: str) -> str:
+        """Why the node cannot work with snapshots now; "" if it can."""
+        node = self.nodes.get(name)
+        if node is None:
+            return f"there is no node {name!r}"
+        if not conditions.is_true(node.status.conditions, "Ready"):
+            return f"node {name!r} is not ready"
+        if snapshots.NODE_SUPPORT not in node.metadata.annotations:
+            return f"node {name!r} runs a version of h9s without snapshots: upgrade it"
+        return ""
+
+    def require_nodes(self, *names: str) -> None:
+        """Raises RefusedError with the first `node_problem`."""
+        for problem in filter(None, map(self.node_problem, names)):
+            raise RefusedError(problem)
+
+    def volume_node(self, claim_name: str) -> str:
+        """The node of the claim's volume. Raises RefusedError unless a built-in provisioner has made it."""
+        claim, volume = self.claim, self.volume
+        if claim is None:
+            raise RefusedError(f"there is no claim {claim_name!r}")
+        if claim.metadata.HasField("deletion_timestamp"):
+            raise RefusedError(f"claim {claim_name!r} is being deleted")
+        if claim.status.phase != BOUND or volume is None or not storage.refers_to(volume, claim):
+            raise RefusedError(f"claim {claim_name!r} is not bound to a volume")
+        if self.record is not None and self.record.status.primary:
+            return self.record.status.primary
+        if host_folders.is_folder(volume):
+            name = host_folders.node_of(claim)
+            if (
+                name in self.nodes
+                and host_folders.NODE_FEATURE not in self.nodes[name].status.declared_features
+            ):
+                raise RefusedError(
+                    f"node {name!r} runs a version of h9s that cannot copy host folders: upgrade it"
+                )
+        elif not (storage.is_local_path(volume) or replication.is_replicated(volume)):
+            raise RefusedError(
+                f"volume {volume.metadata.name!r} of claim {claim_name!r} was not created by the local-path "
+                "provisioner, and is not replicated: only those have snapshots and can be moved"
+            )
+        return volume.metadata.labels.get(storage.HOSTNAME_LABEL, "")
+
+
+def decide(snapshot: ClaimSnapshot, around: Surroundings) -> Decision:
+    """One commit."""
+    if snapshots.is_over(snapshot):
+        return NOTHING_TO_DO
+    try:
+        around.require_current(snapshot)
+        if snapshot.status.phase == snapshots.PENDING:
+            return Decision((operations.update_status(_started(snapshot, around)),))
+        around.require_nodes(*snapshots.nodes_of(snapshot))
+    except RefusedError as error:
+        return failure(snapshot, error.message)
+    return NOTHING_TO_DO
+
+
+def _started(snapshot: ClaimSnapshot, around: Surroundings) -> ClaimSnapshot:
+    started = snapshots.with_phase(snapshot, snapshots.TAKING)
+    started.status.node_name = around.volume_node(snapshot.spec.claim_name)
+    around.require_nodes(*snapshots.nodes_of(started))
+    assert around.claim is not None
+    spec = around.claim.spec
+    started.status.volume_name = spec.volume_name
+    started.status.claim_labels.update(around.claim.metadata.labels)
+    started.status.claim_spec.CopyFrom(
+        volumes_pb2.PersistentVolumeClaimSpec(
+            access_modes=spec.access_modes,
+            resources=spec.resources,
+            storage_class_name=storage.declared_class(around.claim),
+        )
+    )
+    started.status.storage_class_name = storage.moved_class(around.claim)
+    if around.record is not None:
+        started.status.replicated_bytes = around.record.spec.size_bytes
+        started.status.auto_grow = around.record.spec.auto_grow
+    return started
+
+
+def failure(obj: snapshots.S, message: str) -> Decision:
+    """End a snapshot or restore as failed."""
+    failed = snapshots.with_phase(obj, snapshots.FAILED, message)
+    return Decision((operations.update_status(failed),), (EventNote(obj, "Warning", "Failed", message),))
+
+
+def unfinished(collection: Collection[Any]) -> Iterable[Key]:
+    """The keys of the snapshots or restores that are not over."""
+    return [key_of(each) for each in collection.items() if not snapshots.is_over(each)]
+
+
+class SnapshotController(Controller[Key]):
+    """Keys are those of snapshots."""
+
+    name: ClassVar[str] = "claimsnapshot"
+    workers: ClassVar[int] = 1
+
+    def __init__(self, cluster: Cluster) -> None:
+        super().__init__(cluster)
+        self._snapshots = cluster.cache.of(ClaimSnapshot)
+
+    def watches(self) -> Sequence[Watch[Key]]:
+        return (
+            watch_own(self._snapshots),
+            Watch(self._cluster.nodes, lambda _old, _new: unfinished(self._snapshots)),
+        )
+
+    async def decide(self, key: Key) -> Decision:
+        snapshot = self._snapshots.get(*key)
+        if snapshot is None:
+            return NOTHING_TO_DO
+        return decide(snapshot, Surroundings.of(snapshot, self._cluster))

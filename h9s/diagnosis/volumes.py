@@ -1,0 +1,228 @@
+"""Claims, volumes, snapshots and backups."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
+from h9s._pb.core_pb2 import Node, Pod
+from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
+from h9s.api.backups import backups, restore_steps
+from h9s.api.details import Details, Fault
+from h9s.api.nodes.heartbeats import GIVE_UP_SECONDS, give_up_time
+from h9s.api.objects import controller_of
+from h9s.api.volumes import replication, replication_records, storage
+from h9s.api.volumes.last_copies import ready_names
+from h9s.diagnosis import messages
+from h9s.diagnosis.full_volumes import with_fullness
+from h9s.diagnosis.host_folders import lost_folder
+from h9s.diagnosis.snapshot import Query, Snapshot
+from h9s.diagnosis.verdict import Level, Verdict, condition, count, is_deleted, listed, quoted
+from h9s.presentation.volume_copies import claim_of
+from h9s.syntax.quantity import byte_count
+
+_BINDING_SECONDS = 30
+#: Even a volume that waits in vain for its second copy is made sooner.
+_CREATING_SECONDS = 60
+#: Of all these kinds. Other phases are on the way to one of these.
+_PHASES: dict[str, Level] = {
+    **dict.fromkeys(("Bound", "Ready", "Complete", "Succeeded", "Replicated"), "ok"),
+    **dict.fromkeys(("Available", "Planned"), "idle"),
+    **dict.fromkeys(("Partial", "Degraded"), "warning"),
+    **dict.fromkeys(("Failed", "Damaged", "Unavailable"), "error"),
+}
+BACK_UP = "fix that, and create a new backup: `howbectl backup create`"
+
+
+def by_phase(obj: Any, _: Snapshot) -> Verdict:
+    """For a kind whose status has a phase and a message."""
+    return Verdict(_PHASES.get(obj.status.phase, "busy"), obj.status.phase or "Pending", obj.status.message)
+
+
+def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
+    """A claim also tells of its replicated volume, which a user of one namespace does not see."""
+    if claim.status.phase == "Lost":
+        cause = f"its volume “{claim.spec.volume_name}” is gone or belongs to another claim"
+        return Verdict(
+            "error", "Lost", cause, "restore its data from a snapshot or a backup: `howbectl backup ls`"
+        )
+    if lost := lost_folder(claim, snapshot):
+        return lost
+    if replicated := condition(claim, replication.CONDITION):
+        is_new = replicated.reason == replication.CREATING and not replicated.message
+        if is_new and not snapshot.is_recent(replicated.last_transition_time, _CREATING_SECONDS):
+            step = "check its copies with `howbectl volume ls`, and run `h9s doctor` on their machines"
+            return Verdict("warning", replicated.reason, "its nodes have not created its volume yet", step)
+        verdict = _of_copies(replicated.reason, replicated.message)
+        if verdict.is_unwell and replicated.reason == replication.REPLICATED and _requests_more(claim):
+            size = claim.status.capacity["storage"]
+            verdict = verdict._replace(
+                next_step=f"fix that, or lower the request of the claim to {size} again"
+            )
+        return with_fullness(verdict, claim, snapshot)
+    if claim.status.phase == "Bound":
+        return Verdict("ok", "Bound")
+    events = snapshot.events(claim, "involvedObject.kind=PersistentVolumeClaim")[:1]
+    said, name = "".join(each.message for each in events), storage.class_of(claim)
+    found = snapshot.get(StorageClass, "", name) if name else None
+    is_told = any(Details.of_event(each).fault == Fault.NOT_FOUND for each in events)
+    step = "create the claim with a class from `howbectl get storageclasses`, or add a volume that matches it"
+    if name and not found and (is_told or snapshot.sees(Query(StorageClass))):
+        return Verdict("error", "Pending", f"the StorageClass “{name}” does not exist", step, quoted(events))
+    if (
+        events[0].reason == "WaitForFirstConsumer"
+        if events
+        else found and storage.waits_for_first_consumer(found)
+    ):
+        return Verdict("idle", "Waiting", "it gets its volume when a pod that uses it is scheduled")
+    if events and events[0].type == "Warning":
+        if (details := Details.of_event(events[0])).fault == Fault.QUOTA_EXCEEDED:
+            said, step = messages.refusal(said, details, claim)
+        return Verdict("error", "Pending", said, step, quoted(events))
+    if snapshot.is_recent(claim.metadata.creation_timestamp, _BINDING_SECONDS):
+        return Verdict("busy", "Pending", said)
+    return Verdict("warning", "Pending", said or "it has no volume yet", step, quoted(events))
+
+
+def _requests_more(claim: PersistentVolumeClaim) -> bool:
+    size, wanted = claim.status.capacity.get("storage"), claim.spec.resources.requests.get("storage")
+    return bool(size and wanted and byte_count(wanted) > byte_count(size))
+
+
+def claim_in_the_way(pod: Pod, snapshot: Snapshot) -> Verdict | None:
+    """The verdict on a claim with which the pod cannot start, if it has one."""
+    for name in storage.claim_names(pod):
+        claim = snapshot.get(PersistentVolumeClaim, pod.metadata.namespace, name)
+        if not claim or not (verdict := of_claim(claim, snapshot)).is_unwell:
+            continue
+        # A bound volume with a warning, such as one with one copy left, can still be used.
+        if verdict.level == "error" or claim.status.phase != "Bound":
+            return verdict.through(
+                claim, cause=f"the claim “{name}” is {verdict.label.lower()}, because {verdict.cause}"
+            )
+    return None
+
+
+def volumes_on_its_node(pod: Pod, snapshot: Snapshot) -> dict[str, PersistentVolume]:
+    """Return the pod's volumes that no other node can use, by the names of their claims."""
+    # Not at the top: most commands end sooner without.
+    from h9s.placement.volume_matching import is_only_on
+
+    return {
+        name: volume
+        for name in filter(None, (each.persistent_volume_claim.claim_name for each in pod.spec.volumes))
+        if (claim := snapshot.get(PersistentVolumeClaim, pod.metadata.namespace, name))
+        and (volume := snapshot.get(PersistentVolume, "", claim.spec.volume_name))
+        and not replication.is_replicated(volume)
+        and is_only_on(volume, pod.spec.node_name, snapshot.find(Node))
+    }
+
+
+def last_resort(pod: Pod, snapshot: Snapshot) -> str:
+    """Return how to go on without the pod's lost node. That can lose data, so the result is "" until the
+    node has had its time to return."""
+    name, namespace = pod.spec.node_name, pod.metadata.namespace
+    node = snapshot.get(Node, "", name)
+    if not (node and snapshot.is_down(name)) or snapshot.is_before(give_up_time(node)):
+        return ""
+    held = volumes_on_its_node(pod, snapshot)
+    deletion = f"`howbectl delete node {name}`, then `howbectl delete pvc -n {namespace} {' '.join(held)}`"
+    step = f"discard the data ({deletion})"
+    if not held:
+        owner = controller_of(pod)
+        is_awaited = owner and owner.kind == "StatefulSet" and is_deleted(pod)
+        if not is_awaited or not snapshot.sees(Query(ReplicatedVolume)) or of_waiting_volumes(node, snapshot):
+            return ""
+        step = f"make sure that it is powered off, and run `howbectl delete node {name}`"
+    elif all(map(storage.is_local_path, held.values())):
+        step = (
+            f"restore a snapshot that another node has (`howbectl volume restore -n {namespace} SNAPSHOT "
+            f"--node NODE`) or a backup (`howbectl backup ls`), or {step}"
+        )
+    return f"start {name} again; if it is permanently lost, {step}"
+
+
+def of_volume(volume: PersistentVolume, snapshot: Snapshot) -> Verdict:
+    """A replicated one is as well as its copies."""
+    phase = volume.status.phase
+    if (
+        phase == "Bound"
+        and replication.is_replicated(volume)
+        and (record := snapshot.get(ReplicatedVolume, "", volume.metadata.name))
+    ):
+        return of_replicated(record, snapshot)
+    if phase == "Released":
+        return Verdict("idle", phase, "its claim is gone, and its data is kept")
+    if phase == "Failed":
+        return Verdict("error", phase, volume.status.message or "it could not be reclaimed")
+    return by_phase(volume, snapshot)
+
+
+def of_replicated(record: ReplicatedVolume, _: Snapshot) -> Verdict:
+    """By the state of its copies."""
+    verdict = _of_copies(record.status.phase or "Creating", record.status.message)
+    if verdict.level == "ok" and any(each.report.waiting for each in record.status.copies):
+        return verdict._replace(cause="the comparison of its copies is queued")
+    return verdict
+
+
+def of_waiting_volumes(node: Node, snapshot: Snapshot) -> Verdict | None:
+    """If the node is not ready, and replicated volumes cannot start without it."""
+    name = node.metadata.name
+    records = () if condition(node, "Ready", "True") else snapshot.find(ReplicatedVolume)
+    ready = ready_names(snapshot.find(Node) if records else ())
+    claims = sorted(claim_of(each) for each in records if replication_records.waits_for(each, name, ready))
+    if not claims:
+        return None
+    cause = f"{count(len(claims), 'replicated volume')} cannot start without it: {listed(claims)}"
+    step = (
+        f"if {name} is permanently lost, power it off and run {replication_records.promote_all_command(name)}"
+    )
+    if snapshot.is_before(give_up_time(node)):
+        minutes = GIVE_UP_SECONDS // 60
+        step = f"if {name} stays down for {minutes} minutes, `howbectl why node/{name}` shows how to continue"
+    return Verdict("error", "Volumes wait", cause, step)
+
+
+def _of_copies(phase: str, message: str) -> Verdict:
+    level = _PHASES.get(phase, "busy")
+    if message and level != "error" and phase != "Deleting":
+        level = "warning"
+    step = "check its copies with `howbectl volume ls`, and bring back any machine that is missing"
+    return Verdict(level, phase, message, step if level in ("error", "warning") else "")
+
+
+def of_target(target: BackupTarget, snapshot: Snapshot) -> Verdict:
+    """With all of its problems."""
+    problems, phase = backups.problems(target, snapshot.now), target.status.phase
+    cause = "; ".join((*problems.values(), *target.status.warnings))
+    if phase == "Failed":
+        return Verdict("error", phase, cause, BACK_UP)
+    if cause:
+        label = "Overdue" if problems.keys() & {"complete", "proven"} else "Problem"
+        return Verdict("error" if "complete" in problems else "warning", label, cause, BACK_UP)
+    return Verdict("ok", phase) if phase else Verdict("busy", "Pending")
+
+
+def of_restore(restore: BackupRestore, snapshot: Snapshot) -> Verdict:
+    """A plan that must not be confirmed is an error."""
+    if restore.status.phase == backups.PLANNED and restore_steps.is_exposed_copy(restore):
+        return Verdict(
+            "error", "Not isolated", backups.EXPOSED_COPY, "upgrade all servers, and restore again"
+        )
+    if restore.status.phase == backups.PLANNED and restore_steps.may_hide_claims(restore):
+        advice = "upgrade all servers, or restore one stack or claim at a time"
+        return Verdict("error", "Incomplete plan", backups.HIDDEN_CLAIMS, advice)
+    return by_phase(restore, snapshot)
+
+
+def of_backup(backup: ClusterBackup, snapshot: Snapshot) -> Verdict:
+    """With its trial restore."""
+    status = backup.status
+    if backup.spec.remove:
+        return Verdict("busy", "Removing", status.message)
+    if status.phase == "Complete" and status.HasField("trial"):
+        problem = status.trial.problem
+        return Verdict("error", "Trial failed", problem, BACK_UP) if problem else Verdict("ok", "Proven")
+    return by_phase(backup, snapshot)

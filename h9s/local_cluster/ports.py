@@ -1,0 +1,45 @@
+"""Free ports for clusters and servers that have to know theirs before they listen."""
+
+from __future__ import annotations
+
+import os
+import random
+import socket
+
+from h9s.errors import UsageError
+from h9s.local_cluster.layout import HOST
+
+#: Below the ports of services on nodes, and those that the kernel gives to outgoing connections. Clusters
+#: whose base ports differ by 10,000 or more may get the same addresses.
+PORTS = range(15_000, 25_000)
+#: Names those of them that a process and its children keep to, as "FIRST-LAST", where several look for ports
+#: at the same time.
+PORTS_VARIABLE = "H9S_TEST_PORTS"
+
+
+def find_base_port(*, workers: int, rng: random.Random) -> int:
+    """A base port above which all ports that a cluster takes are free. Raises UsageError if there is none."""
+    first, last = own_ports()
+    count = 60 + 10 * workers
+    for _ in range(200):
+        base = rng.randrange(first, last - count, 10)
+        if all(is_free(base + offset) for offset in range(count)):
+            return base
+    raise UsageError(f"no {count} free ports in a row between {first} and {last}")
+
+
+def own_ports() -> tuple[int, int]:
+    """The first port that this process may take, and the one after the last."""
+    first, _, last = os.environ.get(PORTS_VARIABLE, f"{PORTS.start}-{PORTS.stop}").partition("-")
+    return int(first), int(last)
+
+
+def is_free(port: int) -> bool:
+    """Whether a server can listen on the port of loopback."""
+    with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind((HOST, port))
+        except OSError:
+            return False
+    return True

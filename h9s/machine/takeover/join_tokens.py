@@ -1,0 +1,30 @@
+"""The join tokens of an adopted cluster. Pure."""
+
+from __future__ import annotations
+
+import hmac
+
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    load_pem_private_key,
+)
+
+from h9s.client.machines.join_tokens import SERVER, WORKER, JoinTokens
+
+#: As long as random tokens.
+_LENGTH = 40
+
+
+def derive_tokens(ca_key: bytes, *, cluster_id: str) -> JoinTokens:
+    """Tokens made from the key of the cluster's CA, which all servers have: so all adopted servers get the
+    same ones, in any order, without asking each other. A token says nothing about the key."""
+    key = load_pem_private_key(ca_key, password=None).private_bytes(
+        Encoding.DER, PrivateFormat.PKCS8, NoEncryption()
+    )
+
+    def derive(role: str) -> str:
+        return hmac.digest(key, f"h9s join token/{cluster_id}/{role}".encode(), "sha256").hex()[:_LENGTH]
+
+    return JoinTokens(server=derive(SERVER), worker=derive(WORKER))

@@ -1,0 +1,39 @@
+"""`adoption.yaml`: where the files are that this machine took over by `--adopt`.
+
+They stay at their places. `h9s uninstall` does not remove them, and says where they are.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+
+import yaml
+
+from h9s.errors import UsageError
+from h9s.files.durable import write_private
+from h9s.files.yaml_files import read_yaml
+from h9s.machine_parts.layout import Layout
+
+
+def save_adopted_paths(layout: Layout, paths: Iterable[Path]) -> None:
+    """Write the file."""
+    layout.adoption.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    document = {"paths": sorted({str(path) for path in paths})}
+    write_private(layout.adoption, yaml.safe_dump(document).encode())
+
+
+def adopted_paths(layout: Layout) -> list[Path]:
+    """What still exists of it, and is not in a folder that `h9s uninstall` removes. Raises UsageError."""
+    if not layout.adoption.exists():
+        return []
+    document = read_yaml(layout.adoption, what="the list of adopted files")
+    if not isinstance(document, dict) or not isinstance(document.get("paths"), list):
+        raise UsageError(f"{layout.adoption} is damaged: expected a list of paths")
+    paths = [Path(str(path)) for path in document["paths"]]
+    own = [folder.resolve() for folder in (layout.state, layout.etc)]
+    return [
+        path
+        for path in paths
+        if path.exists() and not any(path.resolve().is_relative_to(folder) for folder in own)
+    ]

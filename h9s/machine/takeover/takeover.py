@@ -1,0 +1,71 @@
+"""What `--adopt` takes over, and how it becomes this machine."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Collection, Iterator
+from pathlib import Path
+from typing import Protocol
+
+from h9s._pb import machine_pb2
+from h9s.api.manifests import json_mapping
+from h9s.client.machines.join_tokens import JoinTokens
+from h9s.clock import Clock
+from h9s.files.yaml_files import read_yaml
+from h9s.machine.identity import SERVER, MachineIdentity, Role
+from h9s.machine.takeover.local_cluster import LocalClusterAdoption
+from h9s.machine.takeover.machine import MachineAdoption
+from h9s.machine_parts.layout import Layout
+from h9s.machine_parts.settings import MachineSettings
+
+
+class Adoption(Protocol):
+    """A machine or a local cluster that is taken over."""
+
+    @property
+    def replaced(self) -> Collection[int]:
+        """The ids of the processes that end."""
+
+    def options(self) -> machine_pb2.MachineConfiguration:
+        """The settings that the machine had. Raises UsageError."""
+
+    def describe(self, settings: MachineSettings) -> Iterator[str]:
+        """Yield what will change. Raises UsageError."""
+
+    def read_tokens(self, given: JoinTokens) -> JoinTokens:
+        """The cluster's join tokens. `given`: those that the user chose. Raises UsageError."""
+
+    async def set_up(
+        self,
+        settings: MachineSettings,
+        layout: Layout,
+        tokens: JoinTokens,
+        *,
+        clock: Clock,
+        rng: random.Random,
+    ) -> MachineIdentity:
+        """Write the machine's files, and its identity last. Raises H9sError."""
+
+
+def find_adoption(path: Path, *, role: Role) -> Adoption:
+    """Look at what is there. Raises UsageError if it cannot be taken over."""
+    if role != SERVER:
+        return MachineAdoption.of_worker(path)
+    return LocalClusterAdoption.of(path) if path.is_dir() else MachineAdoption.of_server(path)
+
+
+def add_options(
+    options: machine_pb2.MachineConfiguration, found: machine_pb2.MachineConfiguration, *, file: Path
+) -> None:
+    """Add the settings that the machine had, unless the user gives others by `options` or in `file`. Raises
+    UsageError."""
+    document = read_yaml(file, what="the configuration") if file.exists() else None
+    configured = machine_pb2.MachineConfiguration()
+    if isinstance(document, dict):
+        # `load_settings` reports the problems.
+        json_mapping.read(configured, document)
+    given = {descriptor.name for descriptor, _ in [*options.ListFields(), *configured.ListFields()]}
+    for descriptor, _ in found.ListFields():
+        if descriptor.name in given:
+            found.ClearField(descriptor.name)  # type: ignore[arg-type]
+    options.MergeFrom(found)

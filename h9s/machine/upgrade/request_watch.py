@@ -1,0 +1,115 @@
+"""Watches for orders to upgrade this machine, and starts a process for each.
+
+That process does not belong to the machine controller, which the upgrade restarts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+import subprocess
+import sys
+from collections.abc import Callable
+from contextlib import aclosing
+from dataclasses import replace
+from typing import NoReturn
+
+from h9s._pb import config_pb2
+from h9s.api.machines.upgrades import NAMESPACE, UPGRADE
+from h9s.client.client import Client
+from h9s.client.informer import list_and_watch
+from h9s.client.results import EventType
+from h9s.client.retry import DEFAULT_POLICY, Backoff
+from h9s.errors import ForbiddenError, InvalidError
+from h9s.machine.upgrade.lease import release_lease
+from h9s.machine.upgrade.upgrade_request import Order, read_answer
+from h9s.machine_parts.layout import Layout
+
+logger = logging.getLogger(__name__)
+
+#: How long to wait for servers of an older version to be upgraded, from one attempt to the next.
+_OLD_SERVERS_SECONDS = 60.0
+
+
+def start_upgrade() -> None:
+    """Carry the present order out in a process of its own, which outlives this one."""
+    command = [sys.executable, "-m", "h9s.machine", "follow-upgrade-order"]
+    subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True, cwd="/")
+
+
+class OrderWatch:
+    """Starts the upgrades of one machine."""
+
+    def __init__(
+        self,
+        client: Client,
+        *,
+        machine: str,
+        layout: Layout,
+        rng: random.Random,
+        start: Callable[[], None] = start_upgrade,
+    ) -> None:
+        self._client = client
+        self._machine = machine
+        # The last order that was followed: after its restart, this machine sees the same one again.
+        self._note = layout.run / "upgrade-order"
+        self._start = start
+        self._backoff = Backoff(DEFAULT_POLICY, rng)
+        self._revision = 0
+
+    async def run(self) -> NoReturn:
+        """Run until cancelled."""
+        while True:
+            try:
+                await list_and_watch(
+                    self._read,
+                    self._watch,
+                    client=self._client,
+                    backoff=self._backoff,
+                    name="orders to upgrade",
+                )
+            except ForbiddenError as error:
+                logger.info("the servers have an older version, and give no orders yet: %s", error.message)
+                await asyncio.sleep(_OLD_SERVERS_SECONDS)
+
+    async def _read(self) -> None:
+        # Nodes may not list ConfigMaps, and an order that does not exist has no revision.
+        self._revision = (await self._client.cluster_status()).revision
+        found, _ = await self._client.look_up(config_pb2.ConfigMap, UPGRADE, NAMESPACE)
+        if found is not None:
+            await self._follow(found)
+        self._backoff.reset()
+
+    async def _watch(self) -> NoReturn:
+        changes = self._client.watch(
+            config_pb2.ConfigMap, NAMESPACE, name=UPGRADE, after_revision=self._revision, rare_bookmarks=True
+        )
+        async with aclosing(changes):
+            async for batch in changes:
+                for event in batch.events:
+                    if event.type is not EventType.DELETED:
+                        await self._follow(event.object)
+                self._revision = batch.revision
+                self._backoff.reset()
+        raise AssertionError("a watch ends only with an error")
+
+    async def _follow(self, stored: config_pb2.ConfigMap) -> None:
+        try:
+            order = Order.of(stored)
+        except InvalidError as error:
+            logger.warning("%s", error.message)
+            return
+        followed = self._note.read_text(encoding="utf-8") if self._note.exists() else ""
+        if order.machine != self._machine and followed:
+            await self._release_after(replace(order, id=followed))
+        if order.machine != self._machine or order.id == followed:
+            return
+        logger.info("this machine was told to upgrade to %s", order.file)
+        self._note.write_text(order.id, encoding="utf-8")
+        self._start()
+
+    async def _release_after(self, own: Order) -> None:
+        """Free the Lease for the next machine. Earlier versions sometimes keep it after their upgrade."""
+        if (answer := await read_answer(self._client, own)) and answer.is_finished:
+            await release_lease(self._client, self._machine, UPGRADE, ended=answer.sent_at)

@@ -1,0 +1,141 @@
+"""Orders to upgrade: what `h9s upgrade --all` tells one machine after the other.
+
+An order is a ConfigMap, and so is each part of its wheel. Only administrators may write them
+(`h9s.api.machines.upgrades`). The machine that an order names answers with an Event, whose name has the
+order's id.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import asdict, dataclass, fields
+
+from h9s._pb import config_pb2, core_pb2, meta_pb2
+from h9s.api.kinds import M
+from h9s.api.machines.upgrades import NAMESPACE, UPGRADE
+from h9s.client.client import Client
+from h9s.clock import now_timestamp
+from h9s.errors import AlreadyExistsError, InvalidError, NotFoundError
+
+#: As much as one message between replicas has: a larger entry would delay others.
+_PART_BYTES = 256 << 10
+_CONTENT = "wheel"
+#: The reasons of the Event.
+_BEGUN, _DONE, _FAILED = "Upgrading", "Upgraded", "UpgradeFailed"
+
+
+@dataclass(frozen=True)
+class Order:
+    """`machine` has to install the wheel `file`, stored in so many `parts`, and to restart with it. `id`
+    differs between orders."""
+
+    id: str
+    machine: str
+    file: str
+    sha256: str
+    parts: str
+
+    @classmethod
+    def of(cls, stored: config_pb2.ConfigMap) -> Order:
+        """Raises InvalidError if something is missing."""
+        names = [field.name for field in fields(cls)]
+        if missing := [name for name in names if not stored.data.get(name)]:
+            raise InvalidError(f"the upgrade order is missing {', '.join(missing)}")
+        return cls(**{name: stored.data[name] for name in names})
+
+
+@dataclass(frozen=True)
+class Answer:
+    """What a machine says about an order. `error`: why the upgrade has failed."""
+
+    is_finished: bool = False
+    error: str = ""
+    #: When a stored answer was sent, by the clock of that machine.
+    sent_at: int = 0
+
+
+async def store_wheel(client: Client, file: str, content: bytes) -> Order:
+    """Store a wheel in the cluster; return an order for it that has no id and names no machine yet."""
+    parts = [content[start : start + _PART_BYTES] for start in range(0, len(content), _PART_BYTES)]
+    for number, part in enumerate(parts):
+        await _put(client, config_pb2.ConfigMap(metadata=_part(number), binary_data={_CONTENT: part}))
+    digest = hashlib.sha256(content).hexdigest()
+    return Order(id="", machine="", file=file, sha256=digest, parts=str(len(parts)))
+
+
+async def fetch_wheel(client: Client, order: Order) -> bytes:
+    """Raises InvalidError if the stored wheel is not the one that was ordered."""
+    content = bytearray()
+    for number in range(int(order.parts)):
+        stored = await client.get(config_pb2.ConfigMap, _part(number).name, NAMESPACE)
+        content += stored.binary_data[_CONTENT]
+    if hashlib.sha256(content).hexdigest() != order.sha256:
+        raise InvalidError(f"the stored wheel {order.file} is damaged, or another one has replaced it")
+    return bytes(content)
+
+
+async def give_order(client: Client, order: Order) -> None:
+    """Store an order, in place of the one before."""
+    metadata = meta_pb2.ObjectMeta(name=UPGRADE, namespace=NAMESPACE)
+    await _put(client, config_pb2.ConfigMap(metadata=metadata, data=asdict(order)))
+
+
+async def read_order(client: Client) -> Order | None:
+    """The order that the cluster has now."""
+    found, _ = await client.look_up(config_pb2.ConfigMap, UPGRADE, NAMESPACE)
+    return None if found is None else Order.of(found)
+
+
+async def remove_order(client: Client, order: Order) -> None:
+    """Remove an order and its wheel."""
+    for name in (UPGRADE, *(_part(number).name for number in range(int(order.parts)))):
+        try:
+            await client.delete(config_pb2.ConfigMap, name, NAMESPACE)
+        except NotFoundError:
+            # The order was never answer.
+            continue
+
+
+async def send_answer(client: Client, order: Order, answer: Answer) -> None:
+    """Tell how the upgrade of this machine goes."""
+    reason = _FAILED if answer.error else _DONE if answer.is_finished else _BEGUN
+    now = now_timestamp(client.clock)
+    event = core_pb2.Event(
+        metadata=meta_pb2.ObjectMeta(name=_event(order), namespace=NAMESPACE),
+        involved_object=meta_pb2.ObjectReference(
+            api_version="v1", kind="ConfigMap", namespace=NAMESPACE, name=UPGRADE
+        ),
+        reason=reason,
+        message=answer.error or f"{order.machine}: {order.file}",
+        source=core_pb2.EventSource(component="h9s upgrade", host=order.machine),
+        type="Warning" if answer.error else "Normal",
+        first_timestamp=now,
+        last_timestamp=now,
+        count=1,
+    )
+    await _put(client, event)
+
+
+async def read_answer(client: Client, order: Order) -> Answer | None:
+    """What the machine has answered; None: nothing yet."""
+    event, _ = await client.look_up(core_pb2.Event, _event(order), NAMESPACE)
+    if event is None:
+        return None
+    error = event.message if event.reason == _FAILED else ""
+    return Answer(event.reason != _BEGUN, error, event.last_timestamp.seconds)
+
+
+async def _put(client: Client, obj: M) -> None:
+    """Create an object, or replace the one of its name."""
+    try:
+        await client.create(obj)
+    except AlreadyExistsError:
+        await client.update(obj)
+
+
+def _part(number: int) -> meta_pb2.ObjectMeta:
+    return meta_pb2.ObjectMeta(name=f"{UPGRADE}-wheel-{number}", namespace=NAMESPACE)
+
+
+def _event(order: Order) -> str:
+    return f"{UPGRADE}.{order.id}"

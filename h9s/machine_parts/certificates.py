@@ -1,0 +1,131 @@
+"""Issues the certificates that the plan of a machine names."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from ipaddress import ip_address
+
+from cryptography import x509
+
+from h9s import pki
+from h9s._pb import apiserver_pb2, network_pb2
+from h9s.api.backups import generations
+from h9s.api.network.cluster_network import ranges_of
+from h9s.apiserver.settings import Settings
+from h9s.client.access.kubeconfig import GATEWAY_NAME
+from h9s.clock import Clock
+from h9s.config import ClientConfig
+from h9s.errors import usage_error_from_os
+from h9s.machine_parts.inventory import ClientFile, MachineSpec, plan
+from h9s.machine_parts.layout import GATEWAY
+from h9s.monitoring.certificates import problem_of
+from h9s.server_names import apiserver_name
+from h9s.syntax.addresses import is_ip
+
+
+def issue_replica(machine: MachineSpec, ca: pki.Credential, *, clock: Clock) -> pki.Credential:
+    """Return a new certificate and key for the machine's apiserver."""
+    names = (
+        pki.APISERVER_NAME,
+        apiserver_name(generations.of_cluster(machine.cluster_id)),
+        machine.host_name,
+    )
+    return pki.issue(
+        ca,
+        common_name=machine.replica.id,
+        organization=pki.ROLE_REPLICA,
+        dns_names=[*dict.fromkeys(names), *generations.certificate_names(machine.cluster_id)],
+        ip_addresses=[machine.address],
+        server=True,
+        days=machine.certificate_days,
+        clock=clock,
+    )
+
+
+def write_client(file: ClientFile, machine: MachineSpec, ca: pki.Credential, *, clock: Clock) -> None:
+    """Write a client configuration with a new certificate."""
+    is_node = file.role == pki.ROLE_NODE
+    credential = pki.issue(
+        ca,
+        common_name=file.name,
+        organization=file.role,
+        dns_names=([pki.HOWBELET_NAME] if is_node else [])
+        + generations.certificate_names(machine.cluster_id),
+        server=is_node,
+        days=file.days,
+        clock=clock,
+    )
+    ClientConfig(machine.servers, ca.certificate, credential.certificate, credential.key).save(file.path)
+
+
+def needs_writing(file: ClientFile) -> bool:
+    """Whether a client configuration is missing, or has an administrator's certificate that it should not
+    have. Earlier versions gave one to the notifier. Raises UsageError."""
+    if not file.path.exists():
+        return True
+    role = pki.Identity.of_certificate(ClientConfig.load(file.path).certificate).role
+    return role == pki.ROLE_ADMIN and file.role != pki.ROLE_ADMIN
+
+
+def write_missing_clients(server: MachineSpec, kinds: Iterable[str], *, clock: Clock) -> None:
+    """Give these components of a server a client configuration if they need one. Raises UsageError."""
+    apiserver = Settings.load(server.layout.apiserver_config)
+    ca = pki.Credential.load(apiserver.pki.ca, apiserver.pki.ca_key)
+    replicas = [
+        apiserver_pb2.ReplicaConfiguration(api_address=each.api_address) for each in apiserver.replicas
+    ]
+    server = replace(server, cluster_id=apiserver.cluster_id, replicas=replicas)
+    paths = {server.layout.client_config(kind) for kind in kinds}
+    for file in plan(server).clients:
+        if file.path in paths and needs_writing(file):
+            with usage_error_from_os(f"cannot write {file.path}"):
+                write_client(file, server, ca, clock=clock)
+
+
+def _gateway_hosts(machine: MachineSpec, network: network_pb2.ClusterNetwork) -> set[str]:
+    """Return the names and IP addresses that a gateway needs beside the usual ones."""
+    own = (machine.host_name, machine.address, machine.settings.vip, machine.settings.external_address)
+    return {
+        f"{GATEWAY_NAME}.default.svc.{network.spec.cluster_domain}",
+        ranges_of(network).kubernetes_address,
+        *(str(ip_address(host)) if is_ip(host) else host.lower() for host in own if host),
+    } - {pki.APISERVER_NAME, pki.HOWBELET_NAME}
+
+
+def hosts_of(certificate: bytes) -> set[str]:
+    """Return the names and IP addresses for which a certificate (PEM) is valid."""
+    return {
+        str(name.value)
+        for extension in x509.load_pem_x509_certificate(certificate).extensions
+        if isinstance(extension.value, x509.SubjectAlternativeName)
+        for name in extension.value
+    }
+
+
+def write_gateway_client(
+    machine: MachineSpec, network: network_pb2.ClusterNetwork | None = None, *, clock: Clock
+) -> None:
+    """Create the gateway's client configuration or bring it up to date. A running gateway uses a new
+    certificate within seconds. `network`: the cluster's; None: as the apiserver's configuration says.
+
+    A certificate is kept if it has all names at which clients reach the gateway. A new one also has those of
+    the old one, which a user may have added. Raises UsageError.
+    """
+    apiserver, path = Settings.load(machine.layout.apiserver_config), machine.layout.client_config(GATEWAY)
+    ca = pki.Credential.load(apiserver.pki.ca, apiserver.pki.ca_key)
+    servers = dict.fromkeys([apiserver.api_address, *(one.api_address for one in apiserver.replicas)])
+    found = ClientConfig.load(path) if path.exists() else ClientConfig((), b"", b"", b"")
+    config = found if set(servers) <= set(found.servers) else replace(found, servers=tuple(servers))
+    problem = problem_of(pki.Credential(found.certificate, found.key), ca.certificate, now=clock.wall())
+    present = set() if problem else hosts_of(found.certificate)
+    wanted = present | _gateway_hosts(machine, network or apiserver.network)
+    wanted.update(generations.certificate_names(apiserver.cluster_id))
+    if wanted != present:
+        credential = pki.issue_gateway(
+            ca, machine.certificate_name(GATEWAY), hosts=sorted(wanted), clock=clock
+        )
+        config = replace(config, ca=ca.certificate, certificate=credential.certificate, key=credential.key)
+    if config != found:
+        with usage_error_from_os(f"cannot write {path}"):
+            config.save(path)

@@ -1,0 +1,134 @@
+"""Loads the modules of several components once, then forks their processes.
+
+They share the memory of these modules and start within milliseconds. For that, the process that forks them
+uses neither threads nor gRPC.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import importlib
+import logging
+import os
+import ssl
+import sys
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import cache, partial
+from pathlib import Path
+from typing import Any
+
+import click
+
+from h9s import pki
+from h9s.errors import H9sError
+from h9s.machine_parts.inventory import PROGRAMS, Component
+from h9s.machine_parts.layout import MACHINE_CONTROLLER, PROXY
+from h9s.monitoring.certificates import problem_of
+from h9s.monitoring.metrics import SCOPE, Scope
+from h9s.programs import heap
+from h9s.programs.daemon import Daemon, configure_logging, freeze_startup_objects, run_together
+
+logger = logging.getLogger(__name__)
+
+#: See prctl(2).
+_PR_SET_NAME = 15
+
+
+def preload(components: Iterable[Component]) -> None:
+    """Do once what each process would otherwise repeat. A process copies every page of memory in which it
+    uses an object, so even a short step at its start costs it megabytes."""
+    for component in components:
+        # The component's own process tries again, and reports the error.
+        with suppress(click.ClickException, H9sError):
+            _parse(component.module, component.arguments)
+    for module in ("h9s.client.connection.grpc_transport", "h9s.programs.grpc_threads", "encodings.ascii"):
+        importlib.import_module(module)
+    # OpenSSL builds its tables when it is first used. Python and cryptography each have their own.
+    ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    sample = pki.create_ca("sample")
+    problem_of(sample, sample.certificate, now=0.0)
+    # A garbage collection writes to every object that it sees, and would end the sharing of its memory.
+    freeze_startup_objects()
+    heap.prepare_for_forks()
+
+
+def fork(work: Callable[[], object], *, failure: str) -> int:
+    """Do something in a new process, which ends with it; return its id. `failure` is logged with an error
+    that is not one of h9s."""
+    sys.stdout.flush()
+    sys.stderr.flush()
+    if pid := os.fork():
+        return pid
+    # Nothing may return into the parent's code.
+    code = 1
+    try:
+        work()
+        code = 0
+    except SystemExit as error:
+        code = error.code if isinstance(error.code, int) else 1
+    except (H9sError, click.ClickException) as error:
+        logger.critical("%s", error.message)
+        code = error.exit_code
+    except KeyboardInterrupt:
+        code = 130
+    except BaseException:
+        logger.critical("%s", failure, exc_info=True)
+    finally:
+        sys.stderr.flush()
+        os._exit(code)
+
+
+def fork_components(name: str, components: Sequence[Component], prepare: Callable[[], None]) -> int:
+    """Start components in one new process, which calls `prepare` first; return its id."""
+    return fork(partial(_run, name, components, prepare), failure=f"{name} cannot run")
+
+
+def name_process(name: str, command: Sequence[str]) -> None:
+    """Set what `ps` and `top` show of this process. The kernel keeps 15 characters of the name, and the
+    command line is cut to the length of the real one."""
+    ctypes.CDLL(None).prctl(_PR_SET_NAME, name.encode(), 0, 0, 0)
+    # The kernel shows the memory between arg_start and arg_end, fields 48 and 49 in proc_pid_stat(5).
+    start, end = map(int, Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()[45:47])
+    words = b"\0".join(map(os.fsencode, command))[: end - start - 1]
+    ctypes.memmove(start, words.ljust(end - start, b"\0"), end - start)
+
+
+def _run(name: str, components: Sequence[Component], prepare: Callable[[], None]) -> None:
+    # Ctrl-C reaches only the parent, and the priority of control loops counts among sessions.
+    os.setsid()
+    prepare()
+    configure_logging(name)
+    if len(components) > 1:
+        run_together([_with_own_metrics(each) for each in components], name=name)
+    (component,) = components
+    SCOPE.set(Scope(hidden=_metrics_of_others(component)))
+    if (daemon := _parse(component.module, component.arguments)()) is not None:
+        run_together([daemon], name=daemon.name)
+
+
+@cache
+def _parse(module: str, arguments: tuple[str, ...]) -> Callable[[], Any]:
+    """Return the function of a program with its options. That of a `DaemonCommand` returns its daemon, and
+    any other runs by itself. Raises ClickException."""
+    command = importlib.import_module(module).main
+    if isinstance(command, click.Group):
+        command, arguments = command.commands[arguments[0]], arguments[1:]
+    return partial(command.callback, **command.make_context(module, list(arguments)).params)
+
+
+def _with_own_metrics(component: Component) -> Daemon:
+    daemon: Daemon = _parse(component.module, component.arguments)()
+
+    async def main() -> None:
+        SCOPE.set(Scope(component.name, _metrics_of_others(component)))
+        await daemon.main()
+
+    return replace(daemon, main=main)
+
+
+def _metrics_of_others(component: Component) -> tuple[str, ...]:
+    # The machine controller has a part of the proxy.
+    own = PROXY if component.kind == MACHINE_CONTROLLER else component.kind
+    return tuple(name for kind, other in PROGRAMS.items() if kind != own for name in other.metrics)
