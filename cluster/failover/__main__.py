@@ -9,7 +9,7 @@ from pathlib import Path
 
 import click
 
-from cluster.failover.demonstration import Plan, demonstrate
+from cluster.failover.demonstration import Scenario, demonstrate
 from h9s.errors import UsageError
 from h9s.local_cluster.layout import Layout, default_state_dir
 from h9s.local_cluster.manager import LocalCluster
@@ -24,7 +24,7 @@ from h9s.programs.command_line import run_command
 @click.option(
     "--rate",
     type=click.FloatRange(min=1, max=2000),
-    default=Plan.writes_per_second,
+    default=Scenario.writes_per_second,
     show_default=True,
     help="Writes per second.",
 )
@@ -46,7 +46,7 @@ def main(context: click.Context, rounds: int, rate: float, state_dir: Path) -> N
     cluster = None if settings is None else LocalCluster(Layout(state_dir, settings.base_port), settings)
     if cluster is None or not cluster.running():
         raise UsageError(f"no cluster runs in {state_dir}: start one with `h9s up`")
-    plan = replace(Plan(), rounds=rounds, writes_per_second=rate)
+    plan = replace(Scenario(), rounds=rounds, writes_per_second=rate)
     verdict = asyncio.run(demonstrate(cluster, plan, out=lambda text: print(text, flush=True)))
     context.exit(0 if verdict.passed else 1)
 

@@ -27,7 +27,7 @@ _RECOVERY_TIMEOUT = scaled(60)
 
 
 @dataclass(frozen=True)
-class Plan:
+class Scenario:
     """What to do. Times in seconds."""
 
     rounds: int = 1
@@ -38,7 +38,7 @@ class Plan:
 
 
 async def demonstrate(
-    cluster: LocalCluster, plan: Plan, *, out: Callable[[str], None], clock: Clock | None = None
+    cluster: LocalCluster, plan: Scenario, *, out: Callable[[str], None], clock: Clock | None = None
 ) -> Verdict:
     """Kill the leader `plan.rounds` times under load. Raises H9sError if the cluster is not healthy at the
     start, or does not recover."""
@@ -56,7 +56,7 @@ class _Demonstration:
     def __init__(
         self,
         cluster: LocalCluster,
-        plan: Plan,
+        plan: Scenario,
         observer: Client,
         writer_clients: Sequence[Client],
         follower: Client,

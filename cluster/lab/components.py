@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from cluster.lab.layout import PORTS, LabLayout
 from cluster.lab.topology import Host, Topology
-from h9s.machine_parts.inventory import Component, MachineSpec, plan
+from h9s.machine_parts.inventory import Component, MachineSpec, inventory_of
 from h9s.machine_parts.layout import APISERVER, CONTROLLER_MANAGER, GATEWAY, HOWBELET, PROXY, SCHEDULER
 from h9s.machine_parts.settings import MachineSettings
 
@@ -45,4 +45,7 @@ def components(machine: MachineSpec) -> dict[str, Component]:
         # Hosts have no registry, but their engines have all images.
         HOWBELET: ("--allow-cached-images",),
     }
-    return {kind: one.with_options(*further.get(kind, ())) for kind, one in plan(machine).components.items()}
+    return {
+        kind: one.with_options(*further.get(kind, ()))
+        for kind, one in inventory_of(machine).components.items()
+    }

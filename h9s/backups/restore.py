@@ -46,7 +46,7 @@ from h9s.backups import helm, objects, records
 from h9s.backups.deliveries import Delivery, queues_of
 from h9s.backups.inventory import node_problem, uses, would_use
 from h9s.backups.present import Present
-from h9s.backups.restore_plan import Plan
+from h9s.backups.restore_plan import RestorePlan
 from h9s.backups.target import Target
 from h9s.backups.trial import download, download_anywhere
 from h9s.client import operations
@@ -131,7 +131,7 @@ class Restoration:
             taken = {it.name for it in self._backup.status.parts if it.namespace == spec.namespace}
             chosen = objects.select(saved, spec, self._steps, taken)
         present = await self._present(chosen)
-        plan = await asyncio.to_thread(Plan, self._restore, self._backup, state, chosen, present)
+        plan = await asyncio.to_thread(RestorePlan, self._restore, self._backup, state, chosen, present)
         self._steps[:0] = plan.steps
         restore_steps.require_room(self._steps)
         if spec.namespace:
@@ -220,7 +220,7 @@ class Restoration:
             if each.spec.backup_restore_uid == self._restore.metadata.uid and each.status.HasField("backup")
         }
 
-    async def _check(self, plan: Plan) -> None:
+    async def _check(self, plan: RestorePlan) -> None:
         if plan.missing:
             raise RefusedError("; ".join(records.at_most(plan.missing, 3)))
         if plan.replaced and self._restore.spec.existing != backups.REPLACE:
@@ -231,7 +231,7 @@ class Restoration:
             )
         await self._try_writes(plan, [] if plan.namespace is None else [operations.create(plan.namespace)])
 
-    async def _try_writes(self, plan: Plan, first: list[Operation]) -> None:
+    async def _try_writes(self, plan: RestorePlan, first: list[Operation]) -> None:
         claims = [[operations.create(claim)] for claim in plan.new_claims]
         for commit in _commits([*claims, *plan.writes]):
             await self._client.commit([*first, *commit], dry_run=True)
@@ -240,7 +240,7 @@ class Restoration:
 
     # -- a namespace
 
-    async def _restore_together(self, plan: Plan) -> None:
+    async def _restore_together(self, plan: RestorePlan) -> None:
         if plan.namespace is not None:
             await self._client.create(plan.namespace)
         deliveries = [each for group in plan.groups for each in group]
@@ -310,7 +310,7 @@ class Restoration:
 
     # -- all that is lost
 
-    async def _restore_each(self, plan: Plan) -> None:
+    async def _restore_each(self, plan: RestorePlan) -> None:
         """One application that cannot be restored does not keep the others down."""
         problems, unfilled = list(plan.missing), list(plan.unplaced)
 
@@ -371,7 +371,7 @@ class Restoration:
             await self._client.update(sync)
 
     async def _release_workload(
-        self, workload: CronJob | DaemonSet, plan: Plan, unfilled: Sequence[BackupPart]
+        self, workload: CronJob | DaemonSet, plan: RestorePlan, unfilled: Sequence[BackupPart]
     ) -> None:
         if any(would_use(workload, part) for part in unfilled):
             raise RefusedError("remove the annotation to go without the missing files")
@@ -391,7 +391,7 @@ class Restoration:
                 if (path := each.part.source.host_path.path) and would_use(workload, each.part)
             ]
 
-    async def _release(self, pod: Pod, plan: Plan, unfilled: Sequence[BackupPart]) -> None:
+    async def _release(self, pod: Pod, plan: RestorePlan, unfilled: Sequence[BackupPart]) -> None:
         """Let a gated pod start where its host paths were filled."""
         name, namespace = pod.metadata.name, pod.metadata.namespace
         saved = (await self._target.state_of(self._backup)).find(Pod, namespace, name) or pod

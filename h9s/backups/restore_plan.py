@@ -41,7 +41,7 @@ from h9s.stacks.members import stack_of
 _REVISION = "deployment.kubernetes.io/revision"
 
 
-class Plan:
+class RestorePlan:
     """`chosen`: saved objects; for a restore of all that is lost, the claims and LoadedImages."""
 
     def __init__(

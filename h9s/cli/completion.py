@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 _TIMEOUT_SECONDS = 1.0
 
 
-def complete_targets(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+def complete_objects(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Complete `KIND NAME`, `KIND/NAME` and `KIND,KIND`."""
     from h9s.api.kinds import KINDS
 
@@ -52,7 +52,7 @@ def complete_targets(ctx: click.Context, param: click.Parameter, incomplete: str
 def complete_pods(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Complete the name of a pod, or KIND/NAME."""
     if "/" in incomplete:
-        return complete_targets(ctx, param, incomplete)
+        return complete_objects(ctx, param, incomplete)
     return _names_of_kind(ctx, "pod", incomplete)
 
 
@@ -94,7 +94,7 @@ def complete_files(_ctx: click.Context, _param: click.Parameter, incomplete: str
 
 def complete_containers(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     """Complete the value of -c, once a pod is named."""
-    from h9s.cli.resources.object_arguments import parse_pod_target
+    from h9s.cli.resources.object_arguments import parse_pod_argument
     from h9s.cli.resources.pods import find_pods
 
     # While -c has no value, click does not parse the arguments before it.
@@ -102,7 +102,7 @@ def complete_containers(ctx: click.Context, _param: click.Parameter, incomplete:
     session = _quick_session(ctx)
 
     async def work(client: Client) -> list[str]:
-        pods = await find_pods(client, parse_pod_target(target), session.namespace)
+        pods = await find_pods(client, parse_pod_argument(target), session.namespace)
         return [each.name for pod in pods[:1] for each in (*pod.spec.containers, *pod.spec.init_containers)]
 
     return _names_with_prefix(session, work, incomplete) if target else []

@@ -16,7 +16,7 @@ from h9s.cli.completion import (
     complete_contexts,
     complete_files,
     complete_namespaces,
-    complete_targets,
+    complete_objects,
 )
 from h9s.cli.session import CONFIG_VARIABLE, DEFAULT_CONFIG, SERVER_CONFIG, Session
 from h9s.programs.command_line import Duration, F, combined
@@ -191,9 +191,9 @@ def _session_flag(*names: str, field: str, help: str) -> Callable[[F], F]:  # no
     )
 
 
-def targets_argument(metavar: str, *, name: str = "targets", required: bool = False) -> Callable[[F], F]:
+def objects_argument(metavar: str, *, name: str = "targets", required: bool = False) -> Callable[[F], F]:
     """Add the arguments that name kinds and objects."""
-    return click.argument(name, nargs=-1, required=required, metavar=metavar, shell_complete=complete_targets)
+    return click.argument(name, nargs=-1, required=required, metavar=metavar, shell_complete=complete_objects)
 
 
 def timeout_option(default: float, text: str, *, name: str = "--timeout") -> Callable[[F], F]:

@@ -38,7 +38,7 @@ class DrainGuardController(Controller[str]):
         is_primary = any(each.status.primary == key for each in records)
         if not is_primary and not last_on(records, key, cluster.nodes.items()):
             return NOTHING_TO_DO
-        guard = drain_guards.new_guard(node)
+        guard = drain_guards.new_drain_guard(node)
         return Decision((operations.create(guard), operations.update_status(guard)))
 
     def _cordoned(self) -> list[str]:
@@ -50,4 +50,4 @@ class DrainGuardController(Controller[str]):
 
 
 def _keys_of_pod(pod: Pod) -> Iterable[str]:
-    return (pod.spec.node_name,) if drain_guards.is_guard(pod) else ()
+    return (pod.spec.node_name,) if drain_guards.is_drain_guard(pod) else ()

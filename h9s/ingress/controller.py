@@ -13,7 +13,7 @@ from typing import NoReturn, Protocol
 
 from h9s.api.ingress.acme import opt_out_of
 from h9s.api.ingress.ingress_classes import announced_classes, why_unserved
-from h9s.api.ingress.routing.rules import VERIFIED, Problem, Rules, Target, rules_of
+from h9s.api.ingress.routing.rules import VERIFIED, Problem, Rules, ServiceBackend, rules_of
 from h9s.client import Client
 from h9s.client.caches.object_watches import ObjectWatches
 from h9s.client.events import EventRecorder
@@ -108,7 +108,7 @@ class Controller:
         #: The next attempt to read certificates that could not be read.
         self._retry: asyncio.TimerHandle | None = None
         self._reported: set[Problem] = set()
-        self._backends: dict[Target, Backend] = {}
+        self._backends: dict[ServiceBackend, Backend] = {}
         #: The desired server slots, and those of the running HAProxy, by backend.
         self._slots: dict[str, ServerSlots] = {}
         self._running: dict[str, ServerSlots] = {}

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from importlib.resources import files
 
 from h9s.api.ingress.routing.annotations import BackendOptions
-from h9s.api.ingress.routing.rules import VERIFIED, Key, Match, Rules, Target
+from h9s.api.ingress.routing.rules import VERIFIED, Key, Match, Rules, ServiceBackend
 from h9s.ingress import access_log, forwarding
 from h9s.ingress.annotation_config import annotation_lines, answer, route_id, with_lua
 from h9s.ingress.backends import Backend, ServerSlots, server_name
@@ -81,7 +81,7 @@ class Contents:
     `default_certificate`: for names without a certificate."""
 
     rules: Rules
-    backends: Mapping[Target, Backend]
+    backends: Mapping[ServiceBackend, Backend]
     bundles: Mapping[Key, bytes]
     default_certificate: bytes
     #: The answers to pending ACME challenges, by path.
@@ -91,7 +91,7 @@ class Contents:
     authorities: bytes = b""
 
 
-def backend_name(target: Target) -> str:
+def backend_name(target: ServiceBackend) -> str:
     """The name of the backend for a port of a Service."""
     name = f"{target.namespace or '_host'}:{target.service}:{target.port}"
     if target.protocol:
@@ -328,7 +328,7 @@ def _backends(contents: Contents, slots: Mapping[str, ServerSlots]) -> list[str]
     return lines
 
 
-def _servers(target: Target, backend: Backend, slots: ServerSlots, protocol: str) -> list[str]:
+def _servers(target: ServiceBackend, backend: Backend, slots: ServerSlots, protocol: str) -> list[str]:
     protocol = target.protocol or protocol or backend.protocol
     options = _VERIFIED.format(target.service) if protocol == VERIFIED else _SERVER_OPTIONS.get(protocol, "")
     lines = (

@@ -14,7 +14,7 @@ from urllib.parse import quote, unquote_to_bytes
 from h9s.api.ingress.auth_urls import REQUEST_HOST
 from h9s.api.ingress.routing.annotations import BackendOptions
 from h9s.api.ingress.routing.path_patterns import MATCH_LIMIT, pattern_of
-from h9s.api.ingress.routing.rules import Match, Rules, Target
+from h9s.api.ingress.routing.rules import Match, Rules, ServiceBackend
 from h9s.ingress.htpasswd import PasswordSource, Users
 
 #: In the maps and the scripts: all hosts without a rule.
@@ -42,7 +42,7 @@ def render_data(
     rules: Rules,
     values: Mapping[Match, str],
     users: Mapping[PasswordSource, Users],
-    backend_name: Callable[[Target], str],
+    backend_name: Callable[[ServiceBackend], str],
 ) -> bytes:
     """The file data.lua. `values`: the routes of the scripted hosts, with what a map would have for them."""
     by_host: dict[str, dict[Match, dict[str, Any]]] = defaultdict(dict)

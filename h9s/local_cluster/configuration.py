@@ -24,7 +24,7 @@ from h9s.local_cluster.layout import REPLICA_IDS, Layout, context_name
 from h9s.local_cluster.machines import machines
 from h9s.local_cluster.settings import Settings
 from h9s.machine_parts.certificates import issue_replica, needs_writing, write_client, write_gateway_client
-from h9s.machine_parts.inventory import MachineSpec, plan
+from h9s.machine_parts.inventory import MachineSpec, inventory_of
 from h9s.machine_parts.kubeconfigs.user_context import UserContext
 from h9s.machine_parts.layout import APISERVER
 
@@ -52,7 +52,7 @@ def write_configuration(layout: Layout, settings: Settings, *, before: Settings 
     for machine in found:
         if APISERVER in machine.kinds and not all(map(Path.exists, machine.layout.replica_files)):
             issue_replica(machine, ca, clock=_CLOCK).save(*machine.layout.replica_files)
-        for file in plan(machine).clients:
+        for file in inventory_of(machine).clients:
             if needs_writing(file):
                 write_client(file, machine, ca, clock=_CLOCK)
             elif not set(machine.servers) <= set((kept := ClientConfig.load(file.path)).servers):
@@ -91,7 +91,7 @@ def _write_apiserver(machine: MachineSpec, index: int, before: Settings) -> str:
 
 
 def _document(machine: MachineSpec) -> dict[str, Any]:
-    return json_mapping.write(plan(machine).configuration)
+    return json_mapping.write(inventory_of(machine).configuration)
 
 
 def _as_written(state_dir: Path, before: Settings, index: int, existing: Mapping[str, Any]) -> dict[str, Any]:

@@ -13,7 +13,7 @@ from pathlib import Path
 from h9s._pb import network_pb2
 from h9s.local_cluster.layout import GATEWAYS, HOST, REPLICA_IDS, Layout, MachinePaths, node_names
 from h9s.local_cluster.settings import Settings
-from h9s.machine_parts.inventory import PROGRAMS, Component, MachineSpec, passed_on_metrics, plan
+from h9s.machine_parts.inventory import PROGRAMS, Component, MachineSpec, inventory_of, passed_on_metrics
 from h9s.machine_parts.layout import (
     APISERVER,
     BACKUPS,
@@ -85,7 +85,7 @@ def _machine(layout: Layout, settings: Settings, names: dict[str, str]) -> Machi
 def components(layout: Layout, settings: Settings, *, programs: Path) -> dict[str, Component]:
     """Return all processes by name, in start order. `programs`: the folder of the executables."""
     first, *others = machines(layout, settings)
-    own = plan(first).components
+    own = inventory_of(first).components
     # The first node passes on the metrics of all that is not a node.
     own[HOWBELET] = own[HOWBELET].with_options(*(one for other in others for one in passed_on_metrics(other)))
     # One proxy serves all nodes, and there is no machine controller that leads to the gateways.
@@ -104,7 +104,7 @@ def components(layout: Layout, settings: Settings, *, programs: Path) -> dict[st
         # A laptop may be offline, and without root there is no DNS to wait for.
         HOWBELET: ("--allow-cached-images", "--dns-patience=3"),
     }
-    found = [*own.values(), *(one for other in others for one in plan(other).components.values())]
+    found = [*own.values(), *(one for other in others for one in inventory_of(other).components.values())]
     found.sort(key=lambda one: list(PROGRAMS).index(one.kind))
     return {one.name: one.with_options(*further.get(one.kind, ())) for one in found}
 

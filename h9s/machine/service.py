@@ -41,11 +41,11 @@ from h9s.machine.supervisor.orphans import end_orphans
 from h9s.machine.supervisor.state import load_supervisor
 from h9s.machine.supervisor.supervisor import Ending, Supervisor, stop_with
 from h9s.machine.supervisor.watchdog import Watchdog, take_watchdog
-from h9s.machine.takeover.local_cluster import LocalClusterAdoption
+from h9s.machine.takeover.local_cluster import LocalClusterTakeover
 from h9s.machine.takeover.machine import stop_old_processes
-from h9s.machine.takeover.takeover import Adoption
+from h9s.machine.takeover.takeover import Takeover
 from h9s.machine_parts.forking import fork, preload
-from h9s.machine_parts.inventory import MachineSpec, plan
+from h9s.machine_parts.inventory import MachineSpec, inventory_of
 from h9s.machine_parts.layout import HOWBELET, Layout
 from h9s.machine_parts.settings import MachineSettings, load_settings
 from h9s.network.local_address import is_local
@@ -66,7 +66,7 @@ class StartRequest:
     #: A new cluster gets the state and keys of this backup.
     backup: Path | TargetBackup | None = None
     #: What a new machine takes over.
-    adoption: Adoption | None = None
+    adoption: Takeover | None = None
     #: Whether the user's kubeconfig gets a context; None: as before.
     kubeconfig: bool | None = None
 
@@ -114,7 +114,7 @@ class StartRequest:
         """On a server, add its context to the user's kubeconfig. Return a sentence about that, or ""."""
         if self.role != SERVER:
             return ""
-        adopted = self.adoption.local.state_dir if isinstance(self.adoption, LocalClusterAdoption) else None
+        adopted = self.adoption.local.state_dir if isinstance(self.adoption, LocalClusterTakeover) else None
         files = GatewayFiles(self.settings, self.layout)
         return files.add_context(self.kubeconfig, is_new=is_new, adopted=adopted)
 
@@ -222,7 +222,9 @@ def _plan_supervisor(
     own = settle_address(settings, layout, clock=clock, known=configured_address(layout) if is_server else "")
     if is_server:
         update_server(settings, layout, own.ip, clock=clock)
-    wanted = plan(MachineSpec.alone(settings, layout, own.ip, is_server=is_server)).components.values()
+    wanted = inventory_of(
+        MachineSpec.alone(settings, layout, own.ip, is_server=is_server)
+    ).components.values()
     preload(wanted)
     reload = partial(os.kill, os.getpid(), signal.SIGHUP)
     clones.claim_name(identity.node_name, own.ip, layout, on_refusal=reload)

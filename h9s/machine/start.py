@@ -33,7 +33,7 @@ from h9s.machine.readiness import await_gateway, await_ready
 from h9s.machine.service import StartRequest, run
 from h9s.machine.supervisor.state import load_supervisor
 from h9s.machine.takeover.replacement import await_replacement
-from h9s.machine.takeover.takeover import Adoption, add_options, find_adoption
+from h9s.machine.takeover.takeover import Takeover, add_options, find_takeover
 from h9s.machine_parts.kubeconfigs.user_context import UserContext
 from h9s.machine_parts.layout import Layout
 from h9s.machine_parts.settings import MachineSettings, load_settings
@@ -72,7 +72,7 @@ def start(
     if adopt is not None and layout.identity.exists():
         click.echo("This machine already belongs to a cluster, so there is nothing to adopt")
     elif adopt is not None:
-        adoption = find_adoption(adopt, role=role)
+        adoption = find_takeover(adopt, role=role)
         add_options(options, adoption.options(), file=layout.configuration)
     settings = load_settings(layout.configuration, options)
     if role == SERVER and settings.vip and settings.external_address:
@@ -237,7 +237,7 @@ async def _set_up_soon(request: StartRequest, tokens: JoinTokens) -> MachineIden
         return None
 
 
-def _explain_adoption(adoption: Adoption, settings: MachineSettings) -> None:
+def _explain_adoption(adoption: Takeover, settings: MachineSettings) -> None:
     """Say what will change, and let the user stop it if there is one."""
     click.echo("What changes:")
     for line in adoption.describe(settings):

@@ -17,7 +17,7 @@ from h9s.client.access.kubeconfig import GATEWAY_NAME
 from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.errors import usage_error_from_os
-from h9s.machine_parts.inventory import ClientFile, MachineSpec, plan
+from h9s.machine_parts.inventory import ClientFile, MachineSpec, inventory_of
 from h9s.machine_parts.layout import GATEWAY
 from h9s.monitoring.certificates import problem_of
 from h9s.server_names import apiserver_name
@@ -77,7 +77,7 @@ def write_missing_clients(server: MachineSpec, kinds: Iterable[str], *, clock: C
     ]
     server = replace(server, cluster_id=apiserver.cluster_id, replicas=replicas)
     paths = {server.layout.client_config(kind) for kind in kinds}
-    for file in plan(server).clients:
+    for file in inventory_of(server).clients:
         if file.path in paths and needs_writing(file):
             with usage_error_from_os(f"cannot write {file.path}"):
                 write_client(file, server, ca, clock=clock)

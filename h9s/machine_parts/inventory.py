@@ -1,6 +1,7 @@
 """Which processes and files a machine has. Pure.
 
-`plan` says it for `h9s server` and `h9s agent`, and for each machine of `h9s up` and of the laboratory.
+`inventory_of` says it for `h9s server` and `h9s agent`, and for each machine of `h9s up` and of the
+laboratory.
 """
 
 from __future__ import annotations
@@ -176,7 +177,7 @@ class ClientFile:
 
 
 @dataclass(frozen=True)
-class Plan:
+class MachineInventory:
     """The processes and files of a machine. The gateway's certificate is not among `clients`: it depends on
     the cluster's network (`h9s.machine_parts.certificates`)."""
 
@@ -187,10 +188,10 @@ class Plan:
     configuration: apiserver_pb2.ApiserverConfiguration
 
 
-def plan(machine: MachineSpec) -> Plan:
+def inventory_of(machine: MachineSpec) -> MachineInventory:
     """Return the processes and files of a machine."""
     components = {kind: _component(kind, machine) for kind in machine.kinds}
-    return Plan(components, _clients(machine), _configuration(machine))
+    return MachineInventory(components, _clients(machine), _configuration(machine))
 
 
 def passed_on_metrics(machine: MachineSpec) -> list[str]:

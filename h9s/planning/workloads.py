@@ -12,7 +12,7 @@ from h9s._pb.plans_pb2 import PlannedPod, PlanOutcome
 from h9s.api import conditions
 from h9s.api.details import Fault
 from h9s.api.kinds import ApiObject, kind_of
-from h9s.api.nodes.drain_guards import is_guard
+from h9s.api.nodes.drain_guards import is_drain_guard
 from h9s.api.objects import controller_of
 from h9s.api.stacks import stack_labels
 from h9s.api.workloads import pods
@@ -143,7 +143,7 @@ class Workloads:
     def observe(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> None:
         """A pod has been created, changed or deleted."""
         for pod, sign in ((new, 1), (old, -1)):
-            if pod is None or is_guard(pod):
+            if pod is None or is_drain_guard(pod):
                 continue
             workload, uid = self.of(pod), pod.metadata.uid
             members = self._pods[workload]

@@ -15,7 +15,7 @@ from h9s.api.network.client_addresses import hides_clients
 from h9s.api.network.cluster_network import WIREGUARD, connects_pods
 from h9s.api.nodes.node_addresses import SOURCE_ADDRESSES
 from h9s.proxy.endpoints import is_ipv4
-from h9s.proxy.service_rules import AddressKind, ClientPaths, ServiceRules, Target, TargetGroup
+from h9s.proxy.service_rules import AddressKind, ClientPaths, EndpointAddress, EndpointGroup, ServiceRules
 
 
 def paths_of(own_names: Collection[str], nodes: Iterable[Node], transport: str) -> ClientPaths:
@@ -59,7 +59,7 @@ def _sources(nodes: Iterable[Node]) -> frozenset[str]:
 def keeping_addresses(rules: ServiceRules, paths: ClientPaths, local: Collection[str]) -> ServiceRules:
     """The rules of a Service that keeps clients' addresses. `local`: its endpoints on this machine."""
 
-    def is_reached(target: Target) -> bool:
+    def is_reached(target: EndpointAddress) -> bool:
         address = IPv4Address(target.address)
         return target.address in local or any(address in pods for pods, _ in paths.peers)
 
@@ -68,7 +68,7 @@ def keeping_addresses(rules: ServiceRules, paths: ClientPaths, local: Collection
         if each.kind is AddressKind.CLUSTER_IP:
             frontends.append(each)
             continue
-        reached = TargetGroup(each.external.only_local, tuple(filter(is_reached, each.external.targets)))
+        reached = EndpointGroup(each.external.only_local, tuple(filter(is_reached, each.external.targets)))
         left_out.update(target.address for target in set(each.external.targets) - set(reached.targets))
         frontends.append(replace(each, external=reached, keeps_client_address=True))
     warning = ""

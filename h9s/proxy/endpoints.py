@@ -12,14 +12,14 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from h9s._pb import services_pb2
-from h9s.proxy.service_rules import Target
+from h9s.proxy.service_rules import EndpointAddress
 
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
     """An endpoint for one port of a Service."""
 
-    target: Target
+    target: EndpointAddress
     ready: bool
     serving: bool
     terminating: bool
@@ -34,7 +34,7 @@ def candidates(
 ) -> list[Candidate]:
     """The endpoints of a port, each target once; `nodes`: those on this machine. If two slices have the same
     target with different conditions, "ready" has priority, then "serving"."""
-    found: dict[Target, Candidate] = {}
+    found: dict[EndpointAddress, Candidate] = {}
     for endpoint_slice in slices:
         if endpoint_slice.address_type not in ("IPv4", ""):
             continue
@@ -50,7 +50,7 @@ def candidates(
     return list(found.values())
 
 
-def choose(known: Sequence[Candidate]) -> tuple[Target, ...]:
+def choose(known: Sequence[Candidate]) -> tuple[EndpointAddress, ...]:
     """The targets that get traffic, sorted."""
     chosen = [each for each in known if each.ready]
     if not chosen:
@@ -58,7 +58,7 @@ def choose(known: Sequence[Candidate]) -> tuple[Target, ...]:
     return tuple(sorted(each.target for each in chosen))
 
 
-def choose_local(known: Sequence[Candidate]) -> tuple[Target, ...]:
+def choose_local(known: Sequence[Candidate]) -> tuple[EndpointAddress, ...]:
     """The targets on this machine that get traffic, sorted."""
     return choose([each for each in known if each.local])
 
@@ -76,7 +76,7 @@ def _candidate(endpoint: services_pb2.Endpoint, port: int, nodes: frozenset[str]
     conditions = endpoint.conditions
     ready = not conditions.HasField("ready") or conditions.ready
     return Candidate(
-        target=Target(endpoint.addresses[0], port),
+        target=EndpointAddress(endpoint.addresses[0], port),
         ready=ready,
         serving=conditions.serving if conditions.HasField("serving") else ready,
         terminating=conditions.terminating,

@@ -23,7 +23,7 @@ class AddressKind(Enum):
     NODE_PORT = "NodePort"
 
 
-class Target(NamedTuple):
+class EndpointAddress(NamedTuple):
     """The address and port of an endpoint."""
 
     address: str
@@ -39,13 +39,13 @@ class FrontendKey(NamedTuple):
     port: int
 
 
-class TargetGroup(NamedTuple):
+class EndpointGroup(NamedTuple):
     """The endpoints that a traffic policy allows."""
 
     #: Whether the policy is Local: only endpoints on this machine.
     only_local: bool
     #: Sorted.
-    targets: tuple[Target, ...]
+    targets: tuple[EndpointAddress, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,9 +57,9 @@ class Frontend:
     #: The name of the Service's port; "" if it has none.
     port_name: str
     #: For clients outside the cluster.
-    external: TargetGroup
+    external: EndpointGroup
     #: For pods and this machine itself; differs from `external` if the external traffic policy is Local.
-    internal: TargetGroup
+    internal: EndpointGroup
     #: Session affinity: how long a client gets the same endpoint; 0: no affinity.
     affinity_seconds: int = 0
     #: Whether to masquerade connections of external clients: the endpoint may be on another machine, but its
@@ -124,7 +124,7 @@ class ClientPaths:
     #: The nodes that masquerade all clients, their addresses, and the endpoints that they may not reach.
     older_nodes: tuple[str, ...] = ()
     older_sources: frozenset[str] = frozenset()
-    closed: frozenset[tuple[str, Target]] = frozenset()
+    closed: frozenset[tuple[str, EndpointAddress]] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

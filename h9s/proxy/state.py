@@ -25,6 +25,7 @@ from h9s.proxy.service_rules import (
     AddressKind,
     Changes,
     ClientPaths,
+    EndpointGroup,
     Frontend,
     FrontendKey,
     HealthCheck,
@@ -32,7 +33,6 @@ from h9s.proxy.service_rules import (
     OtherPorts,
     ServiceKey,
     ServiceRules,
-    TargetGroup,
 )
 
 _DEFAULT_AFFINITY_SECONDS = 10800
@@ -92,7 +92,7 @@ def _frontends(
 ) -> Iterable[Frontend]:
     spec = service.spec
     affinity = _affinity_seconds(spec)
-    everywhere, local = TargetGroup(False, choose(known)), TargetGroup(True, choose_local(known))
+    everywhere, local = EndpointGroup(False, choose(known)), EndpointGroup(True, choose_local(known))
     inside = local if spec.internal_traffic_policy == "Local" else everywhere
     only_local = spec.external_traffic_policy == "Local"
     for address in spec.cluster_ips or [spec.cluster_ip]:

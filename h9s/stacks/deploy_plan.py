@@ -38,7 +38,7 @@ from h9s.stacks.members import Stack, Workload, service_of, stack_of
 
 
 @dataclass(frozen=True)
-class Plan:
+class DeployPlan:
     """The steps of a deploy. A step that creates an object although it has `before` replaces that one.
 
     `orphans`: services that stay although the files do not have them.
@@ -96,7 +96,7 @@ def plan_deploy(
     inactive: Collection[str],
     prune: bool,
     now: float,
-) -> Plan:
+) -> DeployPlan:
     """Plan a deploy. Raises RefusedError if it would touch an object that is not the stack's.
 
     `inactive`: services whose profiles are not chosen. They stay as they are, also with `prune`.
@@ -126,7 +126,7 @@ def plan_deploy(
     steps += [Step(Action.PRUNE, each, before=each) for each in doomed]
     if prune or any(step.action is not Action.UNCHANGED for step in steps):
         steps += [Step(Action.PRUNE, each, before=each) for each in _unused(left, present.in_use)]
-    return Plan(steps, orphans=sorted(staying - set(inactive)))
+    return DeployPlan(steps, orphans=sorted(staying - set(inactive)))
 
 
 def _is_for_proxies(message: ApiObject) -> bool:

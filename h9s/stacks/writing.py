@@ -23,7 +23,7 @@ from h9s.client.objects.updates import read_merge_write, require_support
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks import data, proxies
-from h9s.stacks.deploy_plan import Plan, Present, plan_deploy, pods_in_use
+from h9s.stacks.deploy_plan import DeployPlan, Present, plan_deploy, pods_in_use
 from h9s.stacks.host_folders import HostFolders
 from h9s.stacks.members import Stack, Workload, advising_own_namespace, read_members, service_of
 from h9s.stacks.networks import unshared_networks
@@ -47,7 +47,7 @@ def _is_too_old(node: Node) -> bool:
     return bool(node.status.node_info.kubelet_version) and NODE_FEATURE not in node.status.declared_features
 
 
-async def _at_once(plan: Callable[[], Plan]) -> Plan:
+async def _at_once(plan: Callable[[], DeployPlan]) -> DeployPlan:
     return plan()
 
 
@@ -69,7 +69,7 @@ class StackWriter:
     #: The registries are asked what the tags mean now.
     pull: bool = False
     #: Calls a pure function that can take a second. A server lets another process do that.
-    compute: Callable[[Callable[[], Plan]], Awaitable[Plan]] = _at_once
+    compute: Callable[[Callable[[], DeployPlan]], Awaitable[DeployPlan]] = _at_once
 
     async def require_upgraded_cluster(self) -> None:
         """Raise RefusedError if the cluster cannot run stacks yet."""
@@ -95,7 +95,7 @@ class StackWriter:
         *,
         dry_run: bool,
         check: Callable[[Sequence[Step]], Awaitable[None]] | None = None,
-    ) -> Plan:
+    ) -> DeployPlan:
         """Plan and commit; again if an object has changed in between, as a status often does.
         `objects` are those of the conversion; a missing namespace is created with them. `check` may
         refuse the steps before each attempt."""
@@ -106,7 +106,7 @@ class StackWriter:
             self.warn(warning)
         manifests = [namespace_of(self.stack), *objects]
 
-        async def commit(planned: Plan) -> tuple[Plan, list[ApiObject]]:
+        async def commit(planned: DeployPlan) -> tuple[DeployPlan, list[ApiObject]]:
             if check is not None:
                 await check(planned.steps)
             return planned, await self.commit(planned.operations(), dry_run)
@@ -124,7 +124,7 @@ class StackWriter:
                 self.warn(effect)
         return replace(planned, stored=stored)
 
-    async def _plan(self, manifests: Sequence[ApiObject]) -> Plan:
+    async def _plan(self, manifests: Sequence[ApiObject]) -> DeployPlan:
         with advising_own_namespace(self.client, self.stack):
             named = await gather_bounded(self._look_up(manifest) for manifest in manifests)
             members = await read_members(self.client, self.stack)
@@ -172,7 +172,7 @@ class StackWriter:
         replica_sets = await self.client.list(ReplicaSet, namespace, label_selector=self.stack.selector)
         return [*(await self.client.list(Pod, namespace)).items, *pods_in_use(members, replica_sets.items)]
 
-    async def _check_ports(self, planned: Plan, stored: Sequence[ApiObject]) -> None:
+    async def _check_ports(self, planned: DeployPlan, stored: Sequence[ApiObject]) -> None:
         """Raise RefusedError if a port that the deploy publishes anew is taken."""
         wanted = planned.written_services(stored)
         if not any(map(claims, wanted)):
@@ -193,7 +193,7 @@ class StackWriter:
             orphans = f"; --prune removes {', '.join(planned.orphans)}" if planned.orphans else ""
             raise RefusedError(conflict + orphans)
 
-    async def _check_web_ports(self, planned: Plan, stored: Sequence[ApiObject]) -> None:
+    async def _check_web_ports(self, planned: DeployPlan, stored: Sequence[ApiObject]) -> None:
         """Raise RefusedError if a proxy would publish a port of howbe-ingress. Other services get a warning:
         they still answer at nodes without it."""
         wanted = [each for each in planned.written_services(stored) if claims(each)]

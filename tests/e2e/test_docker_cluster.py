@@ -12,7 +12,7 @@ import docker
 import pytest
 from docker.models.containers import Container
 
-from cluster.failover.demonstration import Plan, demonstrate
+from cluster.failover.demonstration import Scenario, demonstrate
 from cluster.images.published import own_name, with_own_names
 from cluster.slowness import scaled
 from h9s._pb import core_pb2
@@ -260,7 +260,9 @@ async def test_losing_the_leader_restarts_no_container(cluster: LocalCluster, st
     async with client_of(cluster) as client:
         await await_ready_pods(client, "app=steady", 4)
     lines: list[str] = []
-    verdict = await demonstrate(cluster, Plan(rounds=1, rest_seconds=1.0, down_seconds=0.5), out=lines.append)
+    verdict = await demonstrate(
+        cluster, Scenario(rounds=1, rest_seconds=1.0, down_seconds=0.5), out=lines.append
+    )
     assert verdict.passed, "\n".join(lines)
     assert verdict.containers >= 4
 

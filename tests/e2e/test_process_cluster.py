@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.failover.demonstration import Plan, demonstrate
+from cluster.failover.demonstration import Scenario, demonstrate
 from cluster.slowness import scaled
 from h9s._pb import apps_pb2, core_pb2
 from h9s.errors import NotFoundError
@@ -238,7 +238,9 @@ async def test_pods_run_on_while_the_control_plane_is_away(cluster: LocalCluster
 async def test_losing_the_leader_twice_loses_nothing(cluster: LocalCluster, hello: list[core_pb2.Pod]):
     """The demonstration, as scripts/demo-failover runs it."""
     lines: list[str] = []
-    verdict = await demonstrate(cluster, Plan(rounds=2, rest_seconds=1.0, down_seconds=0.5), out=lines.append)
+    verdict = await demonstrate(
+        cluster, Scenario(rounds=2, rest_seconds=1.0, down_seconds=0.5), out=lines.append
+    )
     assert verdict.passed, "\n".join(lines)
     assert verdict.containers >= 3
     assert len(verdict.gaps) == 2

@@ -20,7 +20,7 @@ from h9s.api.machines.maintenance import is_active
 from h9s.cli import maintenance as cli
 from h9s.client.client import Client
 from h9s.client.informer import Informer
-from h9s.client.objects.undo import Target, undo
+from h9s.client.objects.undo import ObjectToUndo, undo
 from h9s.errors import RefusedError, TimeoutExpiredError, UsageError
 from h9s.machine.maintenance.coordinator import Coordinator
 from h9s.machine.maintenance.measurement import Measurement
@@ -282,7 +282,7 @@ def test_reboots_drills_and_upgrades_exclude_each_other_until_an_order_is_cancel
         await cluster.until(order := await cluster.order("n2"), "Draining")
         assert cluster.cordoned() == ["n2"]
         await cluster.admin.delete(Maintenance, order.metadata.name)
-        target = Target(kind_of(order), "", order.metadata.name)
+        target = ObjectToUndo(kind_of(order), "", order.metadata.name)
         with pytest.raises(RefusedError, match="is not created again"):
             await undo(cluster.admin, [target], int(order.metadata.resource_version), cluster.admin.commit)
         await cluster.rest(4)

@@ -12,7 +12,7 @@ from cluster.sim.whole.cluster import simulate
 from cluster.sim.whole.generator import generate_nodes, generate_objects
 from h9s._pb.core_pb2 import Node, Pod
 from h9s.api import conditions
-from h9s.api.nodes.drain_guards import new_guard
+from h9s.api.nodes.drain_guards import new_drain_guard
 from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.diagnosis.nodes import of_node
@@ -183,7 +183,7 @@ def test_a_pod_without_an_owner_waits_for_the_engine(survivors):
 def test_a_drain_guard_troubles_nobody_and_goes_with_the_cordon():
     async def story(cluster):
         await cordon(cluster, "n1")
-        guard = new_guard(node(cluster, "n1"))
+        guard = new_drain_guard(node(cluster, "n1"))
         plan = await cluster.admin.plan([operations.create(guard)], without_nodes=["n1"])
         assert not any(each.pods or said(each).get("n1") for each in (plan.change, *plan.losses))
         await cluster.admin.commit([operations.create(guard), operations.update_status(guard)])

@@ -100,7 +100,7 @@ def _undo(world: World, name: str) -> None:
 
     async def run() -> None:
         target, revision = (
-            undo.Target(kind_of(ReplicatedVolume), "", name),
+            undo.ObjectToUndo(kind_of(ReplicatedVolume), "", name),
             world.rng.randrange(1, len(world.history)),
         )
         done = await undo.undo(cast("Any", Reader()), [target], revision, commit)

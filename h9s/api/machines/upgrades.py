@@ -19,14 +19,14 @@ _LONGEST_SECONDS = 600
 _CONFIG_MAP = kind_of(config_pb2.ConfigMap)
 
 
-def is_upgrade_order(kind: Kind, name: str) -> bool:
+def is_upgrade_request(kind: Kind, name: str) -> bool:
     """Whether an object of this name could order machines to upgrade, or be a part of the wheel."""
     return kind is _CONFIG_MAP and name.startswith(UPGRADE)
 
 
 def controls_upgrades(kind: Kind, name: str) -> bool:
     """Whether an object of this name could order upgrades, or block them."""
-    return is_upgrade_order(kind, name) or (kind.message is Lease and name in (UPGRADE, RESERVATION))
+    return is_upgrade_request(kind, name) or (kind.message is Lease and name in (UPGRADE, RESERVATION))
 
 
 def is_held(lease: Lease, *, now: float) -> bool:

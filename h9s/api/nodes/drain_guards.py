@@ -22,12 +22,12 @@ def name_for(node: str) -> str:
     return f"copies-on-{node}"[:_LONGEST_NAME].rstrip(".-")
 
 
-def is_guard(pod: Pod) -> bool:
+def is_drain_guard(pod: Pod) -> bool:
     """Whether the pod is the guard of its node."""
     return pod.metadata.namespace == NAMESPACE and pod.metadata.name == name_for(pod.spec.node_name)
 
 
-def new_guard(node: Node) -> Pod:
+def new_drain_guard(node: Node) -> Pod:
     """The node's guard, with its status."""
     guard, name = Pod(), node.metadata.name
     guard.metadata.namespace, guard.metadata.name = NAMESPACE, name_for(name)

@@ -33,7 +33,7 @@ def cordon(node: Node, keys: ReadWriteSet, context: Context, index: int) -> list
         return []
     key = keys.read_object(_POD, drain_guards.NAMESPACE, drain_guards.name_for(name), index)
     if key.value is None:
-        guard = drain_guards.new_guard(node)
+        guard = drain_guards.new_drain_guard(node)
         guard.metadata.uid, guard.metadata.generation = new_uid(context.rng), 1
         guard.metadata.creation_timestamp.CopyFrom(context.now)
         key.value = encode(guard)
@@ -44,7 +44,7 @@ def cordon(node: Node, keys: ReadWriteSet, context: Context, index: int) -> list
 def check_eviction(pod: Pod, keys: ReadWriteSet, context: Context, index: int) -> None:
     """Raise TooManyDisruptionsError if the pod's node has a last copy, and is cordoned or the pod uses that
     copy. A guard also stays until the other pods have ended and the volumes have switched over."""
-    name, is_guard = pod.spec.node_name, drain_guards.is_guard(pod)
+    name, is_guard = pod.spec.node_name, drain_guards.is_drain_guard(pod)
     if not (is_guard or pods.is_active(pod)) or not (records := _kept_on(name, keys)):
         return
     nodes = _nodes(keys)

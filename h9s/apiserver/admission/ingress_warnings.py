@@ -52,8 +52,8 @@ def _why_closed(ingress: Ingress, keys: ReadWriteSet) -> str:
 
 def service_warning(new: Service, old: Service | None, keys: ReadWriteSet) -> str:
     """A warning if a change of the Service's annotations closes Ingresses that lead to it; or ""."""
-    asked = protections.guards_of_service(new)
-    if not asked or (old is not None and asked == protections.guards_of_service(old)):
+    asked = protections.protections_of_service(new)
+    if not asked or (old is not None and asked == protections.protections_of_service(old)):
         return ""
     ours = our_classes(*_classes(keys))
     for _, value in keys.scan_unguarded(kind_of(Ingress), new.metadata.namespace):

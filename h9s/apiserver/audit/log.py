@@ -24,7 +24,7 @@ from h9s.apiserver.auth.attributes import Attributes, MissingPermissionError
 from h9s.apiserver.auth.authentication import address_of_peer
 from h9s.apiserver.auth.authorizer import operation_attributes
 from h9s.apiserver.commit.context import AuditAnnotations
-from h9s.apiserver.commit.operands import target_of
+from h9s.apiserver.commit.operands import operand_of
 from h9s.apiserver.definitions import Definitions
 from h9s.apiserver.settings import AuditSettings
 from h9s.clock import Clock
@@ -166,7 +166,7 @@ class AuditLog:
     def _tail(self, operation: api_pb2.Operation, stored: tuple[str, bytes, int, int] | None) -> bytes:
         """The end of a line: what the operation does to which object, if it makes sense."""
         try:
-            kind, namespace, name = target_of(operation)
+            kind, namespace, name = operand_of(operation)
         except InvalidError:
             return b"}\n"
         if kind.is_custom:

@@ -51,7 +51,7 @@ from h9s._pb import (
 from h9s.api.ingress import acme
 from h9s.api.ingress.ingress_secrets import secrets_of
 from h9s.api.kinds import ADMISSION_GROUP, KINDS, RBAC_GROUP, ApiObject, Kind, kind_of
-from h9s.api.machines.upgrades import NAMESPACE, UPGRADE, controls_upgrades, is_upgrade_order
+from h9s.api.machines.upgrades import NAMESPACE, UPGRADE, controls_upgrades, is_upgrade_request
 from h9s.api.network.cluster_network import CLUSTER_NETWORK
 from h9s.api.network.virtual_ips import LEASE_PREFIX
 from h9s.api.volumes import snapshots, storage
@@ -235,7 +235,7 @@ def authorize_reference(caller: Identity, kind: Kind, namespace: str, name: str,
     """Reading an object that a pod on the caller's node, or an Ingress, must refer to.
     Orders to upgrade machines are for all nodes."""
     if caller.role == ROLE_NODE:
-        if namespace == NAMESPACE and is_upgrade_order(kind, name):
+        if namespace == NAMESPACE and is_upgrade_request(kind, name):
             return
         mentions = (caller.name.encode(), name.encode())
         for found in view.siblings(f"{_POD_KIND.key_prefix}{namespace}/"):

@@ -9,7 +9,7 @@ from h9s.api.kinds import Kind, custom_kind, is_custom_group, kind_by, kind_of
 from h9s.api.objects import from_any
 
 
-class Target(NamedTuple):
+class Operand(NamedTuple):
     """A custom kind comes without its definition. The name is "" if it is to be generated."""
 
     kind: Kind
@@ -17,15 +17,15 @@ class Target(NamedTuple):
     name: str
 
 
-def target_of(operation: api_pb2.Operation) -> Target:
+def operand_of(operation: api_pb2.Operation) -> Operand:
     """Raises InvalidError if there can be no such kind."""
     if operation.verb in _WITH_OBJECT:
         sent = from_any(operation.object)
-        return Target(kind_of(sent), sent.metadata.namespace, sent.metadata.name)
+        return Operand(kind_of(sent), sent.metadata.namespace, sent.metadata.name)
     key = operation.key
     if is_custom_group(key.group):
-        return Target(custom_kind(key.group, "", key.kind, "", bool(key.namespace)), key.namespace, key.name)
-    return Target(kind_by(key.group, key.kind), key.namespace, key.name)
+        return Operand(custom_kind(key.group, "", key.kind, "", bool(key.namespace)), key.namespace, key.name)
+    return Operand(kind_by(key.group, key.kind), key.namespace, key.name)
 
 
 _Op = api_pb2.Operation

@@ -18,7 +18,7 @@ from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.commit.context import OperationResult
 from h9s.apiserver.commit.ignored_fields import warnings_of_creates
 from h9s.apiserver.commit.object_metadata import GENERATED_NAME_ATTEMPTS, generated_name
-from h9s.apiserver.commit.operands import target_of
+from h9s.apiserver.commit.operands import operand_of
 from h9s.apiserver.commit.pending_commits import Committed, PendingCommit
 from h9s.apiserver.commit.visible_results import visible_results
 from h9s.apiserver.secret_encryption import SecretEncryption
@@ -84,7 +84,7 @@ def _authorize(operations: Sequence[api_pb2.Operation], caller: Identity) -> Non
         return
     for index, operation in enumerate(operations):
         try:
-            kind = target_of(operation).kind
+            kind = operand_of(operation).kind
             if not is_secret_of_node(caller, operation, kind):
                 authorize_any_operation(caller, kind)
         except H9sError as error:
@@ -141,7 +141,7 @@ def _as_of(store: Store, revision: int, changes: dict[str, Change], key: str) ->
 def _key_of(
     operation: api_pb2.Operation, index: int, seed: bytes, changes: dict[str, Change]
 ) -> tuple[Kind, str]:
-    kind, namespace, name = target_of(operation)
+    kind, namespace, name = operand_of(operation)
     if name or operation.verb != api_pb2.Operation.CREATE:
         return kind, object_key(kind, namespace, name)
     metadata = from_any(operation.object).metadata

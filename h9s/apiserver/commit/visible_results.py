@@ -13,7 +13,7 @@ from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.auth.component_permissions import permissions_of
 from h9s.apiserver.commit.context import CUSTOM_OBJECT_URL, OperationResult
-from h9s.apiserver.commit.operands import target_of
+from h9s.apiserver.commit.operands import operand_of
 from h9s.apiserver.reads.access import secret_history
 from h9s.apiserver.reads.listing import MAX_PAGE_BYTES
 from h9s.apiserver.reads.metadata_only import metadata_only
@@ -93,7 +93,7 @@ def _for_user(
     replayed = replayed_in is not None
     if not replayed and _shows_object(operation):
         return result
-    kind, namespace, name = target_of(operation)
+    kind, namespace, name = operand_of(operation)
     if replayed:
         authorizer.authorize_operation(user, operation, kind, namespace, name)
     # A gateway chooses the request ids itself, and shows only the answer to its request.

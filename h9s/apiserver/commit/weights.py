@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 
 from h9s._pb import api_pb2
 from h9s.api.objects import object_key
-from h9s.apiserver.commit.operands import target_of
+from h9s.apiserver.commit.operands import operand_of
 from h9s.errors import InvalidError
 from h9s.store.protocol import View
 
@@ -30,7 +30,7 @@ def weight_of(operation: api_pb2.Operation, view: View) -> int:
     if sent > HEAVY or operation.verb == api_pb2.Operation.CREATE:
         return sent
     try:
-        stored = view.get(object_key(*target_of(operation)))
+        stored = view.get(object_key(*operand_of(operation)))
     except InvalidError:
         # Building it says what is wrong.
         return sent

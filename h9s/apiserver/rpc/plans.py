@@ -16,7 +16,7 @@ from h9s.apiserver.auth.authentication import author_of
 from h9s.apiserver.auth.authorization import forbidden
 from h9s.apiserver.auth.user_info import USER_ROLES
 from h9s.apiserver.commit.object_metadata import NAMESPACE, NODE, POD
-from h9s.apiserver.commit.operands import target_of
+from h9s.apiserver.commit.operands import operand_of
 from h9s.apiserver.errors import not_leader
 from h9s.apiserver.plan_job import COPIED_KINDS, Snapshot, copied, make_plan
 from h9s.apiserver.rpc.calls import Service, ServicerContext, grpc_method
@@ -116,7 +116,7 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
         for operation in request.operations:
             if operation.verb not in _VERBS or operation.subresource:
                 raise InvalidError("a plan can only create, update, delete and evict whole objects")
-            kind, namespace, name = target_of(operation)
+            kind, namespace, name = operand_of(operation)
             if kind is NAMESPACE and operation.verb == _Op.DELETE:
                 raise InvalidError("a plan cannot delete a namespace: delete its workloads instead")
             if kind in COPIED_KINDS:

@@ -8,7 +8,7 @@ import click
 
 from h9s.cli.completion import complete_pods
 from h9s.cli.options import command, container_option, pass_session, running_timeout_option
-from h9s.cli.resources.object_arguments import parse_pod_target
+from h9s.cli.resources.object_arguments import parse_pod_argument
 from h9s.cli.resources.pods import choose_container, find_pods
 from h9s.cli.session import Session
 from h9s.cli.terminal import attach, exit_with, wait_for_running_pod
@@ -39,7 +39,7 @@ def attach_command(
     """
 
     async def work(client: Client) -> int:
-        pod = (await find_pods(client, parse_pod_target(target), session.namespace))[0]
+        pod = (await find_pods(client, parse_pod_argument(target), session.namespace))[0]
         pod = await wait_for_running_pod(client, pod, timeout=timeout)
         return await attach(client, pod, choose_container(pod, container), tty=tty, interactive=interactive)
 

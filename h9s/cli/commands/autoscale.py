@@ -5,8 +5,8 @@ from __future__ import annotations
 import click
 
 from h9s._pb import autoscaling_pb2
-from h9s.cli.options import command, creation_options, pass_session, targets_argument
-from h9s.cli.resources.object_arguments import parse_named_targets
+from h9s.cli.options import command, creation_options, objects_argument, pass_session
+from h9s.cli.resources.object_arguments import parse_named_arguments
 from h9s.cli.resources.write import create_and_report
 from h9s.cli.session import Session
 from h9s.client.objects.served_objects import get_object
@@ -17,7 +17,7 @@ _SCALABLE = ("Deployment", "ReplicaSet", "StatefulSet", "ReplicationController")
 
 
 @command("autoscale")
-@targets_argument("KIND NAME | KIND/NAME", required=True)
+@objects_argument("KIND NAME | KIND/NAME", required=True)
 @click.option("--min", "least", type=click.IntRange(min=1), default=1, help="The minimum number of replicas.")
 @click.option(
     "--max", "most", type=click.IntRange(min=1), required=True, help="The maximum number of replicas."
@@ -46,7 +46,7 @@ def autoscale_command(
     \b
     howbectl autoscale deployment web --min=2 --max=10 --cpu=50%
     """
-    (target, *others) = parse_named_targets(targets, session.kinds)
+    (target, *others) = parse_named_arguments(targets, session.kinds)
     version = target.kind.declared_version
     if version is not None and not version.subresources.HasField("scale"):
         raise UsageError(f"{target.kind.plural} have no replicas to scale")

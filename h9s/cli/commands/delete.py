@@ -16,15 +16,15 @@ from h9s.cli.options import (
     dry_run_option,
     filename_option,
     grace_period_option,
+    objects_argument,
     pass_session,
     selector_option,
-    targets_argument,
     timeout_option,
 )
 from h9s.cli.printers.objects import DRY_RUN_REMARKS, object_name
-from h9s.cli.resources.delete import DeleteOptions, delete_targets, wait_until_deleted
-from h9s.cli.resources.manifests import targets_of_manifests
-from h9s.cli.resources.object_arguments import Target, parse_targets, resource_name
+from h9s.cli.resources.delete import DeleteOptions, delete_objects, wait_until_deleted
+from h9s.cli.resources.manifests import arguments_of_manifests
+from h9s.cli.resources.object_arguments import ObjectArgument, parse_object_arguments, resource_name
 from h9s.cli.resources.read import Query, check_query
 from h9s.cli.session import Session
 from h9s.errors import ForbiddenError, UsageError
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 
 @command("delete")
-@targets_argument("[KIND NAME... | KIND/NAME...]")
+@objects_argument("[KIND NAME... | KIND/NAME...]")
 @filename_option(required=False)
 @selector_option
 @click.option(
@@ -88,7 +88,7 @@ def delete_command(
     if filenames:
         if targets or query.selects or all_of_kind:
             raise UsageError("-f cannot be used with kinds, names, selectors or --all")
-        wanted = targets_of_manifests(filenames, session)
+        wanted = arguments_of_manifests(filenames, session)
     else:
         wanted = [(target, query) for target in _parse_arguments(session, targets, query, all_of_kind)]
     deletion = DeleteOptions(
@@ -103,7 +103,7 @@ def delete_command(
         )
 
     async def work(client: Client) -> None:
-        done = await delete_targets(client, wanted, deletion)
+        done = await delete_objects(client, wanted, deletion)
         for message in done.objects:
             _report(message, forced=force, dry_run=dry_run, output=output)
         missing = () if ignore_not_found else done.missing
@@ -124,8 +124,8 @@ def delete_command(
 
 def _parse_arguments(
     session: Session, arguments: Sequence[str], query: Query, all_of_kind: bool
-) -> list[Target]:
-    targets = parse_targets(arguments, session.kinds)
+) -> list[ObjectArgument]:
+    targets = parse_object_arguments(arguments, session.kinds)
     check_query(targets, query)
     named = [target for target in targets if target.name]
     if all_of_kind and (named or query.selects):

@@ -11,16 +11,16 @@ import click
 from h9s.cli.describe.describer import describe
 from h9s.cli.describe.related import read_related
 from h9s.cli.history.revisions import parse_past_options, past_options, revision_at
-from h9s.cli.options import all_namespaces_option, command, pass_session, selector_option, targets_argument
+from h9s.cli.options import all_namespaces_option, command, objects_argument, pass_session, selector_option
 from h9s.cli.printers.verdicts import verdict_text
-from h9s.cli.resources.object_arguments import Target, parse_targets
+from h9s.cli.resources.object_arguments import ObjectArgument, parse_object_arguments
 from h9s.cli.resources.read import (
     Query,
     ReadResult,
     check_query,
     nothing_found,
-    read_target,
-    read_targets_or_errors,
+    read_argument,
+    read_arguments_or_errors,
 )
 from h9s.cli.session import Session
 from h9s.concurrency.bounded import gather_bounded
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 
 @command("describe")
-@targets_argument("KIND [NAME]... | KIND/NAME...")
+@objects_argument("KIND [NAME]... | KIND/NAME...")
 @selector_option
 @all_namespaces_option
 @past_options
@@ -53,7 +53,7 @@ def describe_command(
     howbectl describe node/n1 deploy/web
     howbectl describe pod web --at 10m   as it was ten minutes ago
     """
-    wanted = parse_targets(targets, session.kinds)
+    wanted = parse_object_arguments(targets, session.kinds)
     query = Query("" if all_namespaces else session.namespace, selector)
     check_query(wanted, query)
     point = parse_past_options(at_revision, at, now=session.now)
@@ -82,16 +82,16 @@ async def _time_of(client: Client, revision: int) -> float:
         return client.clock.wall()
 
 
-async def _read(client: Client, targets: Sequence[Target], query: Query) -> list[ReadResult]:
+async def _read(client: Client, targets: Sequence[ObjectArgument], query: Query) -> list[ReadResult]:
     """Read the targets. If there is no object with a name, read all whose names begin with it. Raises
     NotFoundError if there are none."""
     results = []
-    for target, result in zip(targets, await read_targets_or_errors(client, targets, query), strict=True):
+    for target, result in zip(targets, await read_arguments_or_errors(client, targets, query), strict=True):
         if isinstance(result, ReadResult):
             results.append(result)
             continue
         try:
-            everything = await read_target(client, replace(target, name=""), query)
+            everything = await read_argument(client, replace(target, name=""), query)
         except ForbiddenError:
             raise result from None
         begin_so = [one for one in everything.objects if one.metadata.name.startswith(target.name)]

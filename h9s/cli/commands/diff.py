@@ -24,13 +24,13 @@ from h9s.cli.options import (
     command,
     filename_option,
     object_output_option,
+    objects_argument,
     pass_session,
-    targets_argument,
 )
 from h9s.cli.printers.diffs import unified_diff
 from h9s.cli.resources.apply import apply_manifests
 from h9s.cli.resources.manifests import read_manifests
-from h9s.cli.resources.object_arguments import Target, parse_targets
+from h9s.cli.resources.object_arguments import ObjectArgument, parse_object_arguments
 from h9s.cli.session import Session
 from h9s.client.operations import key_of
 from h9s.errors import ForbiddenError, H9sError, UsageError
@@ -45,7 +45,7 @@ _DIFFERENT, _FAILED = 1, 2
 
 
 @command("diff")
-@targets_argument("[KIND [NAME]...]")
+@objects_argument("[KIND [NAME]...]")
 @filename_option(required=False)
 @click.option(
     "--from",
@@ -98,7 +98,7 @@ def diff_command(
         click.get_current_context().exit(_diff_manifests(session, filenames, options))
     if not since:
         raise UsageError("specify a manifest with -f, or a revision or time with --from")
-    wanted = parse_targets(targets, session.kinds) if targets else []
+    wanted = parse_object_arguments(targets, session.kinds) if targets else []
     start = parse_revision_or_time(since, now=session.now)
     end = parse_revision_or_time(until, now=session.now) if until else NOW
     if any(target.name for target in wanted) and not session.explicit_namespace:
@@ -155,14 +155,14 @@ def _diff_manifests(session: Session, filenames: Sequence[str], options: ApplyOp
     return _DIFFERENT if any(texts) else 0
 
 
-def _keys(wanted: Sequence[Target], namespace: str) -> list[api_pb2.ObjectKey]:
+def _keys(wanted: Sequence[ObjectArgument], namespace: str) -> list[api_pb2.ObjectKey]:
     if not wanted:
         return [api_pb2.ObjectKey()]
     return [key_of(target.kind, target.name, namespace) for target in wanted]
 
 
 def _is_shown(
-    change: ObjectChange, namespace: str | None, wanted: Sequence[Target], everything: bool
+    change: ObjectChange, namespace: str | None, wanted: Sequence[ObjectArgument], everything: bool
 ) -> bool:
     if namespace and not wanted and change.key.namespace != namespace:
         return False

@@ -25,11 +25,11 @@ from h9s.cli.options import (
 )
 from h9s.cli.resources.commits import commit
 from h9s.cli.resources.delete import wait_until_deleted
-from h9s.cli.resources.object_arguments import Target
+from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.resources.waiting import waiting_for
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
-from h9s.client.nodes.drain_selection import DrainOptions, plan_eviction
+from h9s.client.nodes.drain_selection import DrainOptions, select_pods
 from h9s.client.nodes.drain_steps import (
     check_copies,
     choose_pods,
@@ -156,7 +156,7 @@ async def _warn_of_problems(
         for name in names:
             cordon(node := await get_object(client, core_pb2.Node, name, ""))
             members = [pod for pod in await pods_on(client, name) if wanted.matches(pod.metadata.labels)]
-            verdict = plan_eviction(members, draining)
+            verdict = select_pods(members, draining)
             if verdict.errors:
                 # The drain ends there.
                 break
@@ -183,7 +183,7 @@ async def _drain(
     remark = " (dry run)" if draining.dry_run else ""
     ((_, done),) = await update_objects(
         client,
-        [Target(kind_of(core_pb2.Node), name)],
+        [ObjectArgument(kind_of(core_pb2.Node), name)],
         cordon,
         session=session,
         done="cordoned",

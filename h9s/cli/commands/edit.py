@@ -8,10 +8,10 @@ from h9s.api.kinds import ApiObject
 from h9s.api.manifests.codec import load_manifests, to_yaml
 from h9s.cli.editor import edit_until_accepted, without_comments
 from h9s.cli.errors import CommandError
-from h9s.cli.options import command, pass_session, show_managed_fields_option, targets_argument
+from h9s.cli.options import command, objects_argument, pass_session, show_managed_fields_option
 from h9s.cli.printers.objects import as_shown, object_name, print_reports
 from h9s.cli.resources.apply import identity_of
-from h9s.cli.resources.object_arguments import parse_named_targets
+from h9s.cli.resources.object_arguments import parse_named_arguments
 from h9s.cli.resources.write import replace_objects
 from h9s.cli.session import Session
 from h9s.client.objects.served_objects import get_object
@@ -19,7 +19,7 @@ from h9s.errors import InvalidError, UsageError
 
 
 @command("edit")
-@targets_argument("KIND NAME | KIND/NAME")
+@objects_argument("KIND NAME | KIND/NAME")
 @show_managed_fields_option
 @pass_session
 def edit_command(session: Session, targets: tuple[str, ...]) -> None:
@@ -31,7 +31,7 @@ def edit_command(session: Session, targets: tuple[str, ...]) -> None:
     \b
     howbectl edit deploy/web
     """
-    wanted = parse_named_targets(targets, session.kinds)
+    wanted = parse_named_arguments(targets, session.kinds)
     if len(wanted) != 1:
         raise UsageError("edit takes one object at a time")
     (target,) = wanted

@@ -17,8 +17,8 @@ from h9s.cli.options import (
 )
 from h9s.cli.printers.objects import print_objects
 from h9s.cli.printers.table_printer import TableOptions, TablePrinter
-from h9s.cli.resources.object_arguments import Target, parse_target
-from h9s.cli.resources.read import Query, ReadResult, read_target, watch_query
+from h9s.cli.resources.object_arguments import ObjectArgument, parse_object_argument
+from h9s.cli.resources.read import Query, ReadResult, read_argument, watch_query
 from h9s.cli.session import Session
 from h9s.presentation.columns.events import event_order
 
@@ -51,11 +51,11 @@ def events_command(
     howbectl events --for pod/web
     howbectl events -A --types=Warning -w
     """
-    subject = parse_target([about], session.kinds) if about else None
+    subject = parse_object_argument([about], session.kinds) if about else None
     everywhere = all_namespaces or (subject is not None and not subject.kind.namespaced)
     wanted_types = {name.strip().lower() for name in types.split(",") if name.strip()}
     query = Query("" if everywhere else session.namespace, field_selector=_selector(subject))
-    target = Target(find_kind("events"))
+    target = ObjectArgument(find_kind("events"))
     style = TableOptions(wide=output == "wide", headers=not no_headers, namespaces=everywhere)
     printer = TablePrinter(style, clock=session.clock)
 
@@ -70,7 +70,7 @@ def events_command(
             printer.show([ReadResult(target, tuple(events))], empty_message=empty_message)
 
     async def work(client: Client) -> None:
-        found = await read_target(client, target, query)
+        found = await read_argument(client, target, query)
         events = sorted((event for event in found.objects if is_wanted(event)), key=_order)
         show(
             events,
@@ -84,7 +84,7 @@ def events_command(
     session.run(work)
 
 
-def _selector(subject: Target | None) -> str:
+def _selector(subject: ObjectArgument | None) -> str:
     if subject is None:
         return ""
     return f"involvedObject.kind={subject.kind.kind},involvedObject.name={subject.name}"

@@ -10,7 +10,7 @@ from h9s._pb import api_pb2
 from h9s.cli.completion import complete_pods
 from h9s.cli.errors import CommandError
 from h9s.cli.options import command, container_option, pass_session
-from h9s.cli.resources.object_arguments import parse_pod_target
+from h9s.cli.resources.object_arguments import parse_pod_argument
 from h9s.cli.resources.pods import choose_container, find_pods
 from h9s.cli.session import Session
 from h9s.cli.terminal import can_use_tty, exit_with, local_terminal_size, stream_until_exit
@@ -48,7 +48,7 @@ def exec_command(
     tty = can_use_tty(tty=tty, interactive=interactive)
 
     async def work(client: Client) -> int:
-        pod = (await find_pods(client, parse_pod_target(target), session.namespace))[0]
+        pod = (await find_pods(client, parse_pod_argument(target), session.namespace))[0]
         start = api_pb2.ExecRequest.Start(
             namespace=session.namespace,
             pod=pod.metadata.name,

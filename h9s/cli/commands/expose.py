@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from h9s.api.kinds import ApiObject, kind_of
-from h9s.cli.options import command, creation_options, filename_option, pass_session, targets_argument
+from h9s.cli.options import command, creation_options, filename_option, objects_argument, pass_session
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.labels import parse_labels
 from h9s.cli.resources.manifests import read_manifests
-from h9s.cli.resources.object_arguments import Target, parse_named_targets
+from h9s.cli.resources.object_arguments import ObjectArgument, parse_named_arguments
 from h9s.cli.resources.read import Query, read_objects
 from h9s.cli.resources.services import ServiceOptions, new_service
 from h9s.cli.resources.write import create_objects
@@ -25,7 +25,7 @@ SERVICE_TYPES = ("ClusterIP", "NodePort", "LoadBalancer")
 
 
 @command("expose")
-@targets_argument("KIND NAME | KIND/NAME")
+@objects_argument("KIND NAME | KIND/NAME")
 @filename_option(required=False)
 @click.option(
     "--port",
@@ -94,7 +94,7 @@ def expose_command(
     """
     if bool(targets) == bool(filenames):
         raise UsageError("specify what to expose, as in deployment/web, or its manifest with -f")
-    named = _of_manifests(session, filenames) if filenames else parse_named_targets(targets)
+    named = _of_manifests(session, filenames) if filenames else parse_named_arguments(targets)
     if options["name"] and len(named) > 1:
         raise UsageError("--name can be used with only one object")
     wanted = ServiceOptions(labels=parse_labels(labels.split(",")) if labels else None, **options)
@@ -112,8 +112,8 @@ def expose_command(
     print_reports([(message, "exposed") for message in created], output=output, dry_run=dry_run)
 
 
-def _of_manifests(session: Session, filenames: tuple[str, ...]) -> list[Target]:
+def _of_manifests(session: Session, filenames: tuple[str, ...]) -> list[ObjectArgument]:
     messages = [manifest.message for manifest in read_manifests(filenames, session)]
     if any(message.metadata.namespace != session.namespace for message in messages):
         raise UsageError("the object to expose must be in the command's namespace: use -n")
-    return [Target(kind_of(message), message.metadata.name) for message in messages]
+    return [ObjectArgument(kind_of(message), message.metadata.name) for message in messages]

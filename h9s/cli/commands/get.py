@@ -18,16 +18,16 @@ from h9s.cli.options import (
     command,
     filename_option,
     no_headers_option,
+    objects_argument,
     pass_session,
     selector_option,
     show_managed_fields_option,
-    targets_argument,
 )
 from h9s.cli.printers.formats import Format, FormatType
 from h9s.cli.printers.objects import print_objects, print_watch_event
 from h9s.cli.printers.table_printer import TableOptions, TablePrinter
-from h9s.cli.resources.object_arguments import Target, parse_targets
-from h9s.cli.resources.read import Query, ReadResult, check_query, nothing_found, read_target_or_error
+from h9s.cli.resources.object_arguments import ObjectArgument, parse_object_arguments
+from h9s.cli.resources.read import Query, ReadResult, check_query, nothing_found, read_argument_or_error
 from h9s.cli.session import Session
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import NotFoundError, UsageError
@@ -40,7 +40,7 @@ _PATH = re.compile(r"\{?\.?([A-Za-z0-9_-]+(?:\.[A-Za-z0-9_-]+)*)\}?")
 
 
 @command("get")
-@targets_argument("KIND [NAME]... | KIND/NAME...")
+@objects_argument("KIND [NAME]... | KIND/NAME...")
 @filename_option(required=False)
 @click.option(
     "-o",
@@ -109,11 +109,11 @@ def get_command(
     if filenames:
         if targets or query.selects or all_namespaces:
             raise UsageError("-f cannot be used with kinds, names, selectors or -A")
-        from h9s.cli.resources.manifests import targets_of_manifests
+        from h9s.cli.resources.manifests import arguments_of_manifests
 
-        places = targets_of_manifests(filenames, session)
+        places = arguments_of_manifests(filenames, session)
     else:
-        places = [(target, query) for target in parse_targets(targets, session.kinds)]
+        places = [(target, query) for target in parse_object_arguments(targets, session.kinds)]
     wanted = [target for target, _ in places]
     check_query(wanted, query)
     watch = watch or watch_only
@@ -137,7 +137,7 @@ def get_command(
         revision = await revision_at(client, point)
         found = await gather_bounded(
             (
-                read_target_or_error(client, target, replace(where, revision=revision))
+                read_argument_or_error(client, target, replace(where, revision=revision))
                 for target, where in places
             )
         )
@@ -175,7 +175,7 @@ def _sort(objects: Sequence[ApiObject], path: str | None) -> tuple[ApiObject, ..
     )
 
 
-def _is_single(wanted: Sequence[Target]) -> bool:
+def _is_single(wanted: Sequence[ObjectArgument]) -> bool:
     return len(wanted) == 1 and bool(wanted[0].name)
 
 

@@ -11,15 +11,15 @@ from h9s.cli.history.changes import (
     require_values,
     show_secrets_option,
 )
-from h9s.cli.options import command, object_output_option, pass_session, targets_argument
-from h9s.cli.resources.object_arguments import parse_target, resource_name
+from h9s.cli.options import command, object_output_option, objects_argument, pass_session
+from h9s.cli.resources.object_arguments import parse_object_argument, resource_name
 from h9s.cli.session import Session
 from h9s.client.operations import key_of
 from h9s.errors import NotFoundError
 
 
 @command("history")
-@targets_argument("KIND NAME", name="target", required=True)
+@objects_argument("KIND NAME", name="target", required=True)
 @click.option(
     "--limit", type=click.IntRange(min=0), default=20, help="The number of changes to show; 0 means all."
 )
@@ -37,7 +37,7 @@ def history_command(
     howbectl get deploy web --at-revision 812    the object as it was then
     howbectl undo deploy web --to-revision 812   roll back to that state
     """
-    wanted = parse_target(target, session.kinds)
+    wanted = parse_object_argument(target, session.kinds)
     key = key_of(wanted.kind, wanted.name, session.namespace)
     found = session.run(lambda client: client.history.revisions(key, limit=limit + 1 if limit else 0))
     changes = found.changes[:limit] if limit else found.changes

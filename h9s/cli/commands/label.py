@@ -16,14 +16,14 @@ from h9s.cli.options import (
     all_option,
     command,
     object_output_option,
+    objects_argument,
     pass_session,
     selector_option,
-    targets_argument,
 )
 from h9s.cli.printers.objects import object_name, print_reports
 from h9s.cli.printers.tables import printable
 from h9s.cli.resources.labels import KeyChanges, is_change, parse_changes
-from h9s.cli.resources.object_arguments import parse_targets
+from h9s.cli.resources.object_arguments import parse_object_arguments
 from h9s.cli.resources.read import Query, check_query, read_objects
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
@@ -37,7 +37,7 @@ def metadata_command(name: str, *, field: str, done: str, undone: str, help: str
     """Make a command that changes the labels or annotations of objects."""
 
     @command(name, help=help)
-    @targets_argument("KIND NAME... KEY=VALUE... KEY-...", name="arguments")
+    @objects_argument("KIND NAME... KEY=VALUE... KEY-...", name="arguments")
     @click.option("--overwrite", is_flag=True, help="Replace existing values.")
     @all_option
     @click.option("--list", "show", is_flag=True, help="Print the labels or annotations after the change.")
@@ -55,7 +55,7 @@ def metadata_command(name: str, *, field: str, done: str, undone: str, help: str
         all_namespaces: bool,
         output: str | None,
     ) -> None:
-        targets = parse_targets([text for text in arguments if not is_change(text)], session.kinds)
+        targets = parse_object_arguments([text for text in arguments if not is_change(text)], session.kinds)
         changes = parse_changes([text for text in arguments if is_change(text)])
         if not changes.wanted and not changes.removed and not show:
             raise UsageError("specify what to change: KEY=VALUE to set, or KEY- to remove")

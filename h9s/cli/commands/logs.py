@@ -19,7 +19,7 @@ from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.options import DURATION, command, container_option, pass_session, selector_option
 from h9s.cli.printers.tables import printable
 from h9s.cli.resources.log_sources import Source, Wanted, find_sources
-from h9s.cli.resources.object_arguments import parse_pod_target
+from h9s.cli.resources.object_arguments import parse_pod_argument
 from h9s.cli.session import Session
 from h9s.errors import H9sError, UnavailableError, UsageError
 from h9s.presentation.history import parse_time
@@ -115,7 +115,7 @@ def logs_command(
     async def work(client: Client) -> None:
         wanted = Wanted(
             session.namespace,
-            parse_pod_target(target[0]) if target else None,
+            parse_pod_argument(target[0]) if target else None,
             selector,
             container,
             all_containers=all_containers,

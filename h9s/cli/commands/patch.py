@@ -14,17 +14,17 @@ from h9s.api.manifests.codec import from_dict, to_dict
 from h9s.api.manifests.yaml_text import documents
 from h9s.api.patch import json_patch, merge_patch, strategic_merge_patch
 from h9s.cli.errors import CommandError
-from h9s.cli.options import command, dry_run_option, object_output_option, pass_session, targets_argument
+from h9s.cli.options import command, dry_run_option, object_output_option, objects_argument, pass_session
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.files import decode_text
-from h9s.cli.resources.object_arguments import parse_named_targets
+from h9s.cli.resources.object_arguments import parse_named_arguments
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
 from h9s.errors import UsageError
 
 
 @command("patch")
-@targets_argument("KIND NAME | KIND/NAME")
+@objects_argument("KIND NAME | KIND/NAME")
 @click.option("-p", "--patch", "text", metavar="JSON|YAML", help="The patch to apply, as JSON or YAML.")
 @click.option("--patch-file", type=click.Path(exists=True, dir_okay=False, path_type=Path), metavar="FILE")
 @click.option(
@@ -64,7 +64,7 @@ def patch_command(
     howbectl patch pod web --subresource=resize \\
         -p 'spec: {containers: [{name: web, resources: {limits: {cpu: 2}}}]}'
     """
-    wanted = parse_named_targets(targets, session.kinds)
+    wanted = parse_named_arguments(targets, session.kinds)
     if (text is None) == (patch_file is None):
         raise UsageError("specify the patch with -p or with --patch-file")
     if patch_file is not None:

@@ -13,9 +13,9 @@ from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.cli.errors import CommandError
 from h9s.cli.options import command, creation_options, filename_option, pass_session, timeout_option
 from h9s.cli.printers.objects import print_reports
-from h9s.cli.resources.delete import DeleteOptions, delete_targets, wait_until_deleted
+from h9s.cli.resources.delete import DeleteOptions, delete_objects, wait_until_deleted
 from h9s.cli.resources.manifests import kind_and_name, read_manifests
-from h9s.cli.resources.object_arguments import Target
+from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.resources.read import Query
 from h9s.cli.resources.write import create_objects, replace_objects
 from h9s.cli.session import Session
@@ -95,10 +95,10 @@ async def _recreate(
     for message in new_objects:
         _require_valid(message, session.kinds.of(message))
     places = [
-        (Target(kind_of(message), message.metadata.name), Query(message.metadata.namespace))
+        (ObjectArgument(kind_of(message), message.metadata.name), Query(message.metadata.namespace))
         for message in new_objects
     ]
-    gone = await delete_targets(client, places, deletion)
+    gone = await delete_objects(client, places, deletion)
     await wait_until_deleted(client, gone.objects, timeout=timeout)
     return await create_objects(client, new_objects, session=session, strict=strict)
 

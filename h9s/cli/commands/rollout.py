@@ -17,13 +17,13 @@ from h9s.cli.describe.containers import add_pod_template
 from h9s.cli.describe.description import Section
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.history import rollouts
-from h9s.cli.options import group, pass_session, selector_option, targets_argument, timeout_option
+from h9s.cli.options import group, objects_argument, pass_session, selector_option, timeout_option
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.printers.tables import align
 from h9s.cli.printers.verdicts import verdict_text
 from h9s.cli.resources.last_lines import last_lines
-from h9s.cli.resources.object_arguments import Target, parse_targets
-from h9s.cli.resources.read import Query, check_query, read_targets, watch_object
+from h9s.cli.resources.object_arguments import ObjectArgument, parse_object_arguments
+from h9s.cli.resources.read import Query, check_query, read_arguments, watch_object
 from h9s.cli.resources.waiting import waiting_for
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
@@ -41,7 +41,7 @@ _KINDS = (apps_pb2.Deployment, apps_pb2.StatefulSet, apps_pb2.DaemonSet)
 #: A rollout that stands still is diagnosed after the first number of seconds, then ever more rarely.
 _FIRST_LOOK, _RAREST_LOOK = 0.5, 8.0
 
-_targets_argument = targets_argument("KIND [NAME]... | KIND/NAME...", required=True)
+_targets_argument = objects_argument("KIND [NAME]... | KIND/NAME...", required=True)
 
 
 @group("rollout")
@@ -54,9 +54,9 @@ def rollout_command() -> None:
 
 def _parse_workloads(
     arguments: tuple[str, ...], session: Session, selector: str, *, only_deployments: str = ""
-) -> list[Target]:
+) -> list[ObjectArgument]:
     """Parse the targets. `only_deployments`: what can be done only to Deployments, such as "paused"."""
-    targets = parse_targets(arguments)
+    targets = parse_object_arguments(arguments)
     for target in targets:
         if target.kind.message not in _KINDS:
             raise UsageError(
@@ -69,22 +69,24 @@ def _parse_workloads(
 
 
 async def _read_targets(
-    client: Client, targets: list[Target], session: Session, selector: str
-) -> list[Target]:
+    client: Client, targets: list[ObjectArgument], session: Session, selector: str
+) -> list[ObjectArgument]:
     """Return the objects that are named, or all of a kind that match the selector."""
-    found = await read_targets(client, targets, Query(session.namespace, selector))
-    named = [Target(each.target.kind, obj.metadata.name) for each in found for obj in each.objects]
+    found = await read_arguments(client, targets, Query(session.namespace, selector))
+    named = [ObjectArgument(each.target.kind, obj.metadata.name) for each in found for obj in each.objects]
     if not named:
         raise CommandError(f"there are no such objects in namespace {session.namespace}")
     return named
 
 
-def _title(target: Target) -> str:
+def _title(target: ObjectArgument) -> str:
     """Return `deployment "web"`."""
     return f'{target.kind.singular} "{target.name}"'
 
 
-async def _read_revisions(client: Client, target: Target, namespace: str) -> dict[int, rollouts.Revision]:
+async def _read_revisions(
+    client: Client, target: ObjectArgument, namespace: str
+) -> dict[int, rollouts.Revision]:
     cls: Any = target.kind.message
     rolled_out: RolledOut = await get_object(client, cls, target.name, namespace)
     kept_in: Any = apps_pb2.ReplicaSet if cls is apps_pb2.Deployment else apps_pb2.ControllerRevision
@@ -121,7 +123,7 @@ def _status(session: Session, targets: tuple[str, ...], selector: str, watch: bo
     session.run(work)
 
 
-async def _follow(client: Client, target: Target, namespace: str, *, watch: bool) -> None:
+async def _follow(client: Client, target: ObjectArgument, namespace: str, *, watch: bool) -> None:
     last_message = last_cause = ""
     kind: Any = target.kind.message
 
@@ -185,7 +187,9 @@ def _history(session: Session, targets: tuple[str, ...], selector: str, revision
     session.run(work)
 
 
-def _print_history(target: Target, revisions: dict[int, rollouts.Revision], revision: int | None) -> None:
+def _print_history(
+    target: ObjectArgument, revisions: dict[int, rollouts.Revision], revision: int | None
+) -> None:
     if revision is not None:
         found = rollouts.find_revision(_title(target), revisions, revision)
         section = Section()
@@ -222,7 +226,7 @@ def _undo(session: Session, targets: tuple[str, ...], selector: str, to_revision
 
 
 async def _undo_rollout(
-    client: Client, target: Target, session: Session, to_revision: int
+    client: Client, target: ObjectArgument, session: Session, to_revision: int
 ) -> tuple[ApiObject, str]:
     revisions = await _read_revisions(client, target, session.namespace)
     earlier = rollouts.find_revision(_title(target), revisions, to_revision)
@@ -245,7 +249,7 @@ async def _undo_rollout(
 
 
 def _update_all(
-    session: Session, targets: list[Target], selector: str, change: Callable[[Any], None], done: str
+    session: Session, targets: list[ObjectArgument], selector: str, change: Callable[[Any], None], done: str
 ) -> None:
     async def work(client: Client) -> list[tuple[ApiObject, str]]:
         named = await _read_targets(client, targets, session, selector)

@@ -12,12 +12,12 @@ from h9s.cli.options import (
     all_option,
     command,
     object_output_option,
+    objects_argument,
     pass_session,
     selector_option,
-    targets_argument,
 )
 from h9s.cli.printers.objects import print_reports
-from h9s.cli.resources.object_arguments import Target, parse_named_targets, parse_targets
+from h9s.cli.resources.object_arguments import ObjectArgument, parse_named_arguments, parse_object_arguments
 from h9s.cli.resources.read import Query, check_query, read_objects
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 
 @command("scale")
-@targets_argument("KIND NAME | KIND/NAME...", required=True)
+@objects_argument("KIND NAME | KIND/NAME...", required=True)
 @all_option
 @selector_option
 @click.option(
@@ -60,7 +60,7 @@ def scale_command(
     howbectl scale rs/web-7d4b rs/api-9f2c --replicas=0
     howbectl scale deploy --all --replicas=0
     """
-    parse = parse_targets if all_of_kind or selector else parse_named_targets
+    parse = parse_object_arguments if all_of_kind or selector else parse_named_arguments
     wanted = parse(targets, session.kinds)
     query = Query(session.namespace, selector)
     check_query(wanted, query)
@@ -99,7 +99,7 @@ def _exchange_replicas(message: Any, kind: Kind, replicas: int) -> int:
     return before
 
 
-def _can_scale(target: Target) -> bool:
+def _can_scale(target: ObjectArgument) -> bool:
     if (version := target.kind.declared_version) is not None:
         return version.subresources.HasField("scale")
     spec = target.kind.message.DESCRIPTOR.fields_by_name.get("spec")

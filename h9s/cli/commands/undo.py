@@ -9,10 +9,10 @@ import click
 
 from h9s.cli.history.changes import show_secrets_option
 from h9s.cli.history.revisions import parse_past_options, revision_at
-from h9s.cli.options import command, pass_session, targets_argument
+from h9s.cli.options import command, objects_argument, pass_session
 from h9s.cli.printers.objects import object_name
 from h9s.cli.resources.commits import commit
-from h9s.cli.resources.object_arguments import parse_target
+from h9s.cli.resources.object_arguments import parse_object_argument
 from h9s.cli.session import Session
 from h9s.errors import UsageError
 from h9s.presentation.field_changes import field_changes
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 @command("undo")
-@targets_argument("KIND NAME", name="target", required=True)
+@objects_argument("KIND NAME", name="target", required=True)
 @click.option(
     "--to-revision",
     type=click.IntRange(min=1),
@@ -59,7 +59,7 @@ def undo_command(
     howbectl undo deploy web --to-revision 812
     howbectl undo deploy web --to 10m --dry-run
     """
-    wanted = parse_target(target, session.kinds)
+    wanted = parse_object_argument(target, session.kinds)
     if to_revision is None and to_time is None:
         raise UsageError(
             "specify --to-revision REVISION or --to TIME; `howbectl history` lists the revisions"
@@ -70,10 +70,10 @@ def undo_command(
     namespace = session.namespace if wanted.kind.namespaced else ""
 
     async def work(client: Client) -> tuple[Restoration, int]:
-        from h9s.client.objects.undo import Target, undo
+        from h9s.client.objects.undo import ObjectToUndo, undo
 
         revision = await revision_at(client, point)
-        targets = [Target(wanted.kind, namespace, wanted.name)]
+        targets = [ObjectToUndo(wanted.kind, namespace, wanted.name)]
         (restoration,) = await undo(client, targets, revision, partial(commit, client, dry_run=dry_run))
         return restoration, revision
 

@@ -14,20 +14,20 @@ from h9s.cli.errors import CommandError
 from h9s.cli.options import (
     all_option,
     command,
+    objects_argument,
     pass_session,
     selector_option,
-    targets_argument,
     timeout_option,
 )
 from h9s.cli.printers.objects import object_name
 from h9s.cli.resources.delete import wait_until_deleted
-from h9s.cli.resources.object_arguments import Target, parse_targets
+from h9s.cli.resources.object_arguments import ObjectArgument, parse_object_arguments
 from h9s.cli.resources.read import (
     Query,
     ReadResult,
     check_query,
-    read_targets,
-    read_targets_or_errors,
+    read_arguments,
+    read_arguments_or_errors,
     watch_object,
 )
 from h9s.cli.resources.waiting import first, waiting_for
@@ -46,7 +46,7 @@ def _complete_goals(_ctx: click.Context, _param: click.Parameter, incomplete: st
 
 
 @command("wait")
-@targets_argument("KIND NAME... | KIND/NAME...", required=True)
+@objects_argument("KIND NAME... | KIND/NAME...", required=True)
 @click.option(
     "--for",
     "goal",
@@ -71,7 +71,7 @@ def wait_command(
     howbectl wait --for=create cm/settings
     howbectl wait --for=delete pod -l app=web
     """
-    wanted = parse_targets(targets, session.kinds)
+    wanted = parse_object_arguments(targets, session.kinds)
     query = Query(session.namespace, selector)
     check_query(wanted, query)
     if not all_of_kind and not selector and any(not target.name for target in wanted):
@@ -137,9 +137,9 @@ def _status_condition(goal: str) -> Callable[[Any], bool]:
 
 
 async def _wait_for_condition(
-    client: Client, wanted: list[Target], query: Query, is_met: Callable[[Any], bool], timeout: float
+    client: Client, wanted: list[ObjectArgument], query: Query, is_met: Callable[[Any], bool], timeout: float
 ) -> None:
-    found = await read_targets(client, wanted, query)
+    found = await read_arguments(client, wanted, query)
     waiting = {(each.target.kind, m.metadata.name): m for each in found for m in each.objects}
     if not waiting:
         raise CommandError("there are no such objects to wait for")
@@ -159,10 +159,12 @@ async def _wait_for_condition(
         )
 
 
-async def _wait_for_creation(client: Client, wanted: list[Target], query: Query, timeout: float) -> None:
+async def _wait_for_creation(
+    client: Client, wanted: list[ObjectArgument], query: Query, timeout: float
+) -> None:
     waiting = {str(target): target for target in wanted}
 
-    async def wait(name: str, target: Target) -> None:
+    async def wait(name: str, target: ObjectArgument) -> None:
         states = watch_object(client, target.kind, target.name, query.namespace)
         await first(states, lambda current: current is not None)
         del waiting[name]
@@ -172,9 +174,11 @@ async def _wait_for_creation(client: Client, wanted: list[Target], query: Query,
         await gather_bounded((wait(*each) for each in waiting.copy().items()), limit=MAX_WATCHES)
 
 
-async def _wait_for_deletion(client: Client, wanted: list[Target], query: Query, timeout: float) -> None:
+async def _wait_for_deletion(
+    client: Client, wanted: list[ObjectArgument], query: Query, timeout: float
+) -> None:
     found = [
-        each for each in await read_targets_or_errors(client, wanted, query) if isinstance(each, ReadResult)
+        each for each in await read_arguments_or_errors(client, wanted, query) if isinstance(each, ReadResult)
     ]
     objects = [message for each in found for message in each.objects]
     await wait_until_deleted(client, objects, timeout=timeout)

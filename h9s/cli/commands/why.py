@@ -11,12 +11,12 @@ import click
 
 from h9s._pb.core_pb2 import Namespace
 from h9s.cli.errors import CommandError, print_warning
-from h9s.cli.options import all_namespaces_option, command, output_option, pass_session, targets_argument
+from h9s.cli.options import all_namespaces_option, command, objects_argument, output_option, pass_session
 from h9s.cli.printers.objects import print_document
 from h9s.cli.printers.verdicts import verdict_text
 from h9s.cli.resources.last_lines import last_lines
-from h9s.cli.resources.object_arguments import Target, parse_targets
-from h9s.cli.resources.read import Query, check_query, read_targets
+from h9s.cli.resources.object_arguments import ObjectArgument, parse_object_arguments
+from h9s.cli.resources.read import Query, check_query, read_arguments
 from h9s.cli.session import Session
 from h9s.cli.silent_components import silent_components
 from h9s.diagnosis.reading import Reader
@@ -32,7 +32,7 @@ _MOST_LOGS = 20
 
 
 @command("why")
-@targets_argument("[KIND/NAME... | KIND [NAME]...]")
+@objects_argument("[KIND/NAME... | KIND [NAME]...]")
 @all_namespaces_option
 @output_option("json", "yaml")
 @pass_session
@@ -64,7 +64,7 @@ def why_command(session: Session, targets: tuple[str, ...], all_namespaces: bool
         found = session.run(lambda client: _servers(client, names))
     else:
         wanted, query = (
-            parse_targets(targets, session.kinds),
+            parse_object_arguments(targets, session.kinds),
             Query("" if all_namespaces else session.namespace),
         )
         check_query(wanted, query)
@@ -150,8 +150,8 @@ async def _servers(client: Client, names: Sequence[str]) -> _Found:
     return [found[name] for name in names] or [each for each in found.values() if each[1].is_unwell]
 
 
-async def _objects(client: Client, targets: Sequence[Target], query: Query) -> _Found:
-    objects = [obj for each in await read_targets(client, targets, query) for obj in each.objects]
+async def _objects(client: Client, targets: Sequence[ObjectArgument], query: Query) -> _Found:
+    objects = [obj for each in await read_arguments(client, targets, query) for obj in each.objects]
     return list(zip(map(subject_of, objects), await Reader(client).diagnose(objects), strict=True))
 
 

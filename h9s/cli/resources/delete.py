@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import from_object
 from h9s.cli.resources.commits import commit_in_batches
-from h9s.cli.resources.object_arguments import Target
-from h9s.cli.resources.read import Query, ReadResult, read_target_or_error, split_fields, watch_object
+from h9s.cli.resources.object_arguments import ObjectArgument
+from h9s.cli.resources.read import Query, ReadResult, read_argument_or_error, split_fields, watch_object
 from h9s.cli.resources.waiting import first, waiting_for
 from h9s.client import operations
 from h9s.client.objects.updates import read_merge_write
@@ -34,7 +34,7 @@ class DeleteOptions:
 
 @dataclass(frozen=True)
 class DeleteResult:
-    """What `delete_targets` did."""
+    """What `delete_objects` did."""
 
     #: The deleted objects, as they were before.
     objects: tuple[ApiObject, ...]
@@ -42,8 +42,8 @@ class DeleteResult:
     missing: tuple[NotFoundError, ...]
 
 
-async def delete_targets(
-    client: Client, wanted: Sequence[tuple[Target, Query]], deletion: DeleteOptions
+async def delete_objects(
+    client: Client, wanted: Sequence[tuple[ObjectArgument, Query]], deletion: DeleteOptions
 ) -> DeleteResult:
     """Delete the objects that exist, in as few transactions as possible.
 
@@ -63,7 +63,7 @@ async def delete_targets(
     return await read_merge_write(client, lambda: _read(client, wanted), write)
 
 
-async def _read(client: Client, wanted: Sequence[tuple[Target, Query]]) -> DeleteResult:
+async def _read(client: Client, wanted: Sequence[tuple[ObjectArgument, Query]]) -> DeleteResult:
     results = await gather_bounded((_read_target(client, target, query) for target, query in wanted))
     objects: dict[str, ApiObject] = {}
     missing: list[NotFoundError] = []
@@ -75,13 +75,13 @@ async def _read(client: Client, wanted: Sequence[tuple[Target, Query]]) -> Delet
     return DeleteResult(tuple(objects.values()), tuple(missing))
 
 
-async def _read_target(client: Client, target: Target, query: Query) -> ReadResult | NotFoundError:
+async def _read_target(client: Client, target: ObjectArgument, query: Query) -> ReadResult | NotFoundError:
     _, needs_conversion = split_fields(target.kind, query.field_selector)
     if target.kind.definition is not None and not needs_conversion:
         # As they are stored: objects can be deleted while their conversion webhook is down.
         target = replace(target, kind=replace(target.kind, definition=None))
     try:
-        return await read_target_or_error(client, target, query)
+        return await read_argument_or_error(client, target, query)
     except ForbiddenError:
         if not target.name:
             raise

@@ -14,9 +14,9 @@ from h9s.api.workloads import pods
 from h9s.api.workloads.saved_logs import gaps, owners_of
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.printers.tables import printable
-from h9s.cli.resources.object_arguments import Target
+from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.resources.pods import NoPodsError, choose_container, find_pods, pod_selector
-from h9s.cli.resources.read import Query, read_target
+from h9s.cli.resources.read import Query, read_argument
 from h9s.errors import ForbiddenError, NotFoundError, UnsupportedError
 from h9s.syntax.durations import human_duration
 
@@ -33,7 +33,7 @@ class Wanted:
     """What the user has asked for: a target, or else a selector. `since` is in seconds since 1970."""
 
     namespace: str
-    target: Target | None
+    target: ObjectArgument | None
     selector: str
     container: str
     all_containers: bool
@@ -100,7 +100,7 @@ async def _since(client: Client, wanted: Wanted, since: float) -> tuple[list[Sou
     if wanted.target is not None and wanted.kind in _OWNERS:
         request.owner = f"{wanted.kind}/{wanted.target.name}"
     elif wanted.target is not None:
-        found = await read_target(client, wanted.target, Query(wanted.namespace))
+        found = await read_argument(client, wanted.target, Query(wanted.namespace))
         request.label_selector = pod_selector(found.objects[0])
     saved = list(filter(wanted.takes, await _find(client, request, wanted)))
     past = [Source(each.pod, each.container, each, is_required=False) for each in saved]
@@ -182,7 +182,7 @@ async def _pods(client: Client, wanted: Wanted) -> list[core_pb2.Pod]:
             raise NoPodsError(f"no pods match {wanted.selector!r} in namespace {namespace!r}")
         return listing.items
     if wanted.kind == "CronJob":
-        await read_target(client, target, Query(namespace))
+        await read_argument(client, target, Query(namespace))
         found = (await client.list(core_pb2.Pod, namespace)).items
         own = [pod for pod in found if f"CronJob/{target.name}" in owners_of(pod)]
         if not own:

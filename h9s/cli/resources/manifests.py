@@ -15,7 +15,7 @@ from h9s.api.manifests.codec import UnknownKind, load, to_dict, with_explicit_ze
 from h9s.api.stacks.syncs import SOPS_MARK
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.resources.files import read_manifest_files, source_name
-from h9s.cli.resources.object_arguments import Target
+from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.resources.read import Query
 from h9s.cli.session import Session
 from h9s.errors import InvalidError
@@ -191,7 +191,7 @@ def _valid_definition(given: CustomResourceDefinition, source: str) -> CustomRes
     return definition
 
 
-def targets_of_manifests(paths: Sequence[str], session: Session) -> list[tuple[Target, Query]]:
+def arguments_of_manifests(paths: Sequence[str], session: Session) -> list[tuple[ObjectArgument, Query]]:
     """Return the objects that the files name, each with the namespace to look in. Raises what
     `read_manifests` raises, and CommandError for an object without a name."""
     wanted = []
@@ -199,7 +199,7 @@ def targets_of_manifests(paths: Sequence[str], session: Session) -> list[tuple[T
         metadata = manifest.message.metadata
         if not metadata.name:
             raise CommandError(f"{manifest.source}: {kind_and_name(manifest.message)} has no metadata.name")
-        wanted.append((Target(manifest.kind, metadata.name), Query(metadata.namespace)))
+        wanted.append((ObjectArgument(manifest.kind, metadata.name), Query(metadata.namespace)))
     return wanted
 
 

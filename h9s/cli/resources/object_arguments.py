@@ -11,7 +11,7 @@ from h9s.errors import UsageError
 
 
 @dataclass(frozen=True)
-class Target:
+class ObjectArgument:
     """One object, or all objects of a kind if the name is empty."""
 
     kind: Kind
@@ -26,7 +26,7 @@ def resource_name(kind: Kind) -> str:
     return f"{kind.singular}.{kind.group}" if kind.group else kind.singular
 
 
-def parse_targets(arguments: Sequence[str], known: Discovery | None = None) -> list[Target]:
+def parse_object_arguments(arguments: Sequence[str], known: Discovery | None = None) -> list[ObjectArgument]:
     """Parse the arguments; each target is returned once. Without `known`, only built-in kinds are
     found. Raises UsageError, and InvalidError for an unknown kind."""
     known = known or Discovery()
@@ -41,33 +41,33 @@ def parse_targets(arguments: Sequence[str], known: Discovery | None = None) -> l
     if "" in names:
         raise UsageError("an object's name must not be empty")
     if not names:
-        return _unique([Target(kind) for kind in kinds])
-    return _unique([Target(kind, name) for kind in kinds for name in names])
+        return _unique([ObjectArgument(kind) for kind in kinds])
+    return _unique([ObjectArgument(kind, name) for kind in kinds for name in names])
 
 
-def parse_named_targets(arguments: Sequence[str], known: Discovery | None = None) -> list[Target]:
+def parse_named_arguments(arguments: Sequence[str], known: Discovery | None = None) -> list[ObjectArgument]:
     """Parse targets that must have a name."""
-    targets = parse_targets(arguments, known)
+    targets = parse_object_arguments(arguments, known)
     for target in targets:
         if not target.name:
             raise UsageError(f"specify the {target.kind.singular}, such as `{target.kind.singular}/NAME`")
     return targets
 
 
-def parse_target(arguments: Sequence[str], known: Discovery | None = None) -> Target:
+def parse_object_argument(arguments: Sequence[str], known: Discovery | None = None) -> ObjectArgument:
     """Parse arguments that name exactly one object."""
-    targets = parse_named_targets(arguments, known)
+    targets = parse_named_arguments(arguments, known)
     if len(targets) > 1:
         raise UsageError(f"specify one object, not {len(targets)}: {', '.join(map(str, targets))}")
     return targets[0]
 
 
-def parse_pod_target(text: str) -> Target:
+def parse_pod_argument(text: str) -> ObjectArgument:
     """Parse `POD` or `KIND/NAME`, for commands that work with pods."""
-    return parse_target([text if "/" in text else f"pod/{text}"])
+    return parse_object_argument([text if "/" in text else f"pod/{text}"])
 
 
-def _parse_pair(argument: str, known: Discovery) -> Target:
+def _parse_pair(argument: str, known: Discovery) -> ObjectArgument:
     kind, slash, name = argument.partition("/")
     if not slash:
         raise UsageError(f"{argument!r}: write all arguments as KIND/NAME, or none of them")
@@ -75,7 +75,7 @@ def _parse_pair(argument: str, known: Discovery) -> Target:
         raise UsageError(f"{argument!r} is not of the form KIND/NAME")
     if "," in kind:
         raise UsageError(f"{argument!r}: only one kind may be before the slash")
-    return Target(known.find(kind), name)
+    return ObjectArgument(known.find(kind), name)
 
 
 def _parse_kinds(argument: str, known: Discovery) -> list[Kind]:
@@ -87,5 +87,5 @@ def _parse_kinds(argument: str, known: Discovery) -> list[Kind]:
     return kinds
 
 
-def _unique(targets: Sequence[Target]) -> list[Target]:
+def _unique(targets: Sequence[ObjectArgument]) -> list[ObjectArgument]:
     return list(dict.fromkeys(targets))

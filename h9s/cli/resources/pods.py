@@ -11,8 +11,8 @@ from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.labels import Selector
 from h9s.api.workloads.pods import container_names, default_container, is_active
 from h9s.cli.errors import CommandError
-from h9s.cli.resources.object_arguments import Target
-from h9s.cli.resources.read import Query, read_target
+from h9s.cli.resources.object_arguments import ObjectArgument
+from h9s.cli.resources.read import Query, read_argument
 from h9s.errors import UsageError
 
 if TYPE_CHECKING:
@@ -23,12 +23,12 @@ class NoPodsError(CommandError):
     """A workload or a selector has no pods at present."""
 
 
-async def find_pods(client: Client, target: Target, namespace: str) -> list[core_pb2.Pod]:
+async def find_pods(client: Client, target: ObjectArgument, namespace: str) -> list[core_pb2.Pod]:
     """Return the pod itself, or the pods of a Deployment, a Service or the like, active pods first.
 
     Raises NotFoundError, UsageError for a kind that has no pods, NoPodsError if there are no pods yet.
     """
-    found: Any = (await read_target(client, target, Query(namespace))).objects[0]
+    found: Any = (await read_argument(client, target, Query(namespace))).objects[0]
     if isinstance(found, core_pb2.Pod):
         return [found]
     listing = await client.list(core_pb2.Pod, namespace, label_selector=pod_selector(found))

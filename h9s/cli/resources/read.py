@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from h9s.api.fields import FieldSelector
 from h9s.api.kinds import ApiObject, ClassOrKind, Kind, M
 from h9s.api.labels import Selector
-from h9s.cli.resources.object_arguments import Target
+from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.client.objects.served_objects import as_served, get_object, is_undefined
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import CompactedError, FutureRevisionError, InvalidError, NotFoundError, UsageError
@@ -42,12 +42,12 @@ class Query:
 class ReadResult:
     """The objects of one target, and the revision of the list (0 for a single object)."""
 
-    target: Target
+    target: ObjectArgument
     objects: tuple[ApiObject, ...]
     revision: int = 0
 
 
-def check_query(targets: Sequence[Target], query: Query) -> None:
+def check_query(targets: Sequence[ObjectArgument], query: Query) -> None:
     """Check that names, selectors and --all-namespaces go together. Raises UsageError, and InvalidError
     for a selector that cannot be parsed."""
     Selector.parse(query.label_selector)
@@ -78,7 +78,7 @@ def nothing_found(results: Sequence[ReadResult], namespace: str) -> str:
     return f"No resources found in {namespace} namespace." if is_scoped else "No resources found"
 
 
-async def read_target(client: Client, target: Target, query: Query) -> ReadResult:
+async def read_argument(client: Client, target: ObjectArgument, query: Query) -> ReadResult:
     """Read one target. Raises NotFoundError if it names an object that does not exist."""
     cls = target.kind
     namespace = query.namespace if target.kind.namespaced else ""
@@ -93,31 +93,33 @@ async def read_target(client: Client, target: Target, query: Query) -> ReadResul
     return ReadResult(target, tuple(filter(served.matches, objects) if served else objects), listing.revision)
 
 
-async def read_targets(client: Client, targets: Sequence[Target], query: Query) -> list[ReadResult]:
+async def read_arguments(client: Client, targets: Sequence[ObjectArgument], query: Query) -> list[ReadResult]:
     """Read all targets at once. Raises the first NotFoundError."""
-    results = await read_targets_or_errors(client, targets, query)
+    results = await read_arguments_or_errors(client, targets, query)
     for result in results:
         if isinstance(result, NotFoundError):
             raise result
     return [result for result in results if isinstance(result, ReadResult)]
 
 
-async def read_objects(client: Client, targets: Sequence[Target], query: Query) -> list[ApiObject]:
+async def read_objects(client: Client, targets: Sequence[ObjectArgument], query: Query) -> list[ApiObject]:
     """Read the objects of all targets. Raises the first NotFoundError."""
-    return [message for each in await read_targets(client, targets, query) for message in each.objects]
+    return [message for each in await read_arguments(client, targets, query) for message in each.objects]
 
 
-async def read_targets_or_errors(
-    client: Client, targets: Sequence[Target], query: Query
+async def read_arguments_or_errors(
+    client: Client, targets: Sequence[ObjectArgument], query: Query
 ) -> list[ReadResult | NotFoundError]:
     """Read all targets at once; return an error in place of each object that does not exist."""
-    return await gather_bounded(read_target_or_error(client, target, query) for target in targets)
+    return await gather_bounded(read_argument_or_error(client, target, query) for target in targets)
 
 
-async def read_target_or_error(client: Client, target: Target, query: Query) -> ReadResult | NotFoundError:
+async def read_argument_or_error(
+    client: Client, target: ObjectArgument, query: Query
+) -> ReadResult | NotFoundError:
     """Read a target, but return the NotFoundError instead of raising it."""
     try:
-        return await read_target(client, target, query)
+        return await read_argument(client, target, query)
     except NotFoundError as error:
         return error
 
@@ -140,7 +142,7 @@ async def watch_query(
     revision = found.revision
     while True:
         if not revision:
-            listed = await read_target(client, Target(cls), replace(query, revision=0))
+            listed = await read_argument(client, ObjectArgument(cls), replace(query, revision=0))
             revision, before, seen = listed.revision, seen, _by_identity(listed.objects)
             for message, event_type in _differences(before, seen):
                 changed(message, event_type)

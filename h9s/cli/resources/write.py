@@ -14,7 +14,7 @@ from h9s.api.kinds import ApiObject, Kind, M
 from h9s.api.objects import from_object
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.commits import commit, commit_in_batches
-from h9s.cli.resources.object_arguments import Target
+from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.session import Session
 from h9s.client import operations
 from h9s.client.objects.served_objects import as_served, get_object
@@ -144,7 +144,7 @@ def _recorded(message: M, old: M | None, session: Session, subresource: str = ""
 
 async def update_objects(
     client: Client,
-    objects: Iterable[ApiObject | Target],
+    objects: Iterable[ApiObject | ObjectArgument],
     change: Callable[[Any], None],
     *,
     session: Session,
@@ -179,7 +179,7 @@ async def update_objects(
 
     reports = []
     for each in objects:
-        if isinstance(each, Target):
+        if isinstance(each, ObjectArgument):
             kind, name, namespace = each.kind, each.name, session.namespace
         else:
             kind, name, namespace = session.kinds.of(each), each.metadata.name, each.metadata.namespace

@@ -23,7 +23,7 @@ from h9s.cli.stacks.building import BuiltImage, build_image
 from h9s.cli.stacks.volumes import StackVolumes
 from h9s.compose import Build, Conversion, Project, convert
 from h9s.errors import H9sError
-from h9s.stacks.deploy_plan import Plan
+from h9s.stacks.deploy_plan import DeployPlan
 from h9s.stacks.deployed import deployed_of
 from h9s.stacks.images import built_images, image_prefix, remove_unused_images
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, service_of
@@ -59,7 +59,7 @@ class StackDeployment:
     #: The result of `conversion`, if the caller has it already. Only for a deploy that builds nothing.
     converted: Conversion | None = None
 
-    async def check(self, built: Mapping[str, str] | None = None) -> Plan:
+    async def check(self, built: Mapping[str, str] | None = None) -> DeployPlan:
         """Return what a deploy would do, with the cluster's consent. Changes and builds nothing."""
         await self._writer.require_upgraded_cluster()
         if self.builds:
@@ -96,7 +96,7 @@ class StackDeployment:
             others = [step for step in steps if not isinstance(step.message, but)]
             await require_unchanged(self.client, others, self.if_revision)
 
-    async def run(self) -> Plan:
+    async def run(self) -> DeployPlan:
         """Deploy the stack, and return what was done. If this raises, the stack is as it was, but
         for new claims, and as `StackVolumes.carry` says."""
         checked = await self.check()

@@ -135,7 +135,7 @@ class HangDetector:
 
     def duplex(self, server: str, call: Duplex[Q, R], patience: Patience) -> Duplex[Q, R]:
         """The same call. Reading and writing raise ServerHangsError if the server hangs."""
-        return _GuardedDuplex(self, server, call, patience)
+        return _MonitoredDuplex(self, server, call, patience)
 
     def close(self) -> None:
         """Stop asking."""
@@ -214,7 +214,7 @@ def _comes_from_event_loop(error: H9sError) -> bool:
     return not is_retriable(error) and not isinstance(error, TooLargeError)
 
 
-class _GuardedDuplex(Generic[Q, R]):
+class _MonitoredDuplex(Generic[Q, R]):
     """A `Duplex` that ends if its server hangs. A write proves nothing: gRPC's threads take the message."""
 
     def __init__(self, detector: HangDetector, server: str, call: Duplex[Q, R], patience: Patience) -> None:

@@ -17,7 +17,7 @@ from h9s.api.cluster.components import READY
 from h9s.api.machines.maintenance import DRILL
 from h9s.api.workloads import pods
 from h9s.client import operations
-from h9s.client.nodes.drain_selection import DrainOptions, EvictionPlan, plan_eviction
+from h9s.client.nodes.drain_selection import DrainOptions, DrainSelection, select_pods
 from h9s.presentation import plans
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ def restart_sequence(cluster: ClusterStatusResponse, nodes: Iterable[Node]) -> l
     return [*servers, *(name for _, name in workers)]
 
 
-def evictions_for(spec: MaintenanceSpec, members: Iterable[Pod]) -> EvictionPlan:
+def evictions_for(spec: MaintenanceSpec, members: Iterable[Pod]) -> DrainSelection:
     """Choose the pods that leave a node before its reboot. Those that have ended stay, with their logs."""
     options = DrainOptions(
         ignore_daemon_sets=True,
@@ -45,7 +45,7 @@ def evictions_for(spec: MaintenanceSpec, members: Iterable[Pod]) -> EvictionPlan
         force=spec.force,
         only_durable_data=True,
     )
-    return plan_eviction(filterfalse(pods.is_terminal, members), options)
+    return select_pods(filterfalse(pods.is_terminal, members), options)
 
 
 def eviction_refusal(spec: MaintenanceSpec, machine: str, members: Iterable[Pod]) -> str:

@@ -47,7 +47,7 @@ class DrainOptions:
 
 
 @dataclass(frozen=True)
-class EvictionPlan:
+class DrainSelection:
     """Which pods of a node are evicted."""
 
     pods_to_evict: tuple[core_pb2.Pod, ...]
@@ -57,7 +57,7 @@ class EvictionPlan:
     errors: tuple[str, ...] = ()
 
 
-def plan_eviction(members: Iterable[core_pb2.Pod], draining: DrainOptions) -> EvictionPlan:
+def select_pods(members: Iterable[core_pb2.Pod], draining: DrainOptions) -> DrainSelection:
     """Choose the pods to evict, by kubectl's rules.
 
     Pods of DaemonSets stay. Pods without a controller, or with local data, are evicted only if the options
@@ -68,7 +68,7 @@ def plan_eviction(members: Iterable[core_pb2.Pod], draining: DrainOptions) -> Ev
     daemons: list[str] = []
     unmanaged: list[str] = []
     data: list[str] = []
-    for pod in filterfalse(drain_guards.is_guard, members):
+    for pod in filterfalse(drain_guards.is_drain_guard, members):
         name = f"{pod.metadata.namespace}/{pod.metadata.name}"
         controller = controller_of(pod)
         ended = pods.is_terminal(pod)
@@ -91,7 +91,7 @@ def plan_eviction(members: Iterable[core_pb2.Pod], draining: DrainOptions) -> Ev
         warnings.append(f"ignoring DaemonSet-managed pods: {', '.join(daemons)}")
     if unmanaged and draining.force:
         warnings.append(f"deleting pods without a controller: {', '.join(unmanaged)}")
-    return EvictionPlan(tuple(pods_to_evict), tuple(warnings), tuple(errors))
+    return DrainSelection(tuple(pods_to_evict), tuple(warnings), tuple(errors))
 
 
 def _has_data(pod: core_pb2.Pod, *, only_durable: bool) -> bool:

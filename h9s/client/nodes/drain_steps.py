@@ -13,7 +13,7 @@ from h9s.api.kinds import is_unknown_kind
 from h9s.api.nodes import drain_guards
 from h9s.api.volumes import storage
 from h9s.api.volumes.last_copies import claims_of, kept_on, last_on
-from h9s.client.nodes.drain_selection import DrainOptions, EvictionPlan, plan_eviction
+from h9s.client.nodes.drain_selection import DrainOptions, DrainSelection, select_pods
 from h9s.errors import ForbiddenError, InvalidError, NotFoundError, RefusedError
 from h9s.presentation import plans
 
@@ -41,9 +41,9 @@ async def pods_on(client: Client, name: str) -> Sequence[Pod]:
     return (await client.list(Pod, field_selector=f"spec.nodeName={name}")).items
 
 
-def choose_pods(name: str, members: Sequence[Pod], draining: DrainOptions) -> EvictionPlan:
+def choose_pods(name: str, members: Sequence[Pod], draining: DrainOptions) -> DrainSelection:
     """Return which pods are evicted. Raises RefusedError if the options do not allow the drain."""
-    chosen = plan_eviction(members, draining)
+    chosen = select_pods(members, draining)
     if chosen.errors:
         raise RefusedError(f"cannot drain node {name!r}: it has " + "; it has ".join(chosen.errors))
     return chosen

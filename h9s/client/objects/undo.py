@@ -35,7 +35,7 @@ _NOT_CREATED_AGAIN: dict[type[ApiObject], str] = {
 }
 
 
-class Target(NamedTuple):
+class ObjectToUndo(NamedTuple):
     """An object to restore. A custom kind has its definition."""
 
     kind: Kind
@@ -57,7 +57,9 @@ class Restoration(NamedTuple):
         return self.current == self.wanted
 
 
-async def undo(client: Client, targets: Sequence[Target], revision: int, commit: Commit) -> list[Restoration]:
+async def undo(
+    client: Client, targets: Sequence[ObjectToUndo], revision: int, commit: Commit
+) -> list[Restoration]:
     """Make all targets as they were at the revision, or none. `commit` sends the transaction, if anything
     differs. On a conflict with another change, everything is read again, so no change is lost.
 
@@ -72,7 +74,7 @@ async def undo(client: Client, targets: Sequence[Target], revision: int, commit:
     return await read_merge_write(client, read, lambda planned: _write(planned, revision, commit))
 
 
-async def _read_past(client: Client, target: Target, revision: int) -> ApiObject:
+async def _read_past(client: Client, target: ObjectToUndo, revision: int) -> ApiObject:
     kind, namespace, name = target
     if kind.message is ReplicatedVolume:
         raise RefusedError(
@@ -88,7 +90,7 @@ async def _read_past(client: Client, target: Target, revision: int) -> ApiObject
         ) from error
 
 
-async def _plan(client: Client, target: Target, old: ApiObject) -> Restoration:
+async def _plan(client: Client, target: ObjectToUndo, old: ApiObject) -> Restoration:
     kind, namespace, name = target
     current = await find_object(client, kind, name, namespace)
     if current is None:

@@ -25,7 +25,7 @@ from h9s.controllers.deployment.status import is_complete, observed_status, seco
 
 
 @dataclass
-class Plan:
+class DesiredReplicaSets:
     """The desired state of the ReplicaSets. `replica_sets`: as they were read; they are never modified."""
 
     deployment: apps_pb2.Deployment
@@ -184,7 +184,7 @@ def decide(observed: ObservedDeployment) -> Decision:
     claimed = claim_objects(deployment, selector, observed.replica_sets)
     if claimed.adopt or claimed.release:
         return Decision((operations.unchanged(deployment), *adopt_and_release(deployment, claimed)))
-    plan = Plan(deployment, list(claimed.held))
+    plan = DesiredReplicaSets(deployment, list(claimed.held))
     if deployment.spec.paused or rollout.is_scaling(plan.limits, claimed.held):
         # Halfway through a Recreate, all ReplicaSets have the size 0, and scaling would start the new one.
         is_halfway = plan.new is not None and not any(rs.spec.replicas for rs in claimed.held)

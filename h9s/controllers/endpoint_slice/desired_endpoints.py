@@ -15,7 +15,7 @@ from h9s.controllers.endpoint_slice.values import (
     Group,
     Groups,
     PortValue,
-    Target,
+    TargetReference,
     read_port,
     read_target,
 )
@@ -66,7 +66,7 @@ def mirrored_endpoints(endpoints: services_pb2.Endpoints) -> Groups:
         addresses = [(address, True) for address in subset.addresses]
         addresses += [(address, False) for address in subset.not_ready_addresses]
         for address, ready in addresses[:MAX_MIRRORED]:
-            target = read_target(address.target_ref) if address.HasField("target_ref") else Target()
+            target = read_target(address.target_ref) if address.HasField("target_ref") else TargetReference()
             endpoint = EndpointValue(
                 (address.ip,), ready, hostname=address.hostname, node_name=address.node_name, target=target
             )
@@ -91,7 +91,7 @@ def _endpoint(
         hostname=pod.spec.hostname if is_named else "",
         node_name=node_name,
         zone=zones.get(node_name, ""),
-        target=Target("Pod", metadata.namespace, metadata.name, metadata.uid),
+        target=TargetReference("Pod", metadata.namespace, metadata.name, metadata.uid),
     )
 
 

@@ -26,7 +26,7 @@ class Group(NamedTuple):
     ports: tuple[PortValue, ...]
 
 
-class Target(NamedTuple):
+class TargetReference(NamedTuple):
     """The object that an endpoint refers to, usually a pod."""
 
     kind: str = ""
@@ -45,7 +45,7 @@ class EndpointValue(NamedTuple):
     hostname: str = ""
     node_name: str = ""
     zone: str = ""
-    target: Target = Target()
+    target: TargetReference = TargetReference()
 
     @property
     def id(self) -> EndpointId:
@@ -79,13 +79,13 @@ def read_endpoint(endpoint: services_pb2.Endpoint) -> EndpointValue:
         hostname=endpoint.hostname,
         node_name=endpoint.node_name,
         zone=endpoint.zone,
-        target=read_target(endpoint.target_ref) if endpoint.HasField("target_ref") else Target(),
+        target=read_target(endpoint.target_ref) if endpoint.HasField("target_ref") else TargetReference(),
     )
 
 
-def read_target(reference: meta_pb2.ObjectReference) -> Target:
+def read_target(reference: meta_pb2.ObjectReference) -> TargetReference:
     """The object that a reference names."""
-    return Target(reference.kind, reference.namespace, reference.name, reference.uid)
+    return TargetReference(reference.kind, reference.namespace, reference.name, reference.uid)
 
 
 def write_endpoint(into: services_pb2.Endpoint, endpoint: EndpointValue) -> None:
@@ -96,11 +96,11 @@ def write_endpoint(into: services_pb2.Endpoint, endpoint: EndpointValue) -> None
         if value is not None:
             setattr(into.conditions, name, value)
     into.hostname, into.node_name, into.zone = endpoint.hostname, endpoint.node_name, endpoint.zone
-    if endpoint.target != Target():
+    if endpoint.target != TargetReference():
         write_target(into.target_ref, endpoint.target)
 
 
-def write_target(into: meta_pb2.ObjectReference, target: Target) -> None:
+def write_target(into: meta_pb2.ObjectReference, target: TargetReference) -> None:
     """Fill a new reference."""
     into.kind, into.namespace, into.name, into.uid = target
 

@@ -15,7 +15,7 @@ from h9s.client import Client
 from h9s.client.machines.maintenance_checks import plan_turns
 from h9s.client.machines.maintenance_plans import evictions_for, predicted
 from h9s.client.nodes import drain_steps
-from h9s.client.nodes.drain_selection import DrainOptions, plan_eviction
+from h9s.client.nodes.drain_selection import DrainOptions, select_pods
 from h9s.client.objects.updates import write_operation
 from h9s.errors import H9sError, RefusedError
 from h9s.gateway.own_api.answers import Document, Row, send_items
@@ -67,7 +67,7 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
 async def _plan_drain(client: Client, name: str, result: PlanResponse) -> Document:
     """Add the outcome of a drain to `result`, and return the other fields of the status."""
     drain_steps.cordon(node := await client.get(Node, name))
-    chosen = plan_eviction(await drain_steps.pods_on(client, name), _DRAIN)
+    chosen = select_pods(await drain_steps.pods_on(client, name), _DRAIN)
     changes = [write_operation(node, patch=True), *map(_DRAIN.removal, chosen.pods_to_evict)]
     plan = await client.plan(changes, without_nodes=[name])
     off = drain_steps.problems_when_off(plan)
@@ -111,7 +111,7 @@ def _at_risk(leaving: Sequence[Pod], options: DrainOptions) -> Document:
         "force": replace(options, force=False),
     }
     return {
-        option: _names(pod for pod in leaving if plan_eviction([pod], stricter).errors)
+        option: _names(pod for pod in leaving if select_pods([pod], stricter).errors)
         for option, stricter in without.items()
     }
 

@@ -12,7 +12,7 @@ from h9s._pb import core_pb2, probes_pb2
 from h9s.api.backups import backups
 from h9s.errors import H9sError, RefusedError
 from h9s.kubelet.pods import container_roles
-from h9s.kubelet.probes.handlers import Target, run_command
+from h9s.kubelet.probes.handlers import ProbedContainer, run_command
 from h9s.kubelet.runtime import Runtime
 from h9s.syntax.durations import parse_duration
 
@@ -92,7 +92,7 @@ async def _run(runtime: Runtime, pod: core_pb2.Pod, hook: Hook, warn: Callable[[
         if container is None or hook.container not in ids:
             raise RefusedError(f"no container {hook.container!r} runs")
         target, action = (
-            Target(container, ids[hook.container], ""),
+            ProbedContainer(container, ids[hook.container], ""),
             probes_pb2.ExecAction(command=hook.command),
         )
         await run_command(runtime, target, action, timeout_seconds=hook.seconds)

@@ -42,7 +42,7 @@ from h9s.kubelet.pods.sync_state import (
     after_start,
 )
 from h9s.kubelet.pods.worker_context import WorkerContext
-from h9s.kubelet.probes.handlers import Target
+from h9s.kubelet.probes.handlers import ProbedContainer
 from h9s.kubelet.probes.manager import ProbeManager
 from h9s.kubelet.runtime import (
     GoneError,
@@ -172,7 +172,7 @@ class ActionExecutor:
     ) -> Outcome:
         spec = container_roles.find(pod, container.name)
         assert spec is not None, "only containers of the spec have hooks"
-        target = Target(spec, container.id, address)
+        target = ProbedContainer(spec, container.id, address)
         self._probe_manager.start_hook(pod, target, HookKind.PRE_STOP)
         stop = StopState(self._context.clock.wall(), is_crash=is_crash)
         state = HookState.RUNNING
@@ -224,7 +224,7 @@ class ActionExecutor:
                 return _unchanged
             await self._start_container(pod, action, container_id)
             if container.lifecycle.HasField("post_start"):
-                target = Target(container, container_id, action.sandbox.address)
+                target = ProbedContainer(container, container_id, action.sandbox.address)
                 self._probe_manager.start_hook(pod, target, HookKind.POST_START)
         except (RuntimeUnavailableError, GoneError):
             raise

@@ -10,7 +10,7 @@ from h9s._pb import core_pb2, probes_pb2
 from h9s.kubelet.pods import container_roles
 from h9s.kubelet.pods.observed import ObservedPod
 from h9s.kubelet.pods.sync_state import ContainerHealth, PodSyncState, ProbeResult
-from h9s.kubelet.probes.handlers import Target
+from h9s.kubelet.probes.handlers import ProbedContainer
 from h9s.kubelet.probes.thresholds import ProbeKind
 from h9s.kubelet.status import readiness
 
@@ -27,7 +27,7 @@ class DesiredProbe:
     """A probe to run, the start of its container (seconds since 1970), and its last known result."""
 
     probe: probes_pb2.Probe
-    target: Target
+    target: ProbedContainer
     started_at: float
     result: ProbeResult
     #: The container is being stopped, so failures are not reported.
@@ -56,7 +56,7 @@ def desired_probes(
                 continue
             if is_stopping and kind is not ProbeKind.READINESS:
                 continue
-            target = Target(container, run.id, sandbox.address)
+            target = ProbedContainer(container, run.id, sandbox.address)
             began = run.started_at or run.created_at
             wanted[ProbeKey(run.id, kind)] = DesiredProbe(probe, target, began, result, is_stopping)
     return wanted

@@ -44,7 +44,7 @@ class ProbeTimeoutError(ProbeError):
 
 
 @dataclass(frozen=True)
-class Target:
+class ProbedContainer:
     """A running container, and the address of its pod."""
 
     container: core_pb2.Container
@@ -53,7 +53,7 @@ class Target:
 
 
 async def run_probe(
-    runtime: Runtime, target: Target, probe: probes_pb2.Probe, *, timeout_seconds: float
+    runtime: Runtime, target: ProbedContainer, probe: probes_pb2.Probe, *, timeout_seconds: float
 ) -> None:
     """Returns if the probe succeeds in time. Raises ProbeError if it fails; GoneError and
     RuntimeUnavailableError if it could not run. A command's time begins when the command runs."""
@@ -69,7 +69,7 @@ async def run_probe(
         raise ProbeError(f"cannot run the probe: {error}") from error
 
 
-async def _probe_once(target: Target, probe: probes_pb2.Probe) -> None:
+async def _probe_once(target: ProbedContainer, probe: probes_pb2.Probe) -> None:
     if probe.HasField("http_get"):
         answer = await http_get(target, probe.http_get)
         if not 200 <= answer.status < 400:
@@ -80,7 +80,7 @@ async def _probe_once(target: Target, probe: probes_pb2.Probe) -> None:
         await check_grpc(target, probe.grpc)
 
 
-async def run_hook(runtime: Runtime, target: Target, handler: probes_pb2.LifecycleHandler) -> None:
+async def run_hook(runtime: Runtime, target: ProbedContainer, handler: probes_pb2.LifecycleHandler) -> None:
     """Run a lifecycle hook. Any HTTP answer counts as success. Raises ProbeError if it fails, and
     RuntimeUnavailableError if nobody knows."""
     try:
@@ -102,7 +102,7 @@ async def run_hook(runtime: Runtime, target: Target, handler: probes_pb2.Lifecyc
 
 async def run_command(
     runtime: Runtime,
-    target: Target,
+    target: ProbedContainer,
     action: probes_pb2.ExecAction,
     *,
     timeout_seconds: float | None = None,
@@ -137,7 +137,7 @@ async def run_command(
 
 
 async def _begin(
-    runtime: Runtime, target: Target, action: probes_pb2.ExecAction, *, is_bounded: bool
+    runtime: Runtime, target: ProbedContainer, action: probes_pb2.ExecAction, *, is_bounded: bool
 ) -> ExecSession:
     try:
         async with time_limit(_START_SECONDS if is_bounded else None):
@@ -195,7 +195,7 @@ async def _kill(session: ExecSession) -> bool:
     return now() - began > _KILL_SECONDS
 
 
-async def http_get(target: Target, action: probes_pb2.HTTPGetAction) -> HttpAnswer:
+async def http_get(target: ProbedContainer, action: probes_pb2.HTTPGetAction) -> HttpAnswer:
     """Raises ProbeError if there is no answer, of whatever status."""
     return await get(
         HttpRequest(
@@ -208,7 +208,7 @@ async def http_get(target: Target, action: probes_pb2.HTTPGetAction) -> HttpAnsw
     )
 
 
-async def connect(target: Target, action: probes_pb2.TCPSocketAction) -> None:
+async def connect(target: ProbedContainer, action: probes_pb2.TCPSocketAction) -> None:
     """Open a TCP connection, and close it again. Raises ProbeError."""
     host, port = action.host or target.address, port_number(target.container, action.port)
     try:
@@ -219,7 +219,7 @@ async def connect(target: Target, action: probes_pb2.TCPSocketAction) -> None:
     writer.close()
 
 
-async def check_grpc(target: Target, action: probes_pb2.GRPCAction) -> None:
+async def check_grpc(target: ProbedContainer, action: probes_pb2.GRPCAction) -> None:
     """Call the standard health service. Raises ProbeError unless it is SERVING."""
     address = format_address(target.address, action.port)
     async with grpc.aio.insecure_channel(address, options=_CHANNEL_OPTIONS) as channel:

@@ -19,7 +19,7 @@ from h9s.kubelet.metrics import PROBE_RESULTS
 from h9s.kubelet.pods.observed import ObservedPod
 from h9s.kubelet.pods.sync_state import ContainerHealth, HookKind, HookState, ProbeResult
 from h9s.kubelet.probes.desired_probes import DesiredProbe, ProbeKey, health_from_status
-from h9s.kubelet.probes.handlers import ProbeTimeoutError, Target, run_hook, run_probe
+from h9s.kubelet.probes.handlers import ProbedContainer, ProbeTimeoutError, run_hook, run_probe
 from h9s.kubelet.probes.http import ProbeError
 from h9s.kubelet.probes.thresholds import (
     ProbeHistory,
@@ -98,7 +98,7 @@ class ProbeManager:
         for key in wanted.keys() - self._probers.keys():
             self._probers[key] = self._start(self._probe(pod, key, wanted[key]), f"{key.kind.value} probe")
 
-    def start_hook(self, pod: core_pb2.Pod, target: Target, kind: HookKind) -> None:
+    def start_hook(self, pod: core_pb2.Pod, target: ProbedContainer, kind: HookKind) -> None:
         """Run this hook of the target container."""
         key = (target.container_id, kind)
         self.hooks[key] = HookState.RUNNING
@@ -132,7 +132,7 @@ class ProbeManager:
         )
 
     async def _run_probe(
-        self, pod: core_pb2.Pod, target: Target, probe: probes_pb2.Probe, timeout_seconds: float
+        self, pod: core_pb2.Pod, target: ProbedContainer, probe: probes_pb2.Probe, timeout_seconds: float
     ) -> None:
         """Run a probe once. Raises GoneError if it fails because the container has ended meanwhile, and
         RuntimeUnavailableError if it times out because the engine or the howbelet hangs."""
@@ -157,7 +157,7 @@ class ProbeManager:
         except TimeoutError:
             raise RuntimeUnavailableError("the engine was held up during the probe") from None
 
-    async def _has_ended(self, pod: core_pb2.Pod, target: Target) -> bool:
+    async def _has_ended(self, pod: core_pb2.Pod, target: ProbedContainer) -> bool:
         """False if the runtime does not say: a probe that has run counts without it."""
         with suppress(TimeoutError, RuntimeUnavailableError):
             async with time_limit(_OBSERVE_SECONDS):
@@ -189,7 +189,7 @@ class ProbeManager:
 
     # -- hooks
 
-    async def _hook(self, pod: core_pb2.Pod, target: Target, kind: HookKind) -> None:
+    async def _hook(self, pod: core_pb2.Pod, target: ProbedContainer, kind: HookKind) -> None:
         key = (target.container_id, kind)
         try:
             await self._run_hook(target, kind)
@@ -203,7 +203,7 @@ class ProbeManager:
         self._hook_tasks.pop(key, None)
         self._wake()
 
-    async def _run_hook(self, target: Target, kind: HookKind) -> None:
+    async def _run_hook(self, target: ProbedContainer, kind: HookKind) -> None:
         """Run a hook; again if the runtime went away meanwhile, since a hook has to run at least once."""
         while True:
             try:

@@ -21,7 +21,7 @@ from h9s.kubelet.replication import drbd, fence_trial, fencing, firewall, stack,
 from h9s.kubelet.replication.files import MIB, CopyFiles
 from h9s.kubelet.replication.initialization import Initializer
 from h9s.kubelet.replication.observed import Device, Step
-from h9s.kubelet.replication.rollbacks import RollbackGuard
+from h9s.kubelet.replication.rollbacks import RollbackCounter
 from h9s.kubelet.replication.steps import JOB, LocalCopy
 from h9s.network.managed_table import ManagedTable
 from h9s.network.nftables import Nftables, NftablesError
@@ -60,7 +60,7 @@ class ReplicationHost:
         self._unreadable: list[Path] = []
         self._guarded: tuple[Mapping[int, str], Collection[str]] = {}, []
         self._must_guard, self._is_guarded = asyncio.Event(), asyncio.Event()
-        self.rollbacks = RollbackGuard(context)
+        self.rollbacks = RollbackCounter(context)
         arbiter = fencing.Arbiter(context.client, context.settings.node_name, check_disk=self.rollbacks.check)
         self.fences = fencing.FenceServer(arbiter)
         self._installing = asyncio.Lock()

@@ -32,7 +32,7 @@ class _Counter(NamedTuple):
     value: int
 
 
-class RollbackGuard:
+class RollbackCounter:
     """The counter of one node. Its methods raise H9sError if no apiserver answers."""
 
     def __init__(self, context: NodeContext) -> None:

@@ -10,7 +10,7 @@ import click
 
 from h9s.errors import H9sError, NotFoundError
 from h9s.machine.upgrade.machine import MachineUpgrade, load_upgrade
-from h9s.machine.upgrade.upgrade_request import Answer, Order, fetch_wheel, read_order, send_answer
+from h9s.machine.upgrade.upgrade_request import Answer, UpgradeRequest, fetch_wheel, read_request, send_answer
 
 
 @click.command()
@@ -32,20 +32,20 @@ def command() -> None:
     asyncio.run(_finish(upgrade, order, ""))
 
 
-async def _begin(upgrade: MachineUpgrade) -> Order:
+async def _begin(upgrade: MachineUpgrade) -> UpgradeRequest:
     async with upgrade.client() as client:
-        order = await read_order(client)
+        order = await read_request(client)
         if order is None:
             raise NotFoundError("the upgrade order no longer exists")
         await send_answer(client, order, Answer())
         return order
 
 
-async def _fetch(upgrade: MachineUpgrade, order: Order) -> bytes:
+async def _fetch(upgrade: MachineUpgrade, order: UpgradeRequest) -> bytes:
     async with upgrade.client() as client:
         return await fetch_wheel(client, order)
 
 
-async def _finish(upgrade: MachineUpgrade, order: Order, error: str) -> None:
+async def _finish(upgrade: MachineUpgrade, order: UpgradeRequest, error: str) -> None:
     async with upgrade.client() as client:
         await send_answer(client, order, Answer(is_finished=True, error=error))

@@ -44,7 +44,7 @@ from h9s.machine.maintenance.system import System
 from h9s.machine.repair import repair_when_needed
 from h9s.machine.state_snapshots.schedule import ScheduledStateSnapshots
 from h9s.machine.supervisor.watchdog import WATCHDOG
-from h9s.machine.upgrade.request_watch import OrderWatch
+from h9s.machine.upgrade.request_watch import RequestWatch
 from h9s.machine_parts.layout import HOWBELET, INGRESS, MACHINE_CONTROLLER, Layout
 from h9s.machine_parts.settings import MachineSettings, load_settings
 from h9s.monitoring.metrics import serve_metrics
@@ -125,7 +125,7 @@ async def _serve(
             why_prefer_others=partial(_why_prefer_others, gateway, gateways, server_nodes, settings, layout),
         )
         group.create_task(virtual_addresses.run(), name="virtual-addresses")
-        orders = OrderWatch(client, machine=identity.node_name, layout=layout, rng=rng)
+        orders = RequestWatch(client, machine=identity.node_name, layout=layout, rng=rng)
         group.create_task(orders.run(), name="orders to upgrade")
         maintenances = Informer(client, Maintenance)
         participant = Participant(

@@ -24,7 +24,7 @@ from h9s.errors import UsageError
 from h9s.files.durable import sync_paths, write_private
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine_parts.certificates import issue_replica, write_client
-from h9s.machine_parts.inventory import MachineSpec, plan
+from h9s.machine_parts.inventory import MachineSpec, inventory_of
 from h9s.machine_parts.layout import Layout
 from h9s.machine_parts.settings import MachineSettings
 from h9s.store.snapshot import StateSnapshot
@@ -102,7 +102,7 @@ class ServerFiles:
 
     def _write_apiserver(self, folder: Layout) -> None:
         """Write its keys and its configuration."""
-        cluster, configuration = self.cluster, plan(self.machine).configuration
+        cluster, configuration = self.cluster, inventory_of(self.machine).configuration
         for path, content in zip(folder.ca_files, (cluster.ca.certificate, cluster.ca.key), strict=True):
             write_private(path, content)
         issue_replica(self.machine, cluster.ca, clock=self.clock).save(*folder.replica_files)
@@ -118,7 +118,7 @@ class ServerFiles:
 
     def write_clients(self, *, keeps_node: bool = False) -> None:
         """Write the client configurations. `keeps_node`: not the howbelet's, which was adopted."""
-        for file in plan(self.machine).clients:
+        for file in inventory_of(self.machine).clients:
             if not (keeps_node and file.role == pki.ROLE_NODE):
                 write_client(file, self.machine, self.cluster.ca, clock=self.clock)
                 sync_paths(file.path.parent)

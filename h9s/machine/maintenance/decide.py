@@ -292,7 +292,7 @@ class _Step:
             self.decision.evictions.extend(next_evictions(leaving, observed, self._status))
         else:
             # The apiserver refuses this transaction for as long as a replicated volume needs the machine.
-            self.decision.writes.extend(map(operations.evict, filter(drain_guards.is_guard, members)))
+            self.decision.writes.extend(map(operations.evict, filter(drain_guards.is_drain_guard, members)))
             self._enter(words.REBOOTING)
 
     def _await_return(self) -> None:

@@ -55,7 +55,7 @@ def stop_local_cluster(state_dir: Path) -> None:
 
 
 @dataclass(frozen=True)
-class LocalClusterAdoption:
+class LocalClusterTakeover:
     """The local cluster in one state directory."""
 
     local: LocalLayout
@@ -63,7 +63,7 @@ class LocalClusterAdoption:
     stop: Callable[[Path], None] = stop_local_cluster
 
     @classmethod
-    def of(cls, state_dir: Path) -> LocalClusterAdoption:
+    def of(cls, state_dir: Path) -> LocalClusterTakeover:
         """Raises UsageError if there is no local cluster."""
         state_dir = state_dir.resolve()
         found = load_settings(state_dir)

@@ -47,7 +47,7 @@ from h9s.machine.takeover.processes import (
 from h9s.machine.takeover.record import save_adopted_paths
 from h9s.machine.takeover.replica_data import separate_replica_data
 from h9s.machine.upgrade.majority import check_majority
-from h9s.machine_parts.inventory import MachineSpec, plan
+from h9s.machine_parts.inventory import MachineSpec, inventory_of
 from h9s.machine_parts.layout import APISERVER, HOWBELET, INGRESS, PROXY, Layout
 from h9s.machine_parts.settings import MachineSettings
 from h9s.pki import Credential, read_pem
@@ -72,7 +72,7 @@ def stop_old_processes(layout: Layout) -> None:
 
 
 @dataclass(frozen=True)
-class MachineAdoption:
+class MachineTakeover:
     """A server or worker as it was arranged. `apiserver`: None on a worker; `client`: the client
     configuration of the howbelet, None on a server without one."""
 
@@ -81,7 +81,7 @@ class MachineAdoption:
     client: Path | None = None
 
     @classmethod
-    def of_server(cls, path: Path) -> MachineAdoption:
+    def of_server(cls, path: Path) -> MachineTakeover:
         """`path`: the configuration of the machine's apiserver. Raises UsageError."""
         apiserver = Settings.load(path.absolute())
         data_dir.require(apiserver.data_dir, cluster_id=apiserver.cluster_id, replica_id=apiserver.replica_id)
@@ -90,7 +90,7 @@ class MachineAdoption:
         return cls(tuple(processes), apiserver, howbelet.options["client_config"] if howbelet else None)
 
     @classmethod
-    def of_worker(cls, path: Path) -> MachineAdoption:
+    def of_worker(cls, path: Path) -> MachineTakeover:
         """`path`: the howbelet's data directory or client configuration. Raises UsageError."""
         client = howbelet_config(path) if path.is_dir() else path.absolute()
         processes = find_old_processes(load_checked(client).ca)
@@ -125,7 +125,7 @@ class MachineAdoption:
         machine = MachineSpec.alone(
             settings, Layout(), settings.address, is_server=self.apiserver is not None
         )
-        yield from differences(self.processes, plan(machine).components.values())
+        yield from differences(self.processes, inventory_of(machine).components.values())
 
     def read_tokens(self, given: JoinTokens) -> JoinTokens:
         """The cluster's join tokens: those that it has, else the given ones, else derived ones."""

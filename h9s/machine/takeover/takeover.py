@@ -13,13 +13,13 @@ from h9s.client.machines.join_tokens import JoinTokens
 from h9s.clock import Clock
 from h9s.files.yaml_files import read_yaml
 from h9s.machine.identity import SERVER, MachineIdentity, Role
-from h9s.machine.takeover.local_cluster import LocalClusterAdoption
-from h9s.machine.takeover.machine import MachineAdoption
+from h9s.machine.takeover.local_cluster import LocalClusterTakeover
+from h9s.machine.takeover.machine import MachineTakeover
 from h9s.machine_parts.layout import Layout
 from h9s.machine_parts.settings import MachineSettings
 
 
-class Adoption(Protocol):
+class Takeover(Protocol):
     """A machine or a local cluster that is taken over."""
 
     @property
@@ -47,11 +47,11 @@ class Adoption(Protocol):
         """Write the machine's files, and its identity last. Raises H9sError."""
 
 
-def find_adoption(path: Path, *, role: Role) -> Adoption:
+def find_takeover(path: Path, *, role: Role) -> Takeover:
     """Look at what is there. Raises UsageError if it cannot be taken over."""
     if role != SERVER:
-        return MachineAdoption.of_worker(path)
-    return LocalClusterAdoption.of(path) if path.is_dir() else MachineAdoption.of_server(path)
+        return MachineTakeover.of_worker(path)
+    return LocalClusterTakeover.of(path) if path.is_dir() else MachineTakeover.of_server(path)
 
 
 def add_options(

@@ -17,12 +17,12 @@ from h9s.machine.checks.servers import find_leader
 from h9s.machine.upgrade.lease import reserved_for_upgrades
 from h9s.machine.upgrade.upgrade_request import (
     Answer,
-    Order,
-    give_order,
+    UpgradeRequest,
     read_answer,
-    read_order,
-    remove_order,
+    read_request,
+    remove_request,
     store_wheel,
+    write_request,
 )
 from h9s.programs.progress import Progress, Step
 
@@ -68,22 +68,22 @@ class ClusterUpgrade:
         finally:
             await self._remove(wheel)
 
-    async def _remove(self, wheel: Order) -> None:
+    async def _remove(self, wheel: UpgradeRequest) -> None:
         try:
             async with time_limit(_CLEAN_UP_SECONDS):
-                await remove_order(self._client, wheel)
+                await remove_request(self._client, wheel)
         except (H9sError, TimeoutError) as error:
             # The next upgrade replaces it.
             logger.info("the wheel stays in the cluster: %s", error)
 
-    async def _upgrade(self, order: Order, step: Step) -> None:
-        await give_order(self._client, order)
+    async def _upgrade(self, order: UpgradeRequest, step: Step) -> None:
+        await write_request(self._client, order)
         answer: Answer | None = None
 
         async def missing_begin() -> str:
             if await read_answer(self._client, order) is not None:
                 return ""
-            current = await read_order(self._client)
+            current = await read_request(self._client)
             if current is None or current.id != order.id:
                 raise RefusedError("somebody else has already started to upgrade all machines")
             return "its upgrade to begin"
@@ -107,7 +107,7 @@ class ClusterUpgrade:
         step.result = f"runs {order.file}"
 
     async def _wait(
-        self, missing: Callable[[], Awaitable[str]], order: Order, timeout: float, step: Step
+        self, missing: Callable[[], Awaitable[str]], order: UpgradeRequest, timeout: float, step: Step
     ) -> None:
         await wait_until(
             missing,

@@ -23,7 +23,7 @@ from h9s.client.results import EventType
 from h9s.client.retry import DEFAULT_POLICY, Backoff
 from h9s.errors import ForbiddenError, InvalidError
 from h9s.machine.upgrade.lease import release_lease
-from h9s.machine.upgrade.upgrade_request import Order, read_answer
+from h9s.machine.upgrade.upgrade_request import UpgradeRequest, read_answer
 from h9s.machine_parts.layout import Layout
 
 logger = logging.getLogger(__name__)
@@ -38,7 +38,7 @@ def start_upgrade() -> None:
     subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True, cwd="/")
 
 
-class OrderWatch:
+class RequestWatch:
     """Starts the upgrades of one machine."""
 
     def __init__(
@@ -96,7 +96,7 @@ class OrderWatch:
 
     async def _follow(self, stored: config_pb2.ConfigMap) -> None:
         try:
-            order = Order.of(stored)
+            order = UpgradeRequest.of(stored)
         except InvalidError as error:
             logger.warning("%s", error.message)
             return
@@ -109,7 +109,7 @@ class OrderWatch:
         self._note.write_text(order.id, encoding="utf-8")
         self._start()
 
-    async def _release_after(self, own: Order) -> None:
+    async def _release_after(self, own: UpgradeRequest) -> None:
         """Free the Lease for the next machine. Earlier versions sometimes keep it after their upgrade."""
         if (answer := await read_answer(self._client, own)) and answer.is_finished:
             await release_lease(self._client, self._machine, UPGRADE, ended=answer.sent_at)

@@ -25,7 +25,7 @@ _BEGUN, _DONE, _FAILED = "Upgrading", "Upgraded", "UpgradeFailed"
 
 
 @dataclass(frozen=True)
-class Order:
+class UpgradeRequest:
     """`machine` has to install the wheel `file`, stored in so many `parts`, and to restart with it. `id`
     differs between orders."""
 
@@ -36,7 +36,7 @@ class Order:
     parts: str
 
     @classmethod
-    def of(cls, stored: config_pb2.ConfigMap) -> Order:
+    def of(cls, stored: config_pb2.ConfigMap) -> UpgradeRequest:
         """Raises InvalidError if something is missing."""
         names = [field.name for field in fields(cls)]
         if missing := [name for name in names if not stored.data.get(name)]:
@@ -54,16 +54,16 @@ class Answer:
     sent_at: int = 0
 
 
-async def store_wheel(client: Client, file: str, content: bytes) -> Order:
+async def store_wheel(client: Client, file: str, content: bytes) -> UpgradeRequest:
     """Store a wheel in the cluster; return an order for it that has no id and names no machine yet."""
     parts = [content[start : start + _PART_BYTES] for start in range(0, len(content), _PART_BYTES)]
     for number, part in enumerate(parts):
         await _put(client, config_pb2.ConfigMap(metadata=_part(number), binary_data={_CONTENT: part}))
     digest = hashlib.sha256(content).hexdigest()
-    return Order(id="", machine="", file=file, sha256=digest, parts=str(len(parts)))
+    return UpgradeRequest(id="", machine="", file=file, sha256=digest, parts=str(len(parts)))
 
 
-async def fetch_wheel(client: Client, order: Order) -> bytes:
+async def fetch_wheel(client: Client, order: UpgradeRequest) -> bytes:
     """Raises InvalidError if the stored wheel is not the one that was ordered."""
     content = bytearray()
     for number in range(int(order.parts)):
@@ -74,19 +74,19 @@ async def fetch_wheel(client: Client, order: Order) -> bytes:
     return bytes(content)
 
 
-async def give_order(client: Client, order: Order) -> None:
+async def write_request(client: Client, order: UpgradeRequest) -> None:
     """Store an order, in place of the one before."""
     metadata = meta_pb2.ObjectMeta(name=UPGRADE, namespace=NAMESPACE)
     await _put(client, config_pb2.ConfigMap(metadata=metadata, data=asdict(order)))
 
 
-async def read_order(client: Client) -> Order | None:
+async def read_request(client: Client) -> UpgradeRequest | None:
     """The order that the cluster has now."""
     found, _ = await client.look_up(config_pb2.ConfigMap, UPGRADE, NAMESPACE)
-    return None if found is None else Order.of(found)
+    return None if found is None else UpgradeRequest.of(found)
 
 
-async def remove_order(client: Client, order: Order) -> None:
+async def remove_request(client: Client, order: UpgradeRequest) -> None:
     """Remove an order and its wheel."""
     for name in (UPGRADE, *(_part(number).name for number in range(int(order.parts)))):
         try:
@@ -96,7 +96,7 @@ async def remove_order(client: Client, order: Order) -> None:
             continue
 
 
-async def send_answer(client: Client, order: Order, answer: Answer) -> None:
+async def send_answer(client: Client, order: UpgradeRequest, answer: Answer) -> None:
     """Tell how the upgrade of this machine goes."""
     reason = _FAILED if answer.error else _DONE if answer.is_finished else _BEGUN
     now = now_timestamp(client.clock)
@@ -116,7 +116,7 @@ async def send_answer(client: Client, order: Order, answer: Answer) -> None:
     await _put(client, event)
 
 
-async def read_answer(client: Client, order: Order) -> Answer | None:
+async def read_answer(client: Client, order: UpgradeRequest) -> Answer | None:
     """What the machine has answered; None: nothing yet."""
     event, _ = await client.look_up(core_pb2.Event, _event(order), NAMESPACE)
     if event is None:
@@ -137,5 +137,5 @@ def _part(number: int) -> meta_pb2.ObjectMeta:
     return meta_pb2.ObjectMeta(name=f"{UPGRADE}-wheel-{number}", namespace=NAMESPACE)
 
 
-def _event(order: Order) -> str:
+def _event(order: UpgradeRequest) -> str:
     return f"{UPGRADE}.{order.id}"

@@ -18,12 +18,12 @@ from h9s.network.conntrack import TCP, UDP, Conntrack, Flow
 from h9s.proxy.service_rules import (
     NO_RULES,
     Changes,
+    EndpointAddress,
     Frontend,
     FrontendKey,
     Machine,
     ServiceKey,
     ServiceRules,
-    Target,
 )
 
 #: With so many addresses and ports, it is faster to read all flows at once than to query each of them.
@@ -39,7 +39,7 @@ class StaleFlows:
     address: str
     port: int
     #: Flows to other targets are stale.
-    allowed: frozenset[Target]
+    allowed: frozenset[EndpointAddress]
     protocol: int = UDP
 
 
@@ -91,26 +91,29 @@ def _stale(
         targets = allowed.get((flow.destination, flow.destination_port))
         if targets is None and flow.destination in machine.node_addresses:
             targets = allowed.get(("", flow.destination_port))
-        if targets is not None and Target(flow.target, flow.target_port) not in targets:
+        if targets is not None and EndpointAddress(flow.target, flow.target_port) not in targets:
             found.append(flow)
         elif targets is None and (anywhere := allowed.get((flow.destination, 0))) is not None:
-            found += [flow] if Target(flow.target, 0) not in anywhere else []
+            found += [flow] if EndpointAddress(flow.target, 0) not in anywhere else []
     return found
 
 
 def _other_ports(
     old: ServiceRules, new: ServiceRules
-) -> dict[FrontendKey, tuple[frozenset[Target], frozenset[Target]]]:
+) -> dict[FrontendKey, tuple[frozenset[EndpointAddress], frozenset[EndpointAddress]]]:
     """The old and new targets of all ports."""
     either = old.other_ports or new.other_ports
     if either is None:
         return {}
     was, now = (
-        frozenset(Target(address, 0) for address in (rules.other_ports.targets if rules.other_ports else ()))
+        frozenset(
+            EndpointAddress(address, 0)
+            for address in (rules.other_ports.targets if rules.other_ports else ())
+        )
         for rules in (old, new)
     )
     return {FrontendKey(either.address, protocol, 0): (was, now) for protocol in _PROTOCOLS}
 
 
-def _targets(frontend: Frontend | None) -> frozenset[Target]:
+def _targets(frontend: Frontend | None) -> frozenset[EndpointAddress]:
     return frozenset(() if frontend is None else (*frontend.internal.targets, *frontend.external.targets))

@@ -17,7 +17,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from h9s.proxy.service_rules import Frontend, ServiceKey, ServiceRules, Target, TargetGroup
+from h9s.proxy.service_rules import EndpointAddress, EndpointGroup, Frontend, ServiceKey, ServiceRules
 
 #: Common chains of the table that a Service's elements and chains use.
 REFUSE = "refuse"
@@ -35,7 +35,7 @@ class Pick:
     """A rule that picks a random target."""
 
     protocol: str
-    targets: tuple[Target, ...]
+    targets: tuple[EndpointAddress, ...]
 
     def __str__(self) -> str:
         """In the syntax of `nft`."""
@@ -123,11 +123,11 @@ class _ChainBuilder:
         if afterwards:
             self._after_element(afterwards)
 
-    def affinity(self, group: TargetGroup) -> str:
+    def affinity(self, group: EndpointGroup) -> str:
         """The name of the session affinity map."""
         return f"affinity/{self._frontend.affinity_seconds}/{self._scope(group)}/{self._name}"
 
-    def _pick_from(self, group: TargetGroup) -> str:
+    def _pick_from(self, group: EndpointGroup) -> str:
         """A verdict that picks one of the targets; "" if there are none."""
         if not group.targets:
             return ""
@@ -165,7 +165,7 @@ class _ChainBuilder:
         self._result.chains[name] = (learn.replace("goto", "jump"), outside)
         return f"jump {name}"
 
-    def _learn(self, group: TargetGroup) -> str:
+    def _learn(self, group: EndpointGroup) -> str:
         """A verdict that records the client's endpoint in the session affinity map."""
         if not group.targets:
             return ""
@@ -189,7 +189,7 @@ class _ChainBuilder:
         else:
             self._result.elements[f"after-{self._protocol}-ports", f"{port}"] = verdict
 
-    def _scope(self, group: TargetGroup) -> str:
+    def _scope(self, group: EndpointGroup) -> str:
         if group.only_local:
             return "local"
         return "cluster" if group == self._frontend.internal else "kept"

@@ -8,7 +8,7 @@ from collections import OrderedDict
 from functools import lru_cache
 
 from h9s.clock import Clock
-from h9s.proxy.service_rules import Frontend, Machine, Target, TargetGroup
+from h9s.proxy.service_rules import EndpointAddress, EndpointGroup, Frontend, Machine
 
 #: The most clients with session affinity, for each address and port.
 _MAX_CLIENTS = 65_536
@@ -25,17 +25,17 @@ class LoadBalancer:
         self._clock = clock
         self._rng = rng
         #: Session affinity: the target of each client and when that expires; the most recent client is last.
-        self._affinity: OrderedDict[str, tuple[Target, float]] = OrderedDict()
+        self._affinity: OrderedDict[str, tuple[EndpointAddress, float]] = OrderedDict()
 
     def update(self, frontend: Frontend, machine: Machine) -> None:
         """Use these targets and addresses from now on."""
         self._frontend, self._machine = frontend, machine
 
-    def has_target(self, target: Target) -> bool:
+    def has_target(self, target: EndpointAddress) -> bool:
         """Whether the frontend still has this target."""
         return target in self._frontend.internal.targets or target in self._frontend.external.targets
 
-    def targets_for(self, client: str) -> list[Target]:
+    def targets_for(self, client: str) -> list[EndpointAddress]:
         """A few targets for a connection from this address, in the order in which to try them; none if the
         address is outside the allowed source ranges."""
         if self._frontend.source_ranges and not _is_in(client, self._frontend.source_ranges):
@@ -47,7 +47,7 @@ class LoadBalancer:
             return [known, *(target for target in targets if target != known)][:_ATTEMPTS]
         return targets
 
-    def record(self, client: str, target: Target) -> None:
+    def record(self, client: str, target: EndpointAddress) -> None:
         """The client's connection goes to this target; session affinity depends on it."""
         seconds = self._frontend.affinity_seconds
         if not seconds:
@@ -57,13 +57,13 @@ class LoadBalancer:
         if len(self._affinity) > _MAX_CLIENTS:
             self._affinity.popitem(last=False)
 
-    def _affinity_target(self, client: str) -> Target | None:
+    def _affinity_target(self, client: str) -> EndpointAddress | None:
         if not self._frontend.affinity_seconds:
             return None
         target, expiry = self._affinity.get(client, (None, 0.0))
         return target if expiry > self._clock.monotonic() else None
 
-    def _target_group(self, client: str) -> TargetGroup:
+    def _target_group(self, client: str) -> EndpointGroup:
         keeps = self._frontend.keeps_client_address
         if self._frontend.internal == self._frontend.external and not keeps:
             return self._frontend.internal
@@ -73,7 +73,9 @@ class LoadBalancer:
         if keeps and not is_internal:
             # The endpoint would see this machine in place of the client.
             return (
-                self._frontend.external if client in machine.other_node_addresses else TargetGroup(False, ())
+                self._frontend.external
+                if client in machine.other_node_addresses
+                else EndpointGroup(False, ())
             )
         return self._frontend.internal if is_internal else self._frontend.external
 

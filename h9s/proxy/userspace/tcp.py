@@ -14,7 +14,7 @@ from typing import cast
 
 from h9s.concurrency.time_limit import time_limit
 from h9s.proxy import metrics
-from h9s.proxy.service_rules import FrontendKey, Target
+from h9s.proxy.service_rules import EndpointAddress, FrontendKey
 from h9s.proxy.userspace.load_balancer import LoadBalancer
 
 logger = logging.getLogger(__name__)
@@ -209,7 +209,7 @@ def _enable_keepalive(transport: asyncio.Transport) -> None:
             own.setsockopt(socket.IPPROTO_TCP, option, value)
 
 
-async def _connect(target: Target) -> _Side | None:
+async def _connect(target: EndpointAddress) -> _Side | None:
     loop = asyncio.get_running_loop()
     try:
         async with time_limit(_CONNECT_SECONDS):

@@ -10,7 +10,7 @@ from typing import Any, TypeAlias
 
 from h9s.clock import Clock
 from h9s.proxy import metrics
-from h9s.proxy.service_rules import FrontendKey, Target
+from h9s.proxy.service_rules import EndpointAddress, FrontendKey
 from h9s.proxy.userspace.load_balancer import LoadBalancer
 
 _Address: TypeAlias = tuple[str, int]
@@ -135,7 +135,7 @@ class UdpListener(_Datagrams):
 class _Flow(_Datagrams):
     """One client's datagrams to one endpoint, with their own socket."""
 
-    def __init__(self, listener: UdpListener, client: _Address, target: Target) -> None:
+    def __init__(self, listener: UdpListener, client: _Address, target: EndpointAddress) -> None:
         super().__init__()
         self.target = target
         self.last_active = 0.0

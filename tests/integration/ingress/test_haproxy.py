@@ -15,7 +15,7 @@ import pytest
 import uvloop
 
 from h9s import pki
-from h9s.api.ingress.routing.rules import Rules, Target, match_of
+from h9s.api.ingress.routing.rules import Rules, ServiceBackend, match_of
 from h9s.clock import SystemClock
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.ingress.backends import Address, Backend, ServerSlots, slot_commands
@@ -32,7 +32,7 @@ from tests.waiting import TIMEOUT_SECONDS, until
 pytestmark = pytest.mark.haproxy
 
 PROGRAM = shutil.which("haproxy", path=f"{os.environ['PATH']}:/usr/sbin") or "haproxy"
-WEB = Target("default", "web", 80)
+WEB = ServiceBackend("default", "web", 80)
 
 
 def certificate(name):
@@ -82,7 +82,7 @@ def listening():
 async def test_requests_are_routed_by_host_and_path(tmp_path, listening):
     names = ("root", "api", "exact", "wild", "rest", "long")
     upstreams = {name: await Upstream(name).start() for name in names}
-    targets = {name: Target("default", name, 80) for name in names}
+    targets = {name: ServiceBackend("default", name, 80) for name in names}
     routes = {
         ("example.com", "/", "Prefix"): targets["root"],
         ("example.com", "/api", "Prefix"): targets["api"],

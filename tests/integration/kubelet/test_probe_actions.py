@@ -14,7 +14,7 @@ from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 
 from h9s import pki
 from h9s._pb import core_pb2, probes_pb2
-from h9s.kubelet.probes.handlers import Target, run_probe
+from h9s.kubelet.probes.handlers import ProbedContainer, run_probe
 from h9s.kubelet.probes.http import ProbeError
 from tests.stream_server import StreamServer
 from tests.waiting import TIMEOUT_SECONDS, expiring
@@ -22,15 +22,15 @@ from tests.waiting import TIMEOUT_SECONDS, expiring
 ADDRESS = "127.0.0.1"
 
 
-def target(**ports: int) -> Target:
+def target(**ports: int) -> ProbedContainer:
     container = core_pb2.Container(name="main")
     for name, port in ports.items():
         container.ports.add(name=name, container_port=port)
-    return Target(container, "id", ADDRESS)
+    return ProbedContainer(container, "id", ADDRESS)
 
 
 async def probe_of(
-    target: Target, probe: probes_pb2.Probe, *, timeout_seconds: float = TIMEOUT_SECONDS
+    target: ProbedContainer, probe: probes_pb2.Probe, *, timeout_seconds: float = TIMEOUT_SECONDS
 ) -> None:
     await run_probe(None, target, probe, timeout_seconds=timeout_seconds)  # type: ignore[arg-type]
 

@@ -23,12 +23,12 @@ from h9s.proxy.service_rules import (
     NO_RULES,
     AddressKind,
     Changes,
+    EndpointAddress,
+    EndpointGroup,
     Frontend,
     FrontendKey,
     Machine,
     ServiceRules,
-    Target,
-    TargetGroup,
 )
 from h9s.testing.namespaces import NetworkNamespace
 from tests.integration.network.test_nftables import base_chains
@@ -47,11 +47,11 @@ def namespace() -> Iterator[NetworkNamespace]:
 
 
 targets = st.lists(
-    st.builds(Target, st.sampled_from(["1.1.1.1", "1.1.1.2", "1.1.1.3"]), st.just(8080)),
+    st.builds(EndpointAddress, st.sampled_from(["1.1.1.1", "1.1.1.2", "1.1.1.3"]), st.just(8080)),
     max_size=3,
     unique=True,
 )
-routes = st.builds(lambda local, found: TargetGroup(local, tuple(sorted(found))), st.booleans(), targets)
+routes = st.builds(lambda local, found: EndpointGroup(local, tuple(sorted(found))), st.booleans(), targets)
 
 
 @st.composite
@@ -60,9 +60,9 @@ def service_rules(draw: Any, number: int) -> ServiceRules:
         return NO_RULES
     protocol = draw(st.sampled_from(["TCP", "UDP", "SCTP"]))
     affinity = draw(st.sampled_from([0, 0, 60, 90]))
-    inside = TargetGroup(False, draw(routes).targets)
+    inside = EndpointGroup(False, draw(routes).targets)
     outside = (
-        TargetGroup(True, tuple(t for t in inside.targets if draw(st.booleans())))
+        EndpointGroup(True, tuple(t for t in inside.targets if draw(st.booleans())))
         if draw(st.booleans())
         else inside
     )
@@ -168,9 +168,9 @@ def _in_order(block: str) -> str:
 
 def many(number: int, endpoints: int) -> ServiceRules:
     found = tuple(
-        Target(f"10.{1 + number // 250}.{number % 250}.{end + 1}", 8080) for end in range(endpoints)
+        EndpointAddress(f"10.{1 + number // 250}.{number % 250}.{end + 1}", 8080) for end in range(endpoints)
     )
-    route = TargetGroup(False, found)
+    route = EndpointGroup(False, found)
     key = FrontendKey(f"10.96.{number // 250}.{number % 250 + 1}", "TCP", 80)
     return ServiceRules(
         (Frontend(AddressKind.CLUSTER_IP, key, "http", route, route),), None, frozenset({found[0].address})

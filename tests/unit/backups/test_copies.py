@@ -23,7 +23,7 @@ from h9s.api.manifests.codec import load_manifests, to_dict
 from h9s.backups import isolation, objects
 from h9s.backups.inventory import Inventory
 from h9s.backups.present import Present
-from h9s.backups.restore_plan import Plan
+from h9s.backups.restore_plan import RestorePlan
 from h9s.cli.commands.backup import restore as command
 from h9s.cli.root import howbectl
 from h9s.controllers.volumes.classes import local_path_class
@@ -71,7 +71,7 @@ class Copy:
         chosen = objects.select(saved, restore.spec, remarks)
         by_name = {each.metadata.name: each for each in (enforcing("n1"), *nodes)}
         present = Present({}, by_name, {}, {}, (), {}, pods, policies=policies, api=API)
-        plan = Plan(restore, ClusterBackup(), State(*saved), chosen, present)
+        plan = RestorePlan(restore, ClusterBackup(), State(*saved), chosen, present)
         steps = [*plan.steps, *remarks]
         self.steps = [each.text for each in steps]
         self.writes = [each for write in plan.writes for each in write]
@@ -206,7 +206,7 @@ def test_a_plan_names_the_data_that_stays(only, kept):
     claims = {name: claim(name)[0] for name in ("data", "wal") if only in ("", name)}
     present = Present(claims, {"n1": node("n1")}, {"local-path": local_path_class()}, volumes, (), {})
     restore = BackupRestore(spec={"namespace": "shop", "claim_name": only, "existing": backups.REPLACE})
-    plan = Plan(restore, backup, state, list(claims.values()), present)
+    plan = RestorePlan(restore, backup, state, list(claims.values()), present)
     assert plan.steps[-1].text.endswith(f"may not match the restored data: {kept}")
 
 

@@ -11,7 +11,7 @@ from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
 from h9s.api.volumes import host_folders, storage
 from h9s.backups.inventory import Inventory, is_awaited, uses
 from h9s.backups.present import Present
-from h9s.backups.restore_plan import Plan
+from h9s.backups.restore_plan import RestorePlan
 from tests.unit.backups.test_inventory import State, claim, node, pod
 
 
@@ -48,7 +48,7 @@ def test_a_new_cluster_holds_the_pod_back_and_moves_the_tie_but_an_old_one_waits
         by_name = {each.metadata.name: each for each in nodes}
         present = Present({tie.metadata.uid: tie}, by_name, {}, {volume.metadata.name: volume}, (), {})
         backup = ClusterBackup(status={"phase": backups.COMPLETE, "parts": [part]})
-        return Plan(BackupRestore(), backup, state, [tie], present)
+        return RestorePlan(BackupRestore(), backup, state, [tie], present)
 
     ((delivery,),) = plan(node("new")).groups
     assert (delivery.node, delivery.fills(tie)) == ("new", True)

@@ -8,7 +8,7 @@ from h9s._pb.cluster_backups_pb2 import BackupRestore, ClusterBackup
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s.backups import objects
 from h9s.backups.present import Present
-from h9s.backups.restore_plan import Plan
+from h9s.backups.restore_plan import RestorePlan
 from tests.unit.backups.test_inventory import State
 
 
@@ -30,7 +30,7 @@ def test_a_pin_comes_with_its_stack_unless_only_its_nodes_differ(current, is_wri
     restore.spec.namespace = restore.spec.stack = "shop"
     present = Present({"uid": current} if current else {}, {}, {}, {}, (), {})
     state: Any = State(saved)
-    plan = Plan(restore, ClusterBackup(), state, objects.select([saved], restore.spec, []), present)
+    plan = RestorePlan(restore, ClusterBackup(), state, objects.select([saved], restore.spec, []), present)
     written = [ImagePin.FromString(each.object.value) for write in plan.writes for each in write]
     assert [(each.spec.images[0].digest, each.spec.restored) for each in written] == [
         ("a", True)

@@ -16,7 +16,7 @@ from h9s.api.kinds import ALL_KINDS_LEVEL
 from h9s.api.volumes import storage
 from h9s.backups.inventory import Inventory
 from h9s.backups.present import Present
-from h9s.backups.restore_plan import Plan
+from h9s.backups.restore_plan import RestorePlan
 from h9s.backups.state import read_state
 from h9s.controllers.volumes.classes import local_path_class, replicated_class
 from h9s.errors import RefusedError, UnsupportedError
@@ -125,7 +125,7 @@ def planned(state, *nodes, orders=(), pods=(), **spec):
     made = {each.metadata.name: each for each in orders}
     present = Present({}, {each.metadata.name: each for each in nodes}, classes, {}, (), made, pods)
     restore = BackupRestore(spec={"namespace": "shop", **spec})
-    return Plan(restore, backup, state, state.of(PersistentVolumeClaim), present)
+    return RestorePlan(restore, backup, state, state.of(PersistentVolumeClaim), present)
 
 
 def places(plan):
@@ -270,7 +270,7 @@ def test_a_restored_pod_keeps_the_node_that_it_named_if_it_can_run_there(nodes, 
         {}, {each.metadata.name: each for each in found}, {"local-path": local_path_class()}, {}, (), {}
     )
     restore = BackupRestore(spec={"namespace": "shop", "node_name": chosen})
-    plan = Plan(restore, backup, state, [claim("a")[0], db], present)
+    plan = RestorePlan(restore, backup, state, [claim("a")[0], db], present)
     ((write,),) = plan.writes
     assert Pod.FromString(write.object.value).spec.node_name == kept
     assert "".join(each.text for each in plan.steps if each.type == "Warning") == warning
@@ -286,6 +286,6 @@ def test_a_restored_pod_goes_to_the_scheduler_if_its_empty_claim_waits_for_that(
     default.volume_binding_mode = mode
     present = Present({}, {"n1": node("n1")}, {"local-path": default}, {}, (), {})
     restore = BackupRestore(spec={"namespace": "shop"})
-    plan = Plan(restore, ClusterBackup(), State(cache, volume, db), [cache, db], present)
+    plan = RestorePlan(restore, ClusterBackup(), State(cache, volume, db), [cache, db], present)
     assert Pod.FromString(plan.writes[-1][0].object.value).spec.node_name == kept
     assert any("loses its nodeName n1, because claim cache" in it.text for it in plan.steps) == (not kept)

@@ -6,7 +6,7 @@ import pytest
 from google.protobuf.message import Message
 
 from h9s._pb import api_pb2, core_pb2
-from h9s.client.nodes.drain_selection import DrainOptions, plan_eviction
+from h9s.client.nodes.drain_selection import DrainOptions, select_pods
 from h9s.errors import ForbiddenError, TooManyDisruptionsError
 from tests.unit.apiserver.test_replicated_volumes import level_record, ready_node
 from tests.unit.cli.conftest import Howbectl
@@ -66,10 +66,10 @@ def test_pods_of_daemon_sets_stay(cluster: FakeCluster, howbectl: Howbectl) -> N
 def test_pods_with_local_data_need_an_option() -> None:
     keeper = owned("keeper")
     keeper.spec.volumes.add(name="data").empty_dir.SetInParent()
-    assert "local storage" in plan_eviction([keeper], DrainOptions()).errors[0]
-    assert plan_eviction([keeper], DrainOptions(delete_empty_dir_data=True)).pods_to_evict == (keeper,)
+    assert "local storage" in select_pods([keeper], DrainOptions()).errors[0]
+    assert select_pods([keeper], DrainOptions(delete_empty_dir_data=True)).pods_to_evict == (keeper,)
     keeper.status.phase = "Succeeded"
-    assert not plan_eviction([keeper], DrainOptions()).errors
+    assert not select_pods([keeper], DrainOptions()).errors
 
 
 def test_an_eviction_refused_by_a_budget_is_retried(

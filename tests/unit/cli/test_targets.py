@@ -5,12 +5,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from h9s.api.kinds import KINDS, Kind
-from h9s.cli.resources.object_arguments import parse_named_targets, parse_target, parse_targets
+from h9s.cli.resources.object_arguments import (
+    parse_named_arguments,
+    parse_object_argument,
+    parse_object_arguments,
+)
 from h9s.errors import H9sError, InvalidError, UsageError
 
 
 def _names(*arguments: str) -> list[tuple[str, str]]:
-    return [(target.kind.kind, target.name) for target in parse_targets(arguments)]
+    return [(target.kind.kind, target.name) for target in parse_object_arguments(arguments)]
 
 
 ALL = [
@@ -59,25 +63,25 @@ def test_kinds_and_names(arguments: list[str], expected: list[tuple[str, str]]) 
 )
 def test_invalid_targets_are_refused(arguments: list[str], words: str) -> None:
     with pytest.raises(UsageError, match=words):
-        parse_targets(arguments)
+        parse_object_arguments(arguments)
 
 
 def test_an_unknown_kind_comes_with_a_suggestion() -> None:
     with pytest.raises(InvalidError, match="unknown kind 'deploymnet', did you mean 'Deployment'"):
-        parse_targets(["deploymnet"])
+        parse_object_arguments(["deploymnet"])
 
 
 def test_parse_target_accepts_one_object() -> None:
     with pytest.raises(UsageError, match="specify the pod"):
-        parse_named_targets(["pods"])
+        parse_named_arguments(["pods"])
     with pytest.raises(UsageError, match="specify one object, not 2: pod/a, pod/b"):
-        parse_target(["pod", "a", "b"])
+        parse_object_argument(["pod", "a", "b"])
 
 
 @given(st.lists(st.text(st.sampled_from("pods/,.a"), max_size=8), max_size=4))
 def test_any_arguments_are_parsed_or_a_usage_error(arguments: list[str]) -> None:
     try:
-        targets = parse_targets(arguments)
+        targets = parse_object_arguments(arguments)
     except H9sError:
         return
     assert targets
@@ -87,4 +91,4 @@ def test_any_arguments_are_parsed_or_a_usage_error(arguments: list[str]) -> None
 @given(st.sampled_from(KINDS), st.text(st.sampled_from("abc-1"), min_size=1, max_size=5))
 def test_both_forms_are_equivalent(kind: Kind, name: str) -> None:
     for word in kind.names:
-        assert parse_targets([word, name]) == parse_targets([f"{word}/{name}"])
+        assert parse_object_arguments([word, name]) == parse_object_arguments([f"{word}/{name}"])

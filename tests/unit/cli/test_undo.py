@@ -64,7 +64,7 @@ def test_a_deleted_pod_returns_to_the_node_that_it_named_if_that_exists(monkeypa
     monkeypatch.setattr(undo, "get_object", AsyncMock(return_value=old))
     monkeypatch.setattr(undo, "find_object", AsyncMock(side_effect=[None, answer]))
     commit = AsyncMock()
-    (done,) = asyncio.run(undo.undo(AsyncMock(), [undo.Target(kind_of(old), "b", "a")], 1, commit))
+    (done,) = asyncio.run(undo.undo(AsyncMock(), [undo.ObjectToUndo(kind_of(old), "b", "a")], 1, commit))
     ((write,),) = commit.call_args.args
     assert core_pb2.Pod.FromString(write.object.value).spec.node_name == kept
     assert "".join(done.remarks) == remark

@@ -7,7 +7,7 @@ import pytest
 from h9s.api.ingress.ingress_secrets import NGINX_PREFIX, secrets_of
 from h9s.api.ingress.routing.annotations import BackendOptions, annotations_of
 from h9s.api.ingress.routing.path_patterns import PatternError, pattern_of
-from h9s.api.ingress.routing.rules import Match, Target, rules_of
+from h9s.api.ingress.routing.rules import Match, ServiceBackend, rules_of
 from h9s.ingress.haproxy import surplus_workers
 from tests.unit.ingress.objects import ingress, path, rule, service, services
 
@@ -100,7 +100,7 @@ def test_other_annotations_are_named_in_one_event():
     ((_, reason, message),) = found.problems
     assert reason == "UnsupportedAnnotations"
     assert message == "these annotations have no effect: configuration-snippet, enable-cors, nginx.org/hsts"
-    assert found.routes == {ROOT: Target("default", "web", 80)}
+    assert found.routes == {ROOT: ServiceBackend("default", "web", 80)}
 
 
 def test_nodes_may_read_only_the_passwords_of_the_own_namespace():
@@ -111,10 +111,10 @@ def test_nodes_may_read_only_the_passwords_of_the_own_namespace():
 def test_an_older_ingress_does_not_open_a_service_that_a_younger_one_protects():
     protected = site(AUTH, name="protected")
     found = rules(site({}, name="open", age=1), protected)
-    assert found.routes == {ROOT: Target("default", "web", 80, "protected")}
+    assert found.routes == {ROOT: ServiceBackend("default", "web", 80, "protected")}
     assert [problem[:2] for problem in found.problems] == [(("default", "open"), "DuplicatePath")]
     other = site({}, path(to="other"), name="open", age=1)
-    assert rules(other, protected).routes == {ROOT: Target("default", "other", 80)}
+    assert rules(other, protected).routes == {ROOT: ServiceBackend("default", "other", 80)}
 
 
 def test_client_certificates_close_their_host_within_the_namespace():
@@ -130,7 +130,9 @@ def test_client_certificates_close_their_host_within_the_namespace():
 def test_the_challenge_of_cert_manager_needs_no_password():
     challenge = "/.well-known/acme-challenge/to-ken"
     found = rules(site(AUTH | {"rewrite-target": "/"}, path(challenge, kind="ImplementationSpecific")))
-    assert found.routes == {Match("a.example", f"{challenge}/", exact=False): Target("default", "web", 80)}
+    assert found.routes == {
+        Match("a.example", f"{challenge}/", exact=False): ServiceBackend("default", "web", 80)
+    }
 
 
 def test_an_exact_path_is_a_regular_expression_if_it_looks_like_one():

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from h9s import pki
 from h9s.api.ingress.ingress_secrets import NGINX_PREFIX
-from h9s.api.ingress.routing.rules import Certificate, Rules, Target, match_of, rules_of
+from h9s.api.ingress.routing.rules import Certificate, Rules, ServiceBackend, match_of, rules_of
 from h9s.ingress.backends import Address, Backend, ServerSlots
 from h9s.ingress.certificates import names_of
 from h9s.ingress.haproxy_config import (
@@ -24,7 +24,7 @@ from h9s.ingress.haproxy_config import (
 from tests.unit.ingress.objects import ingress, rule, service, services
 
 LISTENING = ListenOptions(80, 443)
-TARGETS = [Target("default", name, 80) for name in ("one", "two")]
+TARGETS = [ServiceBackend("default", name, 80) for name in ("one", "two")]
 HOST_NAMES = st.sampled_from(["", "a.example", "*.example", "b.a.example", "*.a.example"])
 ELEMENTS = st.text(alphabet=st.characters(exclude_characters="/", exclude_categories=["Cs"]), max_size=6)
 PATHS = st.lists(ELEMENTS, max_size=3).map(lambda parts: "/" + "/".join(parts))

@@ -1,10 +1,10 @@
 import pytest
 
 from h9s._pb import meta_pb2, networking_pb2
-from h9s.api.ingress.routing.rules import Match, Target, match_of, rules_of
+from h9s.api.ingress.routing.rules import Match, ServiceBackend, match_of, rules_of
 from tests.unit.ingress.objects import ingress, path, port, rule, service, services
 
-WEB = Target("default", "web", 80)
+WEB = ServiceBackend("default", "web", 80)
 KNOWN = services(service("web", ports=[port("http", 80)]), service("other", ports=[port("", 8080)]))
 
 
@@ -35,7 +35,7 @@ def test_hosts_and_paths_are_routed_to_services():
     )
     assert routes(site) == {
         "example.com/": WEB,
-        "example.com/api/": Target("default", "other", 8080),
+        "example.com/api/": ServiceBackend("default", "other", 8080),
         "example.com=/x": WEB,
         "*.example.com/": WEB,
     }
@@ -83,7 +83,7 @@ def test_the_older_of_two_conflicting_ingresses_wins():
 
 def test_a_default_backend_gets_requests_without_a_rule():
     default = {"defaultBackend": {"service": {"name": "other", "port": {"number": 8080}}}}
-    other = Target("default", "other", 8080)
+    other = ServiceBackend("default", "other", 8080)
     site = ingress("site", rule("a.b", path("/x")), **default)
     assert routes(site) == {"a.b/x/": WEB, "a.b/": other, "/": other}
     everything = ingress("rest", **default)

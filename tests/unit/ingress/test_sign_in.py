@@ -10,7 +10,7 @@ import pytest
 from h9s._pb import core_pb2, meta_pb2, network_pb2
 from h9s.api.ingress.ingress_secrets import NGINX_PREFIX
 from h9s.api.ingress.routing.annotations import annotations_of
-from h9s.api.ingress.routing.rules import Match, Target, rules_of
+from h9s.api.ingress.routing.rules import Match, ServiceBackend, rules_of
 from h9s.ingress.outside_hosts import look_up
 from h9s.testing.fake_api import FakeApi
 from tests.unit.client.virtual import new_client, until, virtual
@@ -82,8 +82,10 @@ def test_what_lets_nobody_in_is_named_and_ignored(values):
 
 
 def test_a_service_is_found_by_its_name():
-    assert asked("http://sso.default.svc.cluster.local./x") == Target("default", "sso", 80, protocol="http")
-    assert asked("HTTPS://SSO.default.svc:80") == Target("default", "sso", 80, protocol="https")
+    assert asked("http://sso.default.svc.cluster.local./x") == ServiceBackend(
+        "default", "sso", 80, protocol="http"
+    )
+    assert asked("HTTPS://SSO.default.svc:80") == ServiceBackend("default", "sso", 80, protocol="https")
     assert "no service 'sso' in namespace 'other'" in asked("http://sso.other.svc/")
     assert "has no port 443" in asked("https://sso.default.svc/")
     assert "ExternalName" in asked("http://alias.default.svc/")
@@ -91,9 +93,11 @@ def test_a_service_is_found_by_its_name():
 
 def test_only_the_clusters_own_domain_has_services():
     host = "sso.default.svc.corp.example"
-    assert asked(f"https://{host}:80") == Target("", host, 80, protocol="verified")
+    assert asked(f"https://{host}:80") == ServiceBackend("", host, 80, protocol="verified")
     assert "h9s.io/auth-urls" in asked(f"http://{host}", namespaces=[])
-    assert asked(f"http://{host}", domain="corp.example") == Target("default", "sso", 80, protocol="http")
+    assert asked(f"http://{host}", domain="corp.example") == ServiceBackend(
+        "default", "sso", 80, protocol="http"
+    )
 
 
 def test_the_own_host_needs_an_open_rule_for_the_path():
@@ -105,7 +109,7 @@ def test_the_own_host_needs_an_open_rule_for_the_path():
         "$scheme://$http_host/oauth2",
         "https://a.example/oauth2/",
     ):
-        assert asked(url, beside({})) == Target("default", "sso", 80)
+        assert asked(url, beside({})) == ServiceBackend("default", "sso", 80)
     assert (
         asked("https://$host/oauth2", beside({"backend-protocol": "HTTPS"}, kind="Exact")).protocol == "https"
     )
@@ -129,9 +133,9 @@ def test_a_regular_expression_that_may_take_the_path_leaves_nobody_to_ask():
 
     for pattern in ("/(api|v1)/authz", "/API/a.*", "/x|/api/authz"):
         assert "needs a rule of its own" in beside(pattern)
-        assert beside(pattern, "Exact") == Target("default", "sso", 80)
+        assert beside(pattern, "Exact") == ServiceBackend("default", "sso", 80)
     for pattern in ("/shop/(.*)", "/.*"):
-        assert beside(pattern) == Target("default", "sso", 80)
+        assert beside(pattern) == ServiceBackend("default", "sso", 80)
 
 
 @pytest.mark.parametrize("own", [[], [site({}, path("/oauth2", to="sso"), name="sso")]])
@@ -146,7 +150,9 @@ def test_a_rule_of_another_namespace_does_not_become_the_service(own):
 
 def test_an_ingress_for_another_host_does_not_become_the_service():
     claiming = site({}, path("/check", to="sso"), name="other", host="sso.example")
-    assert asked("https://sso.example/check", claiming) == Target("", "sso.example", 443, protocol="verified")
+    assert asked("https://sso.example/check", claiming) == ServiceBackend(
+        "", "sso.example", 443, protocol="verified"
+    )
 
 
 def test_what_a_confined_namespace_has_from_earlier_is_not_asked():
@@ -154,7 +160,7 @@ def test_what_a_confined_namespace_has_from_earlier_is_not_asked():
     for namespaces in ([namespace(confined)], []):
         assert "h9s.io/auth-urls" in asked(url, namespaces=namespaces)
     for one in (namespace({}), namespace(confined, {"h9s.io/auth-urls": url})):
-        assert asked(url, namespaces=[one]) == Target("", "::1", 81)
+        assert asked(url, namespaces=[one]) == ServiceBackend("", "::1", 81)
 
 
 def test_a_listed_url_is_not_asked_for_another_host():

@@ -18,7 +18,7 @@ from h9s.kubelet.docker import engine, health
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.processes import Process, find_processes
 from h9s.kubelet.probes import manager
-from h9s.kubelet.probes.handlers import ProbeTimeoutError, Target, run_probe
+from h9s.kubelet.probes.handlers import ProbedContainer, ProbeTimeoutError, run_probe
 from h9s.kubelet.replication.users import VolumeUsers
 from h9s.kubelet.runtime import RuntimeUnavailableError
 from tests.unit.client.virtual import until, virtual
@@ -172,7 +172,7 @@ async def test_a_command_has_not_timed_out_if_the_engine_froze_under_it(seconds,
     with pytest.raises(error):
         await run_probe(
             runtime,
-            Target(container=core_pb2.Container(), container_id="c", address=""),
+            ProbedContainer(container=core_pb2.Container(), container_id="c", address=""),
             probe,
             timeout_seconds=4,
         )

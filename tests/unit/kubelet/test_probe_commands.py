@@ -9,7 +9,7 @@ import pytest
 
 from h9s._pb import core_pb2, probes_pb2
 from h9s.concurrency.time_limit import time_limit
-from h9s.kubelet.probes.handlers import Target, run_probe
+from h9s.kubelet.probes.handlers import ProbedContainer, run_probe
 from h9s.kubelet.probes.http import ProbeError
 from h9s.kubelet.runtime import ExecOptions, ExecOutput, RuntimeUnavailableError
 from h9s.testing.virtual_loop import run_virtual
@@ -50,7 +50,7 @@ class SlowRuntime:
 
 
 async def probing(runtime: SlowRuntime) -> None:
-    target = Target(core_pb2.Container(name="main"), "id-0", "10.0.0.2")
+    target = ProbedContainer(core_pb2.Container(name="main"), "id-0", "10.0.0.2")
     wanted = probes_pb2.Probe(exec=probes_pb2.ExecAction(command=["true"]))
     await run_probe(runtime, target, wanted, timeout_seconds=1.0)  # type: ignore[arg-type]
 

@@ -13,7 +13,7 @@ from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod, ObservedSa
 from h9s.kubelet.pods.sync_state import ContainerHealth, HookKind, HookState, PodSyncState, ProbeResult
 from h9s.kubelet.probes import manager
 from h9s.kubelet.probes.desired_probes import desired_probes
-from h9s.kubelet.probes.handlers import Target
+from h9s.kubelet.probes.handlers import ProbedContainer
 from h9s.kubelet.probes.http import ProbeError
 from h9s.kubelet.probes.manager import ProbeManager
 from h9s.kubelet.runtime import RuntimeFailureError, RuntimeUnavailableError
@@ -201,7 +201,7 @@ def test_a_hook_succeeds_or_fails(monkeypatch, fails):
 
     bench = Bench(container(), monkeypatch)
     bench.hook = hook
-    target = Target(bench.container, "id-0", "10.0.0.2")
+    target = ProbedContainer(bench.container, "id-0", "10.0.0.2")
     bench.play(10, lambda: bench.probe_manager.start_hook(bench.pod, target, HookKind.PRE_STOP))
     state = HookState.FAILED if fails else HookState.DONE
     assert bench.probe_manager.hooks == {("id-0", HookKind.PRE_STOP): state}
@@ -217,7 +217,7 @@ def test_a_hook_runs_again_if_the_runtime_went_away_meanwhile(monkeypatch):
 
     bench = Bench(container(), monkeypatch)
     bench.hook = hook
-    target = Target(bench.container, "id-0", "10.0.0.2")
+    target = ProbedContainer(bench.container, "id-0", "10.0.0.2")
     bench.play(10, lambda: bench.probe_manager.start_hook(bench.pod, target, HookKind.POST_START))
     assert bench.probe_manager.hooks == {("id-0", HookKind.POST_START): HookState.DONE}
     assert next(attempts, "none left") == "none left"
@@ -225,7 +225,7 @@ def test_a_hook_runs_again_if_the_runtime_went_away_meanwhile(monkeypatch):
 
 def test_a_cancelled_hook_reports_nothing(monkeypatch):
     bench = Bench(container(), monkeypatch)
-    target = Target(bench.container, "id-0", "10.0.0.2")
+    target = ProbedContainer(bench.container, "id-0", "10.0.0.2")
 
     def meanwhile() -> None:
         bench.probe_manager.start_hook(bench.pod, target, HookKind.PRE_STOP)

@@ -23,7 +23,7 @@ from h9s.kubelet.pods.pod_worker import PodWorker, SyncResult
 from h9s.kubelet.pods.sync_state import HookKind, HookState, ProbeResult
 from h9s.kubelet.pods.worker_context import WorkerContext
 from h9s.kubelet.probes.desired_probes import DesiredProbe, ProbeKey
-from h9s.kubelet.probes.handlers import Target
+from h9s.kubelet.probes.handlers import ProbedContainer
 from h9s.kubelet.probes.manager import ProbeManager
 from h9s.kubelet.settings import WorkerSettings
 from h9s.kubelet.status.termination_messages import TerminationMessages
@@ -173,7 +173,7 @@ class FakeProbeManager(ProbeManager):
     def follow(self, pod: core_pb2.Pod, wanted: Mapping[ProbeKey, DesiredProbe]) -> None:
         self.wanted = wanted
 
-    def start_hook(self, pod: core_pb2.Pod, target: Target, kind: HookKind) -> None:
+    def start_hook(self, pod: core_pb2.Pod, target: ProbedContainer, kind: HookKind) -> None:
         self.hooks[target.container_id, kind] = HookState.RUNNING
         self.begun.append((target.container.name, kind))
 

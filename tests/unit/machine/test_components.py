@@ -2,14 +2,14 @@ import itertools
 
 import pytest
 
-from h9s.machine_parts.inventory import MachineSpec, plan
+from h9s.machine_parts.inventory import MachineSpec, inventory_of
 from h9s.machine_parts.layout import Layout, Ports
 from h9s.machine_parts.settings import MachineSettings
 
 
 def components(role, **settings):
     own = MachineSettings(node_name="m1", **settings)
-    return plan(MachineSpec.alone(own, Layout(), "10.0.0.1", is_server=role == "server")).components
+    return inventory_of(MachineSpec.alone(own, Layout(), "10.0.0.1", is_server=role == "server")).components
 
 
 def names(role, **settings):

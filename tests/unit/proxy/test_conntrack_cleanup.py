@@ -15,20 +15,20 @@ from h9s.proxy.service_rules import (
     NO_RULES,
     AddressKind,
     Changes,
+    EndpointAddress,
+    EndpointGroup,
     Frontend,
     FrontendKey,
     Machine,
     ServiceRules,
-    Target,
-    TargetGroup,
 )
 
 DNS = ("default", "dns")
-A, B = Target("10.244.1.1", 53), Target("10.244.1.2", 53)
+A, B = EndpointAddress("10.244.1.1", 53), EndpointAddress("10.244.1.2", 53)
 
 
-def rules(*targets: Target, protocol: str = "UDP") -> ServiceRules:
-    route = TargetGroup(False, targets)
+def rules(*targets: EndpointAddress, protocol: str = "UDP") -> ServiceRules:
+    route = EndpointGroup(False, targets)
     key = FrontendKey("10.96.0.1", protocol, 53)
     return ServiceRules((Frontend(AddressKind.CLUSTER_IP, key, "", route, route),))
 
@@ -71,7 +71,7 @@ class FakeConntrack:
 
 
 def test_only_unanswered_connections_to_removed_endpoints_begin_anew():
-    def flow(number: int, target: Target, *, is_answered: bool) -> Flow:
+    def flow(number: int, target: EndpointAddress, *, is_answered: bool) -> Flow:
         return Flow(TCP, "10.244.1.9", number, "10.96.0.1", 53, target.address, target.port, is_answered)
 
     stuck = flow(1, A, is_answered=False)

@@ -8,20 +8,27 @@ from collections import Counter
 from dataclasses import replace
 
 from h9s.clock import LoopClock
-from h9s.proxy.service_rules import AddressKind, Frontend, FrontendKey, Machine, Target, TargetGroup
+from h9s.proxy.service_rules import (
+    AddressKind,
+    EndpointAddress,
+    EndpointGroup,
+    Frontend,
+    FrontendKey,
+    Machine,
+)
 from h9s.proxy.userspace.load_balancer import LoadBalancer
 from tests.unit.client.virtual import virtual
 
-A, B, C = (Target(f"10.244.1.{number}", 8080) for number in (1, 2, 3))
+A, B, C = (EndpointAddress(f"10.244.1.{number}", 8080) for number in (1, 2, 3))
 MACHINE = Machine(node_addresses=frozenset({"192.168.0.1"}), pod_range="10.244.0.0/16")
 KEY = FrontendKey("10.96.0.1", "TCP", 80)
 
 
 def frontend(
-    *targets: Target, affinity: int = 0, local: tuple[Target, ...] | None = None, ranges=()
+    *targets: EndpointAddress, affinity: int = 0, local: tuple[EndpointAddress, ...] | None = None, ranges=()
 ) -> Frontend:
-    inside = TargetGroup(False, targets)
-    outside = inside if local is None else TargetGroup(True, local)
+    inside = EndpointGroup(False, targets)
+    outside = inside if local is None else EndpointGroup(True, local)
     return Frontend(AddressKind.NODE_PORT, KEY, "", outside, inside, affinity, source_ranges=ranges)
 
 
@@ -58,7 +65,7 @@ async def test_session_affinity_lasts_after_the_last_connection():
 
 @virtual
 async def test_only_a_few_targets_are_tried_and_the_clients_own_first():
-    many = [Target(f"10.244.2.{number}", 8080) for number in range(100)]
+    many = [EndpointAddress(f"10.244.2.{number}", 8080) for number in range(100)]
     made = load_balancer(frontend(*many, affinity=60))
     made.record("10.0.0.1", many[7])
     for client, first in (("10.0.0.1", {many[7]}), ("10.0.0.2", set(many))):

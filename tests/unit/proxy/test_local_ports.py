@@ -14,12 +14,12 @@ from h9s.proxy.service_rules import (
     NO_RULES,
     AddressKind,
     Changes,
+    EndpointAddress,
+    EndpointGroup,
     Frontend,
     FrontendKey,
     Machine,
     ServiceRules,
-    Target,
-    TargetGroup,
 )
 from tests.unit.client.virtual import virtual
 from tests.unit.proxy.test_proxy import FakeBackend
@@ -30,7 +30,7 @@ MACHINE = Machine(node_addresses=frozenset({OWN}), other_node_addresses=frozense
 
 
 def frontend(address, port, *, kind=AddressKind.LOAD_BALANCER, protocol="TCP"):
-    route = TargetGroup(False, (Target("10.244.0.5", 8080),))
+    route = EndpointGroup(False, (EndpointAddress("10.244.0.5", 8080),))
     return Frontend(kind, FrontendKey(address, protocol, port), "", route, route)
 
 

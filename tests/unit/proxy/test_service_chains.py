@@ -3,7 +3,14 @@
 from __future__ import annotations
 
 from h9s.proxy.nftables.service_chains import affinity_targets, chains_of
-from h9s.proxy.service_rules import AddressKind, Frontend, FrontendKey, ServiceRules, Target, TargetGroup
+from h9s.proxy.service_rules import (
+    AddressKind,
+    EndpointAddress,
+    EndpointGroup,
+    Frontend,
+    FrontendKey,
+    ServiceRules,
+)
 
 
 def test_session_affinity_is_cleaned_up_only_in_maps_that_exist():
@@ -11,8 +18,8 @@ def test_session_affinity_is_cleaned_up_only_in_maps_that_exist():
         AddressKind.NODE_PORT,
         FrontendKey("", "TCP", 30080),
         port_name="",
-        external=TargetGroup(only_local=True, targets=()),
-        internal=TargetGroup(only_local=False, targets=(Target("10.244.1.2", 80),)),
+        external=EndpointGroup(only_local=True, targets=()),
+        internal=EndpointGroup(only_local=False, targets=(EndpointAddress("10.244.1.2", 80),)),
         affinity_seconds=60,
     )
     service, rules = ("shop", "web"), ServiceRules((frontend,))

@@ -11,11 +11,11 @@ from h9s._pb import core_pb2, meta_pb2, network_pb2, services_pb2
 from h9s.proxy.service_rules import (
     NO_RULES,
     AddressKind,
+    EndpointAddress,
     HealthCheck,
     Machine,
     ServiceKey,
     ServiceRules,
-    Target,
 )
 from h9s.proxy.state import ProxyState
 
@@ -138,7 +138,7 @@ def test_each_port_uses_its_own_ports_in_the_slices():
     ends.ports.add(name="b", port=5353, protocol="UDP")
     ends.ports.add(name="a", port=8080, protocol="TCP")
     found = {each.key.port: each.external.targets for each in rules(both, ends).frontends}
-    assert found == {80: (Target("1.1.1.1", 8080),), 53: (Target("1.1.1.1", 5353),)}
+    assert found == {80: (EndpointAddress("1.1.1.1", 8080),), 53: (EndpointAddress("1.1.1.1", 5353),)}
 
 
 def test_headless_services_and_external_names_have_no_rules():

@@ -7,7 +7,7 @@ import random
 from typing import cast
 
 from h9s.clock import SystemClock
-from h9s.proxy.service_rules import AddressKind, Frontend, FrontendKey, Machine, TargetGroup
+from h9s.proxy.service_rules import AddressKind, EndpointGroup, Frontend, FrontendKey, Machine
 from h9s.proxy.userspace.load_balancer import LoadBalancer
 from h9s.proxy.userspace.udp import UdpListener
 
@@ -27,7 +27,7 @@ class FakeTransport:
 
 
 def test_datagrams_are_dropped_while_the_socket_is_full():
-    key, nowhere = FrontendKey("127.0.0.9", "UDP", 53), TargetGroup(False, ())
+    key, nowhere = FrontendKey("127.0.0.9", "UDP", 53), EndpointGroup(False, ())
     frontend = Frontend(AddressKind.CLUSTER_IP, key, "", nowhere, nowhere)
     clock = SystemClock()
     load_balancer = LoadBalancer(frontend, Machine(), clock=clock, rng=random.Random(1))

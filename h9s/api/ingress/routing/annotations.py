@@ -121,7 +121,7 @@ def annotations_of(
         for key, text in ingress.metadata.annotations.items()
         if protections.FOR_A_CONTROLLER.fullmatch(key)
     }
-    inherited = [guard for each in services for guard in protections.guards_of_service(each)]
+    inherited = [guard for each in services for guard in protections.protections_of_service(each)]
     if not values and not inherited:
         return NO_ANNOTATIONS
     reader = _Reader(values)
@@ -159,7 +159,7 @@ def annotations_of(
     # Canaries do not get here.
     reader.get("canary", _boolean, False)
     reader.report_unread()
-    asked, way_out = [*protections.guards_in(reader.unread), *inherited], ""
+    asked, way_out = [*protections.protections_in(reader.unread), *inherited], ""
     if reader.is_closed:
         cause = "; ".join(message for _, message in reader.problems)
     elif protections.in_force(ingress, asked):
@@ -167,7 +167,9 @@ def annotations_of(
         reader.problems.append((protections.UNAPPLIED, f"{cause}; {way_out}"))
     else:
         return replace(found, problems=tuple(reader.problems))
-    found = replace(found, closed_because=cause, way_out=way_out, host_guard=protections.host_guard(ingress))
+    found = replace(
+        found, closed_because=cause, way_out=way_out, host_guard=protections.host_protection(ingress)
+    )
     return replace(found.closed(), problems=tuple(reader.problems))
 
 

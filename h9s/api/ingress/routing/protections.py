@@ -64,7 +64,7 @@ _DOUBTFUL_CODE = re.compile(
 )
 
 
-class Guard(NamedTuple):
+class Protection(NamedTuple):
     """`name`: what its owner lists in `GUARDS_NOTHING`. `place`: the annotation that asks for it."""
 
     name: str
@@ -78,17 +78,17 @@ def surely_refuses(key: str, text: str) -> bool:
     return bool(found and re.fullmatch(_COMMON, key))
 
 
-def guards_in(annotations: Mapping[str, str]) -> list[Guard]:
+def protections_in(annotations: Mapping[str, str]) -> list[Protection]:
     """The guards that these annotations ask for."""
     keys = sorted(filter(FOR_A_CONTROLLER.fullmatch, annotations))
-    return [Guard(name, key) for key in keys for name in _names(key, annotations[key].strip())]
+    return [Protection(name, key) for key in keys for name in _names(key, annotations[key].strip())]
 
 
-def guards_of_service(service: Service) -> list[Guard]:
+def protections_of_service(service: Service) -> list[Protection]:
     """The guards that a Service asks of every Ingress that leads to it."""
     return [
-        Guard(name, f"{key} of the Service {service.metadata.name}")
-        for name, key in guards_in(service.metadata.annotations)
+        Protection(name, f"{key} of the Service {service.metadata.name}")
+        for name, key in protections_in(service.metadata.annotations)
         if not _ONLY_FOR_INGRESSES.fullmatch(key)
     ]
 
@@ -125,13 +125,13 @@ def _hashed(name: str, text: str) -> str:
     return f"{name}:{hashlib.sha256(text.encode()).hexdigest()[:8]}"
 
 
-def in_force(ingress: Ingress, guards: Sequence[Guard]) -> list[Guard]:
+def in_force(ingress: Ingress, guards: Sequence[Protection]) -> list[Protection]:
     """The guards that the owner of the Ingress has not called harmless."""
     harmless = set(ingress.metadata.annotations.get(GUARDS_NOTHING, "").replace(",", " ").split())
     return [each for each in dict.fromkeys(guards) if each.name not in harmless]
 
 
-def explain(ingress: Ingress, guards: Sequence[Guard]) -> tuple[str, str]:
+def explain(ingress: Ingress, guards: Sequence[Protection]) -> tuple[str, str]:
     """Why these guards close the Ingress, and the way out. Some must be in force."""
     left = in_force(ingress, guards)
     unnamed = set(left[_MAX_NAMED:])
@@ -145,11 +145,11 @@ def explain(ingress: Ingress, guards: Sequence[Guard]) -> tuple[str, str]:
     )
 
 
-def host_guard(ingress: Ingress) -> str:
+def host_protection(ingress: Ingress) -> str:
     """The annotation of a closed Ingress whose protection also holds for others of its hosts, or ""."""
     for key, text in sorted(ingress.metadata.annotations.items()):
         is_for_host = key.endswith(("/auth-tls-secret", "/server-snippet", "/server-snippets"))
-        if is_for_host and (surely_refuses(key, text) or in_force(ingress, guards_in({key: text}))):
+        if is_for_host and (surely_refuses(key, text) or in_force(ingress, protections_in({key: text}))):
             return key
         if (key, text) == ("nginx.org/mergeable-ingress-type", "master"):
             return key

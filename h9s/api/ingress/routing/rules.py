@@ -43,7 +43,7 @@ VERIFIED = "verified"
 Key: TypeAlias = tuple[str, str]
 
 
-class Target(NamedTuple):
+class ServiceBackend(NamedTuple):
     """A port of a Service. `ingress`: the name of an Ingress whose annotations need a backend of its own.
 
     A sign-in service has a `protocol` if that is not the Service's. One outside the cluster has no namespace,
@@ -73,7 +73,7 @@ class Origin(NamedTuple):
     ingress: Key
     annotations: Annotations
     www_of: str = ""
-    asks: Target | None = None
+    asks: ServiceBackend | None = None
 
 
 class Problem(NamedTuple):
@@ -96,7 +96,7 @@ class Certificate(NamedTuple):
 class Rules:
     """The rules of all Ingresses. Requests whose target is None get the status 503."""
 
-    routes: Mapping[Match, Target | None]
+    routes: Mapping[Match, ServiceBackend | None]
     certificates: tuple[Certificate, ...]
     problems: tuple[Problem, ...]
     #: The Ingresses that get this controller's addresses: those that it serves, and their canaries.
@@ -104,7 +104,7 @@ class Rules:
     origins: Mapping[Match, Origin] = field(default_factory=dict)
 
     @property
-    def targets(self) -> set[Target]:
+    def targets(self) -> set[ServiceBackend]:
         """All targets."""
         asked = (origin.asks for origin in self.origins.values())
         return {target for target in (*self.routes.values(), *asked) if target is not None}
@@ -168,7 +168,7 @@ class _RuleCollector:
         self._services = services
         self._annotations = annotations
         self.origins: dict[Match, Origin] = {}
-        self.routes: dict[Match, Target | None] = {}
+        self.routes: dict[Match, ServiceBackend | None] = {}
         self.certificates: list[Certificate] = []
         self.problems: dict[Problem, None] = {}
 
@@ -218,7 +218,7 @@ class _RuleCollector:
         """Find the target of each `auth-url`, and close the routes for which there is none."""
         by_key = {key_of(one): one for one in ingresses}
         known = {one.metadata.name: one.metadata for one in namespaces or ()}
-        by_host: dict[str, dict[Match, tuple[Origin, Target | None]]] = defaultdict(dict)
+        by_host: dict[str, dict[Match, tuple[Origin, ServiceBackend | None]]] = defaultdict(dict)
         for match, origin in self.origins.items():
             by_host[match.host][match] = origin, self.routes[match]
         for match, origin in self.origins.items():
@@ -237,13 +237,13 @@ class _RuleCollector:
                     asks = _routed_service(url, origin.ingress[0], by_host[host])
                 else:
                     # Not by the rules for that host: whoever may make an Ingress could claim it.
-                    asks = Target("", url.host, url.port, protocol=VERIFIED if url.is_https else "")
+                    asks = ServiceBackend("", url.host, url.port, protocol=VERIFIED if url.is_https else "")
             except _NoServiceError as error:
                 self._close(match, "BadAuthURL", f"{error}; requests for {match.host or '*'} get 503")
             else:
                 self.origins[match] = origin._replace(asks=asks)
 
-    def _named_service(self, url: AuthUrl, key: Key) -> Target:
+    def _named_service(self, url: AuthUrl, key: Key) -> ServiceBackend:
         service, name = self._services.get(key), f"service {key[1]!r} in namespace {key[0]!r}"
         if service is None:
             raise _NoServiceError(f"auth-url: there is no {name}")
@@ -251,7 +251,7 @@ class _RuleCollector:
             raise _NoServiceError(f"auth-url: {name} has the type ExternalName: name its host instead")
         if find_port(service, networking_pb2.ServiceBackendPort(number=url.port)) is None:
             raise _NoServiceError(f"auth-url: {name} has no port {url.port}")
-        return Target(*key, url.port, protocol="https" if url.is_https else "http")
+        return ServiceBackend(*key, url.port, protocol="https" if url.is_https else "http")
 
     def _close(self, match: Match, reason: str, message: str) -> None:
         origin = self.origins[match]
@@ -295,7 +295,7 @@ class _RuleCollector:
         self._problem(ingress, "BadPath", message)
 
     def _claim(
-        self, match: Match, origin: Origin, target: Target | None, *, is_default: bool = False
+        self, match: Match, origin: Origin, target: ServiceBackend | None, *, is_default: bool = False
     ) -> None:
         options = origin.annotations.backend
         if holder := self.origins.get(match):
@@ -311,7 +311,7 @@ class _RuleCollector:
             target = target._replace(ingress=origin.ingress[1])
         self.routes[match], self.origins[match] = target, origin
 
-    def _target(self, ingress: Key, backend: networking_pb2.IngressBackend) -> Target | None:
+    def _target(self, ingress: Key, backend: networking_pb2.IngressBackend) -> ServiceBackend | None:
         if not backend.HasField("service"):
             kind, name = backend.resource.kind, backend.resource.name
             self._problem(ingress, "BadBackend", f"a backend must be a service, not {kind} {name!r}")
@@ -333,15 +333,15 @@ class _RuleCollector:
             text = wanted.port.name or wanted.port.number
             self._problem(ingress, "MissingPort", f"service {wanted.name!r} has no TCP port {text}")
             return None
-        return Target(ingress[0], wanted.name, port.port)
+        return ServiceBackend(ingress[0], wanted.name, port.port)
 
     def _problem(self, ingress: Key, reason: str, message: str) -> None:
         self.problems[Problem(ingress, reason, message)] = None
 
 
 def _routed_service(
-    url: AuthUrl, namespace: str, routes: Mapping[Match, tuple[Origin, Target | None]]
-) -> Target:
+    url: AuthUrl, namespace: str, routes: Mapping[Match, tuple[Origin, ServiceBackend | None]]
+) -> ServiceBackend:
     """The target that the routes of a host have for the path of a URL. Whatever else is asked may answer with
     200, so any doubt raises _NoServiceError. `namespace`: that of the Ingress which asks."""
     path = url.target.partition("?")[0]

@@ -24,9 +24,9 @@ from h9s.cli.commands.port_forward.forwarder import (
 from h9s.cli.completion import complete_pods
 from h9s.cli.errors import CommandError
 from h9s.cli.options import command, pass_session, running_timeout_option
-from h9s.cli.resources.object_arguments import parse_pod_target
+from h9s.cli.resources.object_arguments import parse_pod_argument
 from h9s.cli.resources.pods import pod_selector
-from h9s.cli.resources.read import Query, read_target, watch_object, watch_selected
+from h9s.cli.resources.read import Query, read_argument, watch_object, watch_selected
 from h9s.cli.resources.waiting import first, waiting_for
 from h9s.cli.session import Session
 from h9s.concurrency.tasks import cancel_and_wait
@@ -66,10 +66,10 @@ def port_forward_command(
     howbectl port-forward svc/web :http
     howbectl port-forward deploy/web 8080 8443 --address 0.0.0.0
     """
-    wanted = parse_pod_target(target)
+    wanted = parse_pod_argument(target)
 
     async def work(client: Client) -> None:
-        found: Any = (await read_target(client, wanted, Query(session.namespace))).objects[0]
+        found: Any = (await read_argument(client, wanted, Query(session.namespace))).objects[0]
         async with waiting_for(lambda: f"a running pod of {wanted}", timeout):
             pod = await _running_pod(client, found)
         service = found if isinstance(found, services_pb2.Service) else None

@@ -6,15 +6,15 @@ from functools import partial
 
 from h9s.api.kinds import ApiObject
 from h9s.cli.commands.set import env, resources
-from h9s.cli.commands.set.common import change_and_report, parse_pod_targets
+from h9s.cli.commands.set.common import change_and_report, parse_workload_arguments
 from h9s.cli.errors import CommandError
 from h9s.cli.options import (
     dry_run_option,
     group,
     object_output_option,
+    objects_argument,
     pass_session,
     selector_option,
-    targets_argument,
 )
 from h9s.cli.resources.pods import pod_spec_of
 from h9s.cli.session import Session
@@ -29,7 +29,7 @@ def set_command() -> None:
 
 
 @set_command.command("image")
-@targets_argument("KIND [NAME]... | KIND/NAME... CONTAINER=IMAGE...", name="arguments", required=True)
+@objects_argument("KIND [NAME]... | KIND/NAME... CONTAINER=IMAGE...", name="arguments", required=True)
 @selector_option
 @dry_run_option
 @object_output_option("yaml", "json", "name")
@@ -45,7 +45,7 @@ def _image(
     howbectl set image ds -l tier=node '*=agent:2'
     """
     images = _assignments(arguments)
-    targets = parse_pod_targets([argument for argument in arguments if "=" not in argument])
+    targets = parse_workload_arguments([argument for argument in arguments if "=" not in argument])
     change = partial(_set_images, images=images)
     change_and_report(session, targets, selector, change, subject="image", output=output, dry_run=dry_run)
 

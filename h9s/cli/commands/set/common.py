@@ -9,7 +9,7 @@ from h9s._pb import core_pb2
 from h9s.api.kinds import ApiObject
 from h9s.cli.errors import CommandError
 from h9s.cli.printers.objects import print_reports
-from h9s.cli.resources.object_arguments import Target, parse_targets
+from h9s.cli.resources.object_arguments import ObjectArgument, parse_object_arguments
 from h9s.cli.resources.pods import pod_spec_of
 from h9s.cli.resources.read import Query, check_query, read_objects
 from h9s.cli.resources.write import update_objects
@@ -19,16 +19,16 @@ from h9s.errors import UsageError
 Change = Callable[[ApiObject], None]
 
 
-def parse_pod_targets(arguments: Sequence[str]) -> list[Target]:
+def parse_workload_arguments(arguments: Sequence[str]) -> list[ObjectArgument]:
     """Parse the targets. Raises UsageError for a kind without containers."""
-    targets = parse_targets(arguments)
+    targets = parse_object_arguments(arguments)
     for target in targets:
         if pod_spec_of(target.kind.message()) is None:
             raise UsageError(f"{target.kind.plural} have no containers")
     return targets
 
 
-def read_existing(session: Session, targets: Sequence[Target], selector: str) -> list[ApiObject]:
+def read_existing(session: Session, targets: Sequence[ObjectArgument], selector: str) -> list[ApiObject]:
     """Read all targets. Raises CommandError if there are no objects."""
     query = Query(session.namespace, selector)
     check_query(targets, query)
@@ -40,7 +40,7 @@ def read_existing(session: Session, targets: Sequence[Target], selector: str) ->
 
 def change_and_report(
     session: Session,
-    targets: Sequence[Target],
+    targets: Sequence[ObjectArgument],
     selector: str,
     change: Change,
     *,

@@ -13,7 +13,7 @@ from h9s.api.kinds import ApiObject, find_kind, kind_of
 from h9s.cli.commands.set.common import (
     change_and_report,
     matching_containers,
-    parse_pod_targets,
+    parse_workload_arguments,
     read_existing,
 )
 from h9s.cli.errors import CommandError
@@ -21,9 +21,9 @@ from h9s.cli.options import (
     command,
     dry_run_option,
     object_output_option,
+    objects_argument,
     pass_session,
     selector_option,
-    targets_argument,
 )
 from h9s.cli.printers.tables import printable
 from h9s.cli.resources.labels import is_change, parse_changes
@@ -33,7 +33,7 @@ from h9s.errors import UsageError
 
 
 @command("env")
-@targets_argument("KIND [NAME]... | KIND/NAME... NAME=VALUE... NAME-...", name="arguments", required=True)
+@objects_argument("KIND [NAME]... | KIND/NAME... NAME=VALUE... NAME-...", name="arguments", required=True)
 @click.option(
     "-e",
     "--env",
@@ -77,7 +77,7 @@ def env_command(
     howbectl set env deploy/web --from=secret/db --prefix=DB_
     howbectl set env deploy/web --list
     """
-    targets = parse_pod_targets([each for each in arguments if not is_change(each)])
+    targets = parse_workload_arguments([each for each in arguments if not is_change(each)])
     changes = parse_changes([*(each for each in arguments if is_change(each)), *more])
     if lists:
         if changes.wanted or changes.removed or source:

@@ -7,14 +7,14 @@ from collections.abc import MutableMapping
 import click
 
 from h9s.api.kinds import ApiObject
-from h9s.cli.commands.set.common import change_and_report, matching_containers, parse_pod_targets
+from h9s.cli.commands.set.common import change_and_report, matching_containers, parse_workload_arguments
 from h9s.cli.options import (
     command,
     dry_run_option,
     object_output_option,
+    objects_argument,
     pass_session,
     selector_option,
-    targets_argument,
 )
 from h9s.cli.session import Session
 from h9s.errors import UsageError
@@ -22,7 +22,7 @@ from h9s.syntax import quantity
 
 
 @command("resources")
-@targets_argument("KIND [NAME]... | KIND/NAME...", name="arguments", required=True)
+@objects_argument("KIND [NAME]... | KIND/NAME...", name="arguments", required=True)
 @click.option(
     "-c", "--containers", "pattern", default="*", help="The containers to change, such as app or a*."
 )
@@ -48,7 +48,7 @@ def resources_command(
     howbectl set resources deploy/web --requests=cpu=100m,memory=64Mi --limits=memory=256Mi
     howbectl set resources deploy/web -c app --limits=cpu=0
     """
-    targets = parse_pod_targets(arguments)
+    targets = parse_workload_arguments(arguments)
     wanted_requests, wanted_limits = _amounts("--requests", requests), _amounts("--limits", limits)
     if not (wanted_requests or wanted_limits):
         raise UsageError("specify what to set with --requests or --limits")

@@ -20,9 +20,9 @@ from h9s.cli.errors import format_error, naming_duration_option, print_warning
 from h9s.cli.options import LIFETIME, group, no_headers_option, object_output_option, pass_session
 from h9s.cli.printers.objects import print_objects, print_reports
 from h9s.cli.printers.table_printer import TableOptions, TablePrinter
-from h9s.cli.resources.delete import DeleteOptions, delete_targets
-from h9s.cli.resources.object_arguments import Target
-from h9s.cli.resources.read import Query, read_target
+from h9s.cli.resources.delete import DeleteOptions, delete_objects
+from h9s.cli.resources.object_arguments import ObjectArgument
+from h9s.cli.resources.read import Query, read_argument
 from h9s.cli.resources.write import create_objects
 from h9s.cli.session import Session
 from h9s.client.access.kubeconfig import CONTEXT, GATEWAY_NAME
@@ -77,7 +77,7 @@ def _create(session: Session, /, name: str, groups: tuple[str, ...], **options: 
     The private key is generated locally and stored only in these files. Use -n to set the user's default
     namespace. The user has no permissions until a role is bound to them or to one of their groups.
     """
-    order = _Order.parse(session, name, **options)
+    order = _WantedFiles.parse(session, name, **options)
     user = User()
     user.metadata.name = name
     user.spec.groups.extend(dict.fromkeys(groups))
@@ -121,7 +121,7 @@ def _issue(session: Session, /, name: str, **options: Any) -> None:
     Earlier files stay valid. If one has been compromised, revoke the user and create them again. Their role
     bindings then apply again.
     """
-    order = _Order.parse(session, name, **options)
+    order = _WantedFiles.parse(session, name, **options)
 
     async def work(client: Client) -> float:
         return await _issue_files(client, order, await _find_addresses(client, order))
@@ -135,7 +135,7 @@ def _issue(session: Session, /, name: str, **options: Any) -> None:
 @pass_session
 def _list(session: Session, no_headers: bool, output: str | None) -> None:
     """List the users and their groups."""
-    found = session.run(lambda client: read_target(client, Target(_USER), Query("")))
+    found = session.run(lambda client: read_argument(client, ObjectArgument(_USER), Query("")))
     if output in (None, "wide"):
         printer = TablePrinter(TableOptions(wide=bool(output), headers=not no_headers), clock=session.clock)
         printer.show([found], empty_message="No users found; `howbectl user create NAME` creates one.")
@@ -150,8 +150,8 @@ def _revoke(session: Session, names: tuple[str, ...]) -> None:
     """Delete users, which revokes all their certificates and tokens. Role bindings are kept."""
     if "" in names:
         raise UsageError("a user's name must not be empty")
-    wanted = [(Target(_USER, name), Query("")) for name in names]
-    done = session.run(lambda client: delete_targets(client, wanted, DeleteOptions()))
+    wanted = [(ObjectArgument(_USER, name), Query("")) for name in names]
+    done = session.run(lambda client: delete_objects(client, wanted, DeleteOptions()))
     print_reports([(user, "revoked") for user in done.objects])
     for error in done.missing:
         click.echo(format_error(error), err=True)
@@ -173,7 +173,7 @@ def _token(session: Session, name: str, duration: int | None) -> None:
 
 
 @dataclass(frozen=True)
-class _Order:
+class _WantedFiles:
     """Which files are wanted."""
 
     name: str
@@ -194,7 +194,7 @@ class _Order:
         duration: int | None,
         address: str | None,
         overwrite: bool,
-    ) -> _Order:
+    ) -> _WantedFiles:
         """Raises UsageError, and CommandError if files are in the way."""
         from h9s.cli.gateway_addresses import parse_address
 
@@ -213,7 +213,7 @@ class _Addresses:
     gateways: dict[str, str]
 
 
-async def _find_addresses(client: Client, order: _Order) -> _Addresses:
+async def _find_addresses(client: Client, order: _WantedFiles) -> _Addresses:
     from h9s.cli.gateway_addresses import NoGatewayError, find_contexts, usual_contexts
 
     replicas = (await client.cluster_status()).replicas
@@ -231,7 +231,7 @@ async def _find_addresses(client: Client, order: _Order) -> _Addresses:
     return _Addresses(list(dict.fromkeys(servers)), gateways)
 
 
-async def _issue_files(client: Client, order: _Order, addresses: _Addresses) -> float:
+async def _issue_files(client: Client, order: _WantedFiles, addresses: _Addresses) -> float:
     """Write the files; return when their certificate ends."""
     key, request = make_csr(order.name)
     with naming_duration_option():
@@ -258,7 +258,7 @@ async def _remove_again(client: Client, name: str, uid: str) -> None:
         )
 
 
-def _print_files(order: _Order, expiry: float) -> None:
+def _print_files(order: _WantedFiles, expiry: float) -> None:
     until = datetime.fromtimestamp(expiry, UTC).strftime("%Y-%m-%d %H:%M UTC")
     click.echo(f"Files for {order.name}, valid until {until}. They contain the private key:")
     click.echo(f"  howbectl --config {shlex.quote(str(order.files.config))} auth whoami")

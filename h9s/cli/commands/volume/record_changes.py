@@ -24,14 +24,14 @@ from h9s.presentation.volume_copies import claim_of
 _DANGER = "DANGER"
 
 
-class Plan(NamedTuple):
+class RecordChange(NamedTuple):
     """The record to store, and what the person agrees to."""
 
     record: ReplicatedVolume
     consequences: Sequence[str] = ()
 
 
-class Plans(NamedTuple):
+class RecordChanges(NamedTuple):
     """The same for several volumes. `left_out`: the claims for which the person has to decide one by one."""
 
     records: Sequence[ReplicatedVolume]
@@ -41,7 +41,7 @@ class Plans(NamedTuple):
 
 def promotions(
     stored: Iterable[ReplicatedVolume], ready: Collection[str], *, lost: str, now: Timestamp
-) -> Plans:
+) -> RecordChanges:
     """Go on with the other copy of each volume that waits for the lost node, unless that may be damaged."""
     if lost in ready:
         raise RefusedError(f"node {lost!r} is ready, so its volumes start by themselves")
@@ -67,10 +67,10 @@ def promotions(
         raise RefusedError("; ".join(lines) or f"no volume waits for node {lost!r}")
     for consequences, claims in alike.items():
         lines += [f"{', '.join(claims)}:", *(f"  {each}" for each in consequences)]
-    return Plans(changed, lines, left_out)
+    return RecordChanges(changed, lines, left_out)
 
 
-def promotion(record: ReplicatedVolume, ready: Collection[str], *, node: str, now: Timestamp) -> Plan:
+def promotion(record: ReplicatedVolume, ready: Collection[str], *, node: str, now: Timestamp) -> RecordChange:
     """Go on with the copy on this node; without one, with the only copy on a ready node."""
     status = record.status
     if why := _why_needless(record, ready):
@@ -92,7 +92,7 @@ def promotion(record: ReplicatedVolume, ready: Collection[str], *, node: str, no
             lines.append(
                 f"Make sure that {name} is off: if it still runs, it may confirm writes that are lost."
             )
-    return Plan(changed, [*lines, *_dangers(chosen, is_restored=status.restored)])
+    return RecordChange(changed, [*lines, *_dangers(chosen, is_restored=status.restored)])
 
 
 def _why_needless(record: ReplicatedVolume, ready: Collection[str]) -> str:
@@ -156,7 +156,9 @@ def _dangers(chosen: VolumeCopy, *, is_restored: bool) -> Iterator[str]:
         yield f"If a resync to {chosen.node_name} was interrupted, which is not known, its copy is damaged."
 
 
-def discarding(record: ReplicatedVolume, ready: Collection[str], *, node: str, now: Timestamp) -> Plan:
+def discarding(
+    record: ReplicatedVolume, ready: Collection[str], *, node: str, now: Timestamp
+) -> RecordChange:
     """Give up one of two copies that differ."""
     own, other = copy_on(record, node), peer_of(record, node)
     if own is None or own.failure:
@@ -175,10 +177,10 @@ def discarding(record: ReplicatedVolume, ready: Collection[str], *, node: str, n
     ]
     if node == record.status.primary:
         lines.append(f"Its pods on {node} are killed, and replaced on {other.node_name}.")
-    return Plan(records.failed(record, node, "it was discarded after a comparison", now), lines)
+    return RecordChange(records.failed(record, node, "it was discarded after a comparison", now), lines)
 
 
-def comparison(record: ReplicatedVolume, ready: Collection[str]) -> Plan:
+def comparison(record: ReplicatedVolume, ready: Collection[str]) -> RecordChange:
     """Ask the primary to compare the copies now."""
     status = record.status
     if status.phase != replication.REPLICATED:
@@ -187,4 +189,4 @@ def comparison(record: ReplicatedVolume, ready: Collection[str]) -> Plan:
         raise RefusedError(f"node {status.primary!r} is not ready")
     changed = copy.deepcopy(record)
     changed.status.comparison.requested = True
-    return Plan(changed)
+    return RecordChange(changed)

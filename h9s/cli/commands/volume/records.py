@@ -14,7 +14,7 @@ from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.volumes import replication
 from h9s.api.volumes.last_copies import ready_names
 from h9s.api.volumes.replication import is_proven
-from h9s.cli.commands.volume.record_changes import Plan, Plans, promotions
+from h9s.cli.commands.volume.record_changes import RecordChange, RecordChanges, promotions
 from h9s.cli.commands.volume.views import bound_volume
 from h9s.cli.errors import CommandError
 from h9s.cli.printers.tables import printable
@@ -36,26 +36,31 @@ _State: TypeAlias = tuple[dict[str, ReplicatedVolume], set[str]]
 
 
 def change(
-    session: Session, claim: str, plan: Callable[[ReplicatedVolume, set[str]], Plan], question: str = ""
+    session: Session,
+    claim: str,
+    plan: Callable[[ReplicatedVolume, set[str]], RecordChange],
+    question: str = "",
 ) -> ReplicatedVolume:
     """`change_all` for the volume of one claim. Returns its record."""
     name = bound_volume(
         session.run(lambda client: get_object(client, PersistentVolumeClaim, claim, session.namespace))
     )
 
-    def plan_one(stored: Iterable[ReplicatedVolume], ready: set[str]) -> Plans:
+    def plan_one(stored: Iterable[ReplicatedVolume], ready: set[str]) -> RecordChanges:
         for record in stored:
             if record.metadata.name == name:
                 new, consequences = plan(record, ready)
-                return Plans([new], consequences)
+                return RecordChanges([new], consequences)
         raise CommandError(f"claim {claim} has no replicated volume")
 
     return change_all(session, plan_one, question).records[0]
 
 
 def change_all(
-    session: Session, plan: Callable[[Iterable[ReplicatedVolume], set[str]], Plans], question: str = ""
-) -> Plans:
+    session: Session,
+    plan: Callable[[Iterable[ReplicatedVolume], set[str]], RecordChanges],
+    question: str = "",
+) -> RecordChanges:
     """Show the plan's consequences, ask the question if there is one, and store all its records or none.
     Raises CommandError if an epoch or the consequences have changed meanwhile."""
 
@@ -63,7 +68,7 @@ def change_all(
         stored = {each.metadata.name: each for each in await list_if_known(client, ReplicatedVolume)}
         return stored, ready_names((await client.list(Node)).items)
 
-    def decide(state: _State) -> tuple[Plans, object]:
+    def decide(state: _State) -> tuple[RecordChanges, object]:
         plans = plan(state[0].values(), state[1])
         return plans, (plans.consequences, [_version(state[0][each.metadata.name]) for each in plans.records])
 
@@ -73,7 +78,7 @@ def change_all(
     if question and not click.confirm(question, err=True):
         raise CommandError("nothing was changed")
 
-    async def write(client: Client, state: _State) -> Plans:
+    async def write(client: Client, state: _State) -> RecordChanges:
         plans, basis = decide(state)
         if basis != agreed:
             raise CommandError("the volume has changed meanwhile, so nothing was done: run the command again")

@@ -140,7 +140,7 @@ class Definitions:
         return f"h9s does not know whether the label traefik.{label} protects it"
 
 
-class _TcpGuard(NamedTuple):
+class _TcpProtection(NamedTuple):
     """A TCP router with a protection. Traefik tries TCP routers before HTTP routers."""
 
     router: str
@@ -150,14 +150,14 @@ class _TcpGuard(NamedTuple):
     hosts: list[str]
 
 
-def _tcp_guards(labels: Mapping[str, str], harmless: Collection[str]) -> Iterator[_TcpGuard]:
+def _tcp_guards(labels: Mapping[str, str], harmless: Collection[str]) -> Iterator[_TcpProtection]:
     for name, options in named(labels, "routers", protocol="tcp").items():
         used = [*items(options.get("middlewares", "")), *items(options.get("tls.options", ""))]
         if set(map(local_name, used)) - {"default", *harmless}:
             entry_points = set(items(options.get("entrypoints", "").lower()))
             rule = options.get("rule", "")
             hosts = _quoted_in(rule) if _PLAIN_TCP_RULE.fullmatch(rule) else ["*"]
-            yield _TcpGuard(name, entry_points, hosts)
+            yield _TcpProtection(name, entry_points, hosts)
 
 
 def _quoted_in(rule: str) -> list[str]:

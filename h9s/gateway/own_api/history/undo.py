@@ -9,7 +9,7 @@ from aiohttp import web
 
 from h9s._pb import api_pb2
 from h9s.api.kinds import Kind
-from h9s.client.objects.undo import Restoration, Target, undo
+from h9s.client.objects.undo import ObjectToUndo, Restoration, undo
 from h9s.errors import FutureRevisionError, H9sError, RefusedError
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
 from h9s.gateway.objects.changes import require_type
@@ -72,12 +72,12 @@ def _point(request: ApiRequest, document: Document) -> str:
     return str(revision) if time is None else time
 
 
-async def _targets(request: ApiRequest, objects: list[Any]) -> list[Target]:
+async def _targets(request: ApiRequest, objects: list[Any]) -> list[ObjectToUndo]:
     if not 0 < len(objects) <= MAX_OBJECTS:
         problem = "too many" if objects else "required"
         raise request.invalid("spec.objects", f"{problem}: 1 to {MAX_OBJECTS} objects")
     kinds: dict[str, Kind] = {}
-    targets: dict[tuple[str, str, str], Target] = {}
+    targets: dict[tuple[str, str, str], ObjectToUndo] = {}
     for index, named in enumerate(objects):
         path = f"spec.objects[{index}]"
         if not isinstance(named, dict) or not all(isinstance(value, str) for value in named.values()):
@@ -92,7 +92,7 @@ async def _targets(request: ApiRequest, objects: list[Any]) -> list[Target]:
             raise request.invalid(f"{path}.namespace", problem)
         if (kind.resource, namespace, name) in targets:
             raise request.invalid(path, f"duplicate value: {kind.kind} {name!r}")
-        targets[kind.resource, namespace, name] = Target(kind, namespace, name)
+        targets[kind.resource, namespace, name] = ObjectToUndo(kind, namespace, name)
     return list(targets.values())
 
 

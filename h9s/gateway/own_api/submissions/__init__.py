@@ -57,7 +57,7 @@ async def serve(
         )
         return _answer(request, results, found, dry_run=options.dry_run)
     reading = await _read(budget, spec.text, spec.namespace, definitions)
-    planner: outcomes.Planner
+    planner: outcomes.SubmissionMode
     if spec.mode == "Edit":
         original = await _read(budget, spec.original, spec.namespace, definitions)
         if len(original.manifests) != 1 or _has_errors(original.problems):

@@ -21,7 +21,7 @@ from h9s.presentation.field_changes import ABSENT
 _EDIT_MANAGER = "h9s-web"
 
 
-class Plan(NamedTuple):
+class WantedObject(NamedTuple):
     """`wanted` is None if the problems leave nothing to store."""
 
     wanted: ApiObject | None
@@ -29,10 +29,10 @@ class Plan(NamedTuple):
 
 
 #: Gets None for an object that does not exist. Raises InvalidError.
-Planner = Callable[[Manifest, ApiObject | None], Plan]
+SubmissionMode = Callable[[Manifest, ApiObject | None], WantedObject]
 
 
-def apply(manifest: Manifest, current: ApiObject | None, *, now: float, force: bool) -> Plan:
+def apply(manifest: Manifest, current: ApiObject | None, *, now: float, force: bool) -> WantedObject:
     """As `howbectl apply --server-side`. Despite conflicts, the plan says what `force` would store."""
     problems = []
     revision = given_revision(manifest.message)
@@ -45,10 +45,10 @@ def apply(manifest: Manifest, current: ApiObject | None, *, now: float, force: b
         return apply_document(current, manifest.document, manifest.kind, options)
 
     try:
-        return Plan(applied(force=force), problems)
+        return WantedObject(applied(force=force), problems)
     except ApplyConflictError as error:
         problems += manifest.problems(CONFLICT, list(map(_reworded, error.field_errors)))
-    return Plan(applied(force=True), problems)
+    return WantedObject(applied(force=True), problems)
 
 
 def _reworded(conflict: FieldError) -> FieldError:
@@ -56,23 +56,25 @@ def _reworded(conflict: FieldError) -> FieldError:
     return FieldError(conflict.path, f"another value was set by {manager}")
 
 
-def create(manifest: Manifest, current: ApiObject | None, *, now: float, force: bool) -> Plan:
+def create(manifest: Manifest, current: ApiObject | None, *, now: float, force: bool) -> WantedObject:
     """As `apply`, for an object that does not exist yet."""
     if current is not None:
-        return Plan(None, [manifest.problem(ERROR, "metadata.name", f"{manifest.title} exists already")])
+        return WantedObject(
+            None, [manifest.problem(ERROR, "metadata.name", f"{manifest.title} exists already")]
+        )
     return apply(manifest, None, now=now, force=force)
 
 
 def edit(
     manifest: Manifest, current: ApiObject | None, *, original: Manifest, now: float, force: bool
-) -> Plan:
+) -> WantedObject:
     """Make the changes from `original` to `manifest`, and keep what others have changed meanwhile.
 
     A field that both have changed is a conflict.
     """
     if current is None or original.message.metadata.uid not in ("", current.metadata.uid):
         fate = "deleted" if current is None else "deleted and created again"
-        return Plan(None, [manifest.problem(ERROR, "", f"{manifest.title} was {fate} meanwhile")])
+        return WantedObject(None, [manifest.problem(ERROR, "", f"{manifest.title} was {fate} meanwhile")])
     # Refuses fields that the schema of a custom kind would prune.
     declared_content(manifest.message, manifest.kind)
     before, mine, theirs = _content(original.message), _content(manifest.message), to_dict(current)
@@ -87,7 +89,7 @@ def edit(
     if not force:
         message = "somebody else has changed it since the edit began"
         problems += manifest.problems(CONFLICT, [FieldError(path, message) for path in contested])
-    return Plan(wanted, problems)
+    return WantedObject(wanted, problems)
 
 
 def _content(message: ApiObject) -> dict[str, Any]:

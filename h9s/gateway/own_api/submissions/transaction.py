@@ -23,7 +23,7 @@ from h9s.errors import (
     TooLargeError,
 )
 from h9s.gateway.own_api.history.documents import changed_fields
-from h9s.gateway.own_api.submissions.outcomes import Planner
+from h9s.gateway.own_api.submissions.outcomes import SubmissionMode
 from h9s.gateway.own_api.submissions.problems import ERROR, WARNING, Problem, line_of
 from h9s.gateway.own_api.submissions.reading import Manifest
 from h9s.gateway.request import ApiRequest
@@ -75,7 +75,7 @@ class _Step:
 class Transaction:
     """One run. Afterwards `results` has the objects that were not refused, in the order of the text."""
 
-    def __init__(self, request: ApiRequest, planner: Planner) -> None:
+    def __init__(self, request: ApiRequest, planner: SubmissionMode) -> None:
         self._request, self._client, self._planner = request, request.client, planner
         self._reads = asyncio.Semaphore(_CONCURRENT_READS)
         self.results: list[dict[str, Any]] = []

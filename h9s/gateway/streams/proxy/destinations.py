@@ -11,7 +11,7 @@ from h9s.gateway.streams.pod_calls import parse_port
 
 
 @dataclass(frozen=True)
-class Target:
+class Destination:
     """A port of a pod in the request's namespace. `ip` only serves to recognize links to the pod."""
 
     pod: str
@@ -35,14 +35,14 @@ def split_name(request: ApiRequest) -> tuple[str, str, str]:
     )
 
 
-async def find_target(request: ApiRequest) -> Target:
+async def find_destination(request: ApiRequest) -> Destination:
     """For a service, any of its ready pods. Raises StatusError, NotFoundError."""
     scheme, name, port = split_name(request)
-    find = _pod_target if request.resource.kind == "Pod" else _service_target
+    find = _pod_destination if request.resource.kind == "Pod" else _service_destination
     return await find(request, name, port, uses_tls=scheme == "https")
 
 
-async def _pod_target(request: ApiRequest, name: str, port: str, *, uses_tls: bool) -> Target:
+async def _pod_destination(request: ApiRequest, name: str, port: str, *, uses_tls: bool) -> Destination:
     pod = await request.client.get(core_pb2.Pod, name, request.namespace)
     declared = [each for container in pod.spec.containers for each in container.ports]
     if port:
@@ -53,10 +53,10 @@ async def _pod_target(request: ApiRequest, name: str, port: str, *, uses_tls: bo
         raise bad_request(f'pod "{name}" has no port "{port}"')
     if not pod.spec.node_name:
         raise bad_request(f'pod "{name}" is waiting for a node')
-    return Target(name, pod.status.pod_ip, number, uses_tls)
+    return Destination(name, pod.status.pod_ip, number, uses_tls)
 
 
-async def _service_target(request: ApiRequest, name: str, port: str, *, uses_tls: bool) -> Target:
+async def _service_destination(request: ApiRequest, name: str, port: str, *, uses_tls: bool) -> Destination:
     client = request.client
     service = await client.get(services_pb2.Service, name, request.namespace)
     if number := parse_port(port):
@@ -73,7 +73,7 @@ async def _service_target(request: ApiRequest, name: str, port: str, *, uses_tls
         for address in subset.addresses
     ]
     targets = [
-        Target(address.target_ref.name, address.ip, number, uses_tls)
+        Destination(address.target_ref.name, address.ip, number, uses_tls)
         for address, number in ready
         if address.target_ref.kind == "Pod" and address.target_ref.namespace in ("", request.namespace)
     ]

@@ -14,7 +14,7 @@ from h9s.client.http.tls import TlsStream
 from h9s.errors import NotFoundError, RefusedError, UnavailableError
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.streams.pod_calls import connect
-from h9s.gateway.streams.proxy.destinations import find_target, unavailable
+from h9s.gateway.streams.proxy.destinations import find_destination, unavailable
 from h9s.gateway.streams.proxy.links import LinkRewriter
 from h9s.gateway.streams.proxy.relay import forwarded_headers, relay, request_head
 from h9s.gateway.streams.upgrades import wanted_upgrade
@@ -27,7 +27,7 @@ _MAX_PAGE_BYTES = 4 * 1024 * 1024
 async def serve(request: ApiRequest) -> web.StreamResponse:
     """Each request has its own connection to the pod. Redirects go back to the client."""
     http = request.http
-    target = await find_target(request)
+    target = await find_destination(request)
     prefix = f"/api/v1/namespaces/{request.namespace}/{request.resource.plural}/{request.name}/proxy"
     _, mark, query = http.raw_path.partition("?")
     if not request.rest and http.method in ("GET", "HEAD") and not wanted_upgrade(http):

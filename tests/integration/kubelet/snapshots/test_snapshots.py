@@ -23,7 +23,7 @@ from h9s.api.revisions import REVISION_GAP
 from h9s.api.volumes import snapshots
 from h9s.api.workloads import pods
 from h9s.client.batching import BatchingClient
-from h9s.client.objects.undo import Target, undo
+from h9s.client.objects.undo import ObjectToUndo, undo
 from h9s.clock import SystemClock
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.kubelet.howbelet import Howbelet
@@ -327,10 +327,12 @@ async def test_an_undo_neither_takes_a_claim_from_its_volume_nor_repeats_an_orde
     assert await world.restore(node_name="n1") == ""
     revision = int(there.metadata.resource_version)
     with pytest.raises(ForbiddenError, match="only `howbectl volume restore` changes that"):
-        await undo(world.client, [Target(kind_of(Claim), "default", "data")], revision, world.client.commit)
+        await undo(
+            world.client, [ObjectToUndo(kind_of(Claim), "default", "data")], revision, world.client.commit
+        )
     for order in (there, snapshot):
         await world.client.delete(type(order), order.metadata.name, "default")
-        target = Target(kind_of(order), "default", order.metadata.name)
+        target = ObjectToUndo(kind_of(order), "default", order.metadata.name)
         with pytest.raises(RefusedError, match="is not created again"):
             await undo(world.client, [target], revision, world.client.commit)
 

@@ -21,12 +21,12 @@ from h9s.proxy.service_rules import (
     NO_RULES,
     AddressKind,
     Changes,
+    EndpointAddress,
+    EndpointGroup,
     Frontend,
     FrontendKey,
     Machine,
     ServiceRules,
-    Target,
-    TargetGroup,
 )
 from h9s.proxy.userspace.backend import UserspaceBackend
 from h9s.testing.namespaces import NetworkNamespace
@@ -47,7 +47,7 @@ class Pods:
         self._servers: list[asyncio.Server] = []
         self._transports: list[asyncio.DatagramTransport] = []
 
-    async def start(self, number: int) -> Target:
+    async def start(self, number: int) -> EndpointAddress:
         async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             total = 0
             while data := await reader.read(1 << 16):
@@ -72,8 +72,8 @@ class Pods:
         return target
 
     @staticmethod
-    def target(number: int) -> Target:
-        return Target(f"{NETWORK}.{100 + number}", 8080)
+    def target(number: int) -> EndpointAddress:
+        return EndpointAddress(f"{NETWORK}.{100 + number}", 8080)
 
     def close(self) -> None:
         for server in self._servers:
@@ -109,7 +109,7 @@ def rules(
     kind: AddressKind = AddressKind.CLUSTER_IP,
     **more: Any,
 ):
-    route = TargetGroup(False, tuple(Pods.target(number) for number in numbers))
+    route = EndpointGroup(False, tuple(Pods.target(number) for number in numbers))
     key = FrontendKey("" if kind is AddressKind.NODE_PORT else ADDRESS, protocol, PORT)
     return ServiceRules((Frontend(kind, key, "http", route, route, affinity, **more),))
 
@@ -146,7 +146,7 @@ async def test_an_endpoint_may_send_first(backend):
                 connection.sendall(b"welcome")
 
     threading.Thread(target=greet, daemon=True).start()
-    route = TargetGroup(False, (Target(f"{NETWORK}.161", 8080),))
+    route = EndpointGroup(False, (EndpointAddress(f"{NETWORK}.161", 8080),))
     key = FrontendKey(ADDRESS, "TCP", PORT)
     await backend.apply(changed(ServiceRules((Frontend(AddressKind.CLUSTER_IP, key, "", route, route),))))
 
@@ -186,9 +186,9 @@ async def test_every_connection_ends_without_an_unexpected_error(backend):
                         await asyncio.sleep(0.005)
         writer.close()
 
-    target = Target(f"{NETWORK}.160", 8080)
+    target = EndpointAddress(f"{NETWORK}.160", 8080)
     server = await asyncio.start_server(behave, *target)
-    route = TargetGroup(False, (target,))
+    route = EndpointGroup(False, (target,))
     key = FrontendKey(ADDRESS, "TCP", PORT)
     await backend.apply(changed(ServiceRules((Frontend(AddressKind.CLUSTER_IP, key, "", route, route),))))
     for _ in range(20):
@@ -290,9 +290,9 @@ async def test_a_slow_receiver_slows_its_sender_down(backend, pods):
         await taken.wait()
         writer.close()
 
-    target = Target(f"{NETWORK}.150", 8080)
+    target = EndpointAddress(f"{NETWORK}.150", 8080)
     server = await asyncio.start_server(never_read, *target, limit=1024)
-    route = TargetGroup(False, (target,))
+    route = EndpointGroup(False, (target,))
     key = FrontendKey(ADDRESS, "TCP", PORT)
     await backend.apply(changed(ServiceRules((Frontend(AddressKind.CLUSTER_IP, key, "", route, route),))))
     _, writer = await asyncio.open_connection(ADDRESS, PORT)
@@ -354,7 +354,7 @@ async def test_a_node_port_and_an_external_address_may_collide(backend, pods):
     node = min(MACHINE.node_addresses)
     other = ("default", "other")
     by_port = rules(0, kind=AddressKind.NODE_PORT)
-    route = TargetGroup(False, (Pods.target(1),))
+    route = EndpointGroup(False, (Pods.target(1),))
     by_address = ServiceRules(
         (Frontend(AddressKind.EXTERNAL_IP, FrontendKey(node, "TCP", PORT), "", route, route),)
     )
@@ -414,7 +414,7 @@ async def test_addresses_outside_127_are_added_to_the_machine():
     async def scenario() -> None:
         backend = UserspaceBackend(clock=SystemClock(), rng=random.Random(1))
         server = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 8080)
-        route = TargetGroup(False, (Target("127.0.0.1", 8080),))
+        route = EndpointGroup(False, (EndpointAddress("127.0.0.1", 8080),))
         frontends = tuple(
             Frontend(AddressKind.CLUSTER_IP, FrontendKey(address, "TCP", 80), "", route, route)
             for address in ("10.96.0.7", "192.168.0.9")

@@ -15,7 +15,7 @@ from h9s.client import Client
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.errors import ForbiddenError
-from h9s.kubelet.replication.rollbacks import RollbackGuard
+from h9s.kubelet.replication.rollbacks import RollbackCounter
 from h9s.testing.fake_api import FakeApi
 
 #: The nodes of each volume's copies, and of its retired ones.
@@ -60,22 +60,22 @@ async def given_up(node: Any):
 
 @pytest.mark.parametrize("with_memory", [False, True])
 async def test_an_old_disk_gives_up_its_copies_once_but_never_a_last_one(node, with_memory):
-    await (first := RollbackGuard(node)).advance()
+    await (first := RollbackCounter(node)).advance()
     snapshot, before = node.file.read_bytes(), await node.client.get(ReplicatedVolume, "pair")
-    await RollbackGuard(node).advance()
+    await RollbackCounter(node).advance()
     node.file.write_bytes(snapshot)
 
-    await (guard := first if with_memory else RollbackGuard(node)).check()
+    await (guard := first if with_memory else RollbackCounter(node)).check()
     assert await given_up(node) == {("pair", "a"), ("retired", "a")}
     assert guard.has_given_up(before)
     assert not guard.has_given_up(await node.client.get(ReplicatedVolume, "pair"))
-    await RollbackGuard(node).check()
+    await RollbackCounter(node).check()
     assert node.recorder.record.call_count == 1
 
 
 @pytest.mark.parametrize("event", ["restart", "new disk", "damaged file", "full disk"])
 async def test_other_events_are_no_rollback(node, event, monkeypatch):
-    guard = RollbackGuard(node)
+    guard = RollbackCounter(node)
     await guard.advance()
     with monkeypatch.context() as patch:
         if event == "full disk":
@@ -87,13 +87,13 @@ async def test_other_events_are_no_rollback(node, event, monkeypatch):
     elif event == "damaged file":
         node.file.write_text("{")
     for _ in range(2):
-        await RollbackGuard(node).advance()
+        await RollbackCounter(node).advance()
     assert not await given_up(node)
 
 
 async def test_a_refused_counter_is_reported_once(node, monkeypatch):
     monkeypatch.setattr(node.client, "create", AsyncMock(side_effect=ForbiddenError("no Leases")))
-    guard = RollbackGuard(node)
+    guard = RollbackCounter(node)
     await guard.advance()
     await guard.advance()
     (event,) = node.recorder.record.call_args_list

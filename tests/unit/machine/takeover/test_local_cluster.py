@@ -25,7 +25,7 @@ from h9s.local_cluster.layout import REPLICA_IDS
 from h9s.local_cluster.layout import Layout as LocalLayout
 from h9s.local_cluster.settings import Settings as LocalSettings
 from h9s.local_cluster.settings import save_settings
-from h9s.machine.takeover.local_cluster import LocalClusterAdoption
+from h9s.machine.takeover.local_cluster import LocalClusterTakeover
 from h9s.machine_parts.layout import HOWBELET, Layout
 from h9s.machine_parts.settings import MachineSettings
 from h9s.pki import read_pem
@@ -107,7 +107,7 @@ async def adopt(local, tmp_path, **settings):
     layout = Layout(etc=tmp_path / "etc", state=tmp_path / "state", run=tmp_path / "run")
     machine = MachineSettings(node_name="m1", address="10.0.0.1", **settings)
     stopped: list[Path] = []
-    adoption = replace(LocalClusterAdoption.of(local.state_dir), stop=stopped.append)
+    adoption = replace(LocalClusterTakeover.of(local.state_dir), stop=stopped.append)
     rng = random.Random(1)
     identity = await adoption.set_up(machine, layout, JoinTokens(), clock=SystemClock(), rng=rng)
     assert stopped == [local.state_dir]
@@ -166,9 +166,9 @@ async def test_two_damaged_replicas_are_refused_since_writes_may_be_missing(loca
 
 def test_other_directories_are_refused(tmp_path):
     with pytest.raises(UsageError, match="has no cluster"):
-        LocalClusterAdoption.of(tmp_path)
+        LocalClusterTakeover.of(tmp_path)
 
 
 def test_the_machine_goes_on_offering_its_devices(tmp_path):
     save_settings(replace(SETTINGS, devices=("serial=/dev/ttyUSB*",)), tmp_path)
-    assert list(LocalClusterAdoption.of(tmp_path).options().devices) == ["serial=/dev/ttyUSB*"]
+    assert list(LocalClusterTakeover.of(tmp_path).options().devices) == ["serial=/dev/ttyUSB*"]

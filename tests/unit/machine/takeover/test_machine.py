@@ -26,7 +26,7 @@ from h9s.config import ClientConfig
 from h9s.errors import UsageError
 from h9s.machine.identity import MachineIdentity
 from h9s.machine.takeover.join_tokens import derive_tokens
-from h9s.machine.takeover.machine import MachineAdoption, stop_old_processes
+from h9s.machine.takeover.machine import MachineTakeover, stop_old_processes
 from h9s.machine.takeover.options import differences, options_of
 from h9s.machine.takeover.processes import OldProcess, parse_options
 from h9s.machine.takeover.record import adopted_paths
@@ -100,7 +100,7 @@ def processes(old):
 
 
 async def test_a_server_goes_on_with_its_files_and_its_processes_end_when_it_starts(old, layout, processes):
-    adoption = MachineAdoption.of_server(old / "apiserver.yaml")
+    adoption = MachineTakeover.of_server(old / "apiserver.yaml")
     assert adoption.replaced == {process.pid for process in processes}
     found = adoption.options()
     assert found.runtime == "process"
@@ -128,7 +128,7 @@ async def test_data_beside_the_machines_files_gets_a_directory_of_its_own(old, l
     (old / "data" / "journal").mkdir()
     (old / "data").rename(layout.state)
     (old / "data").symlink_to(layout.state)
-    adoption = MachineAdoption.of_server(old / "apiserver.yaml")
+    adoption = MachineTakeover.of_server(old / "apiserver.yaml")
     settings = MachineSettings(node_name="m1", address="127.0.0.1")
     tokens = adoption.read_tokens(JoinTokens())
     await adoption.set_up(settings, layout, tokens, clock=SystemClock(), rng=random.SystemRandom())
@@ -141,7 +141,7 @@ async def test_data_beside_the_machines_files_gets_a_directory_of_its_own(old, l
 
 @pytest.mark.parametrize("name", ["node.yaml", "howbelet-data"])
 def test_a_worker_is_found_by_its_configuration_or_data(old, processes, name):
-    adoption = MachineAdoption.of_worker(old / name)
+    adoption = MachineTakeover.of_worker(old / name)
     assert adoption.client == old / "node.yaml"
     assert adoption.replaced == {processes[1].pid}
 
@@ -149,7 +149,7 @@ def test_a_worker_is_found_by_its_configuration_or_data(old, processes, name):
 @pytest.mark.parametrize("name", ["node.yaml", "data"])
 def test_a_worker_without_a_howbelet_is_refused(old, name):
     with pytest.raises(UsageError, match="is running here: start it"):
-        MachineAdoption.of_worker(old / name)
+        MachineTakeover.of_worker(old / name)
 
 
 def test_all_servers_derive_the_same_tokens_from_the_authoritys_key():

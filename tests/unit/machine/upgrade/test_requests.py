@@ -11,14 +11,14 @@ from h9s._pb import cluster_pb2, config_pb2, core_pb2
 from h9s.errors import InvalidError, RefusedError
 from h9s.machine.upgrade.all_machines import ClusterUpgrade
 from h9s.machine.upgrade.lease import MaintenanceLock
-from h9s.machine.upgrade.request_watch import OrderWatch
+from h9s.machine.upgrade.request_watch import RequestWatch
 from h9s.machine.upgrade.upgrade_request import (
     Answer,
     fetch_wheel,
-    give_order,
-    read_order,
+    read_request,
     send_answer,
     store_wheel,
+    write_request,
 )
 from h9s.machine_parts.layout import Layout
 from h9s.programs.progress import NoProgress
@@ -67,14 +67,14 @@ class Machines:
         def start():
             self._start(self._upgrade())
 
-        return OrderWatch(client, machine=name, layout=layout, rng=random.Random(2), start=start)
+        return RequestWatch(client, machine=name, layout=layout, rng=random.Random(2), start=start)
 
     def _start(self, coroutine):
         self._tasks.add(asyncio.create_task(coroutine))
 
     async def _upgrade(self):
         client = client_of(self._api)
-        order = await read_order(client)
+        order = await read_request(client)
         assert order is not None
         await send_answer(client, order, Answer())
         assert await fetch_wheel(client, order) == WHEEL
@@ -158,11 +158,11 @@ async def test_a_machine_frees_only_the_lease_of_its_finished_upgrade(tmp_path, 
     client = client_of(api := Api())
     machines = Machines(api, tmp_path, "b:1")
     wheel = await store_wheel(client, "h9s-2-py3-none-any.whl", WHEEL)
-    await give_order(client, replace(wheel, id="1", machine="b:1"))
+    await write_request(client, replace(wheel, id="1", machine="b:1"))
     await asyncio.sleep(taken_at)
     await client.create(lease_of("b:1", client))
     await asyncio.sleep(next_at - taken_at)
-    await give_order(client, replace(wheel, id="2", machine="c:1"))
+    await write_request(client, replace(wheel, id="2", machine="c:1"))
     await asyncio.sleep(10)
     assert machines.upgraded == ["b:1"]
     assert (await MaintenanceLock.read(client)).lease.spec.holder_identity == holder
