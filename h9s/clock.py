@@ -39,7 +39,7 @@ class SystemClock:
 
 
 def thread_seconds() -> float:
-    """How much processor time the calling thread has used, in seconds."""
+    """Return how much processor time the calling thread has used, in seconds."""
     return time.thread_time()
 
 
@@ -61,12 +61,12 @@ class LoopClock:
 
 
 def system_random() -> random.Random:
-    """A generator seeded by the operating system, for processes that run for real."""
+    """Return a generator seeded by the operating system, for processes that run for real."""
     return random.SystemRandom()
 
 
 def now_timestamp(clock: Clock) -> Timestamp:
-    """The clock's wall time in whole seconds, as Kubernetes stamps its objects."""
+    """Return the clock's wall time in whole seconds, as Kubernetes stamps its objects."""
     # Not at the top: programs that need nothing but the time start sooner.
     from google.protobuf.timestamp_pb2 import Timestamp
 
@@ -79,5 +79,5 @@ def seconds_of(moment: Timestamp) -> float:
 
 
 def wall_ms(clock: Clock) -> int:
-    """The clock's wall time in milliseconds since 1970."""
+    """Return the clock's wall time in milliseconds since 1970."""
     return int(clock.wall() * 1000)

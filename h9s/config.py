@@ -80,7 +80,7 @@ class ClientConfig:
 
 
 def is_address(text: str) -> bool:
-    """Whether it is of the form "host:port"."""
+    """Return whether it is of the form "host:port"."""
     host, _, port = text.rpartition(":")
     return bool(host) and port.isdecimal() and 0 < int(port) < 65536
 

@@ -18,7 +18,7 @@ class GitCommit(NamedTuple):
     tree_state: str = ""
 
     def __str__(self) -> str:
-        """The content of `RECORD`."""
+        """Return the content of `RECORD`."""
         return f"{self.commit} {self.tree_state}\n"
 
 

@@ -163,7 +163,7 @@ class Identity:
 
 
 def create_ca(name: str, *, days: int = 3650, clock: Clock = _SYSTEM_CLOCK) -> Credential:
-    """A new self-signed CA whose common name is `name`."""
+    """Return a new self-signed CA whose common name is `name`."""
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     certificate = (
@@ -188,7 +188,7 @@ def issue(
     days: int = 365,
     clock: Clock = _SYSTEM_CLOCK,
 ) -> Credential:
-    """A new key and a certificate for it, signed by `ca`."""
+    """Return a new key and a certificate for it, signed by `ca`."""
     key, request = make_csr(common_name)
     certificate = sign_csr(
         ca,
@@ -208,8 +208,8 @@ def issue(
 def issue_gateway(
     ca: Credential, name: str, *, hosts: Sequence[str] = (), days: int = 365, clock: Clock = _SYSTEM_CLOCK
 ) -> Credential:
-    """The key and certificate of a gateway that is reached under the usual names, and under `hosts` (names
-    and IP addresses). Raises InvalidError for a name with which it could pose as another server."""
+    """Return the key and certificate of a gateway that is reached under the usual names, and under `hosts`
+    (names and IP addresses). Raises InvalidError for a name with which it could pose as another server."""
     names = dict.fromkeys(host.lower() for host in (*_GATEWAY_HOSTS, *hosts))
     for reserved in (APISERVER_NAME, HOWBELET_NAME):
         if reserved in names:
@@ -227,7 +227,7 @@ def issue_gateway(
 
 
 def is_pair(certificate: bytes, key: bytes) -> bool:
-    """Whether the first certificate in a PEM text belongs to a private key (PEM).
+    """Return whether the first certificate in a PEM text belongs to a private key (PEM).
 
     Raises InvalidError if one of them cannot be read, for example an encrypted key.
     """
@@ -243,7 +243,7 @@ def is_pair(certificate: bytes, key: bytes) -> bool:
 
 
 def dns_names_of(certificate: bytes) -> list[str]:
-    """The DNS names in a certificate (PEM); none if it cannot be read."""
+    """Return the DNS names in a certificate (PEM); none if it cannot be read."""
     try:
         extensions = x509.load_pem_x509_certificate(certificate).extensions
         names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -253,7 +253,7 @@ def dns_names_of(certificate: bytes) -> list[str]:
 
 
 def make_csr(common_name: str) -> tuple[bytes, bytes]:
-    """A new private key and a certificate signing request for it: (key PEM, request PEM)."""
+    """Return a new private key and a certificate signing request for it: (key PEM, request PEM)."""
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
     request = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(key, hashes.SHA256())
@@ -275,7 +275,7 @@ def sign_csr(
     is_approved: bool = False,
     clock: Clock = _SYSTEM_CLOCK,
 ) -> bytes:
-    """A certificate (PEM) for the public key of the request.
+    """Return a certificate (PEM) for the public key of the request.
 
     Only the key is taken from the request; the caller sets names and usages. `uid`: of the User.
     Raises InvalidError if the request is malformed or not signed by its own key, or if the key is not ECDSA
@@ -325,8 +325,8 @@ def renew_csr(
     days: float = 365,
     clock: Clock = _SYSTEM_CLOCK,
 ) -> bytes:
-    """A certificate (PEM) for the key of the request, with the names and usages of the certificate `present`;
-    that of a user also with its lifetime. `more_names`: further DNS names.
+    """Return a certificate (PEM) for the key of the request, with the names and usages of the certificate
+    `present`; that of a user also with its lifetime. `more_names`: further DNS names.
 
     The caller must check that its holder may renew it. Raises InvalidError.
     """
@@ -369,13 +369,13 @@ def renew_csr(
 
 
 def renew(ca: Credential, present: bytes, *, days: int = 365, clock: Clock = _SYSTEM_CLOCK) -> Credential:
-    """A new key and certificate, with the names and usages of the certificate `present`."""
+    """Return a new key and certificate, with the names and usages of the certificate `present`."""
     key, request = make_csr(Identity.of_certificate(present).name)
     return Credential(certificate=renew_csr(ca, request, present=present, days=days, clock=clock), key=key)
 
 
 def _next_key_path(key_path: str | os.PathLike[str]) -> Path:
-    """The path of a new key until its certificate is in place."""
+    """Return the path of a new key until its certificate is in place."""
     return Path(key_path).with_name(f"{Path(key_path).name}.next")
 
 
@@ -389,7 +389,7 @@ def read_pem(path: str | os.PathLike[str]) -> bytes:
 
 
 def read_csr(request_pem: bytes) -> x509.CertificateSigningRequest:
-    """A request whose parts can all be read, and which its own key has signed. Raises InvalidError."""
+    """Return a request whose parts can all be read, and which its own key has signed. Raises InvalidError."""
     try:
         request = x509.load_pem_x509_csr(request_pem)
         # These are parsed when they are first used.
@@ -403,7 +403,7 @@ def read_csr(request_pem: bytes) -> x509.CertificateSigningRequest:
 
 
 def require_user_key(request: x509.CertificateSigningRequest) -> _PublicKey:
-    """The request's key, if the gateways' TLS takes it. Raises InvalidError."""
+    """Return the request's key, if the gateways' TLS takes it. Raises InvalidError."""
     key = request.public_key()
     if (
         isinstance(key, ed25519.Ed25519PublicKey)

@@ -6,5 +6,6 @@ METRICS_NAME = "h9s-metrics"
 
 
 def apiserver_name(generation: int) -> str:
-    """The name by which daemons know the apiservers of their generation (`api.backups.generations`)."""
+    """Return the name by which daemons know the apiservers of their generation
+    (`api.backups.generations`)."""
     return f"{APISERVER_NAME}-{generation}" if generation else APISERVER_NAME

@@ -18,7 +18,7 @@ GATED_MESSAGE = "Scheduling is blocked due to non-empty scheduling gates"
 
 
 def get(conditions: Iterable[meta_pb2.Condition], type: str) -> meta_pb2.Condition | None:  # noqa: A002
-    """The condition of that type, if there is one."""
+    """Return the condition of that type, if there is one."""
     for condition in conditions:
         if condition.type == type:
             return condition
@@ -26,7 +26,7 @@ def get(conditions: Iterable[meta_pb2.Condition], type: str) -> meta_pb2.Conditi
 
 
 def is_true(conditions: Iterable[meta_pb2.Condition], type: str) -> bool:  # noqa: A002
-    """Whether there is a condition of that type with status True."""
+    """Return whether there is a condition of that type with status True."""
     condition = get(conditions, type)
     return condition is not None and condition.status == "True"
 

@@ -65,7 +65,7 @@ class FieldSelector:
 
     @classmethod
     def parse(cls, text: str) -> FieldSelector:
-        """A backslash before `,`, `=` or itself takes it literally. Raises InvalidError with the place
+        """Return a backslash before `,`, `=` or itself takes it literally. Raises InvalidError with the place
         where the text cannot be understood."""
         requirements: list[FieldRequirement] = []
         position = 0
@@ -102,7 +102,7 @@ class FieldSelector:
                 )
 
     def matches(self, message: ApiObject) -> bool:
-        """Whether the object meets every requirement; a field that it cannot have counts as ""."""
+        """Return whether the object meets every requirement; a field that it cannot have counts as ""."""
         if isinstance(message, extensions_pb2.CustomObject):
             texts = field_texts(message, {each.path for each in self.requirements})
             return all((texts[each.path] == each.value) is each.equal for each in self.requirements)
@@ -124,12 +124,13 @@ def _unescaped(value: str) -> str:
 
 
 def is_in_content(path: str) -> bool:
-    """Whether a custom object has this field in its JSON."""
+    """Return whether a custom object has this field in its JSON."""
     return path.partition(".")[0] not in _NOT_CONTENT
 
 
 def field_texts(message: extensions_pb2.CustomObject, paths: Collection[str]) -> dict[str, str]:
-    """The scalars at these paths, as selectors see them. Parses the content once, if a path is in it."""
+    """Return the scalars at these paths, as selectors see them. Parses the content once, if a path is in
+    it."""
     content = content_of(message) if any(map(is_in_content, paths)) else {}
     return {
         path: _content_text(content, path) if is_in_content(path) else _field_text(message, path)
@@ -138,7 +139,7 @@ def field_texts(message: extensions_pb2.CustomObject, paths: Collection[str]) ->
 
 
 def _field_text(message: ApiObject, path: str) -> str:
-    """The scalar at a path, as text: `true` and `false` for booleans, "" where there is none."""
+    """Return the scalar at a path, as text: `true` and `false` for booleans, "" where there is none."""
     if path == "source" and isinstance(message, core_pb2.Event):
         return message.source.component or message.reporting_component
     attributes = _attributes(message.DESCRIPTOR, path)
@@ -172,7 +173,7 @@ def _selectable_paths(kind: Kind) -> tuple[str, ...]:
 
 @lru_cache(maxsize=1024)
 def scalar_paths(descriptor: Descriptor, prefix: str = "") -> tuple[str, ...]:
-    """All paths that a selector can name on this message."""
+    """Return all paths that a selector can name on this message."""
     paths: list[str] = []
     for field in manifest_fields(descriptor):
         if field.is_repeated:

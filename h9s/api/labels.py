@@ -44,7 +44,7 @@ class Requirement:
     values: tuple[str, ...] = ()
 
     def matches(self, labels: Mapping[str, str]) -> bool:
-        """Whether the labels meet it. NotIn holds too where the label is absent."""
+        """Return whether the labels meet it. NotIn holds too where the label is absent."""
         if self.operator is Operator.IN:
             return self.key in labels and labels[self.key] in self.values
         if self.operator is Operator.NOT_IN:
@@ -113,8 +113,8 @@ class Selector:
 
     @classmethod
     def from_label_selector(cls, selector: meta_pb2.LabelSelector) -> Selector:
-        """The selector of a spec. An empty one selects everything, so the caller must check whether the
-        field is set. Raises InvalidError on an unknown operator or wrong values."""
+        """Return the selector of a spec. An empty one selects everything, so the caller must check whether
+        the field is set. Raises InvalidError on an unknown operator or wrong values."""
         requirements = [
             Requirement(key, Operator.IN, (value,)) for key, value in sorted(selector.match_labels.items())
         ]
@@ -132,7 +132,7 @@ class Selector:
         return cls(tuple(requirements))
 
     def matches(self, labels: Mapping[str, str]) -> bool:
-        """Whether the labels meet every requirement."""
+        """Return whether the labels meet every requirement."""
         return all(requirement.matches(labels) for requirement in self.requirements)
 
     def __bool__(self) -> bool:

@@ -34,7 +34,7 @@ Key: TypeAlias = tuple[str, str]
 
 
 def encode(message: ApiObject) -> bytes:
-    """The bytes to store. The message itself is left as it is."""
+    """Return the bytes to store. The message itself is left as it is."""
     if message.metadata.resource_version:
         message = copy.deepcopy(message)
         message.metadata.resource_version = ""
@@ -42,7 +42,7 @@ def encode(message: ApiObject) -> bytes:
 
 
 def decode(kind: Kind, value: bytes, mod_revision: int) -> ApiObject:
-    """The message of stored bytes, `metadata.resource_version` filled from `mod_revision` unless 0.
+    """Return the message of stored bytes, `metadata.resource_version` filled from `mod_revision` unless 0.
     Raises InvalidError if the bytes are not one."""
     return _decode(kind.message, value, mod_revision)
 
@@ -58,7 +58,7 @@ def _decode(cls: type[ApiObject], value: bytes, mod_revision: int) -> ApiObject:
 
 
 def kind_of_any(value: PbAny) -> Kind:
-    """The kind of what an Any holds. Decodes only a custom object. Raises InvalidError."""
+    """Return the kind of what an Any holds. Decodes only a custom object. Raises InvalidError."""
     name = value.type_url.rpartition("/")[2]
     return kind_of(from_any(value)) if name == _CUSTOM_OBJECT else kind_by_message_name(name)
 
@@ -69,22 +69,22 @@ def _class_of_any(value: PbAny) -> type[ApiObject]:
 
 
 def to_any(message: ApiObject) -> PbAny:
-    """The message as a client sends it: `metadata.resource_version`, where set, goes along."""
+    """Return the message as a client sends it: `metadata.resource_version`, where set, goes along."""
     return PbAny(type_url=kind_of(message).type_url, value=message.SerializeToString(deterministic=True))
 
 
 def from_any(value: PbAny) -> ApiObject:
-    """The message in an Any. Raises InvalidError on an unknown type or on broken bytes."""
+    """Return the message in an Any. Raises InvalidError on an unknown type or on broken bytes."""
     return _decode(_class_of_any(value), value.value, 0)
 
 
 def from_object(stored: api_pb2.Object) -> ApiObject:
-    """The message of an answer, `metadata.resource_version` filled from its mod_revision."""
+    """Return the message of an answer, `metadata.resource_version` filled from its mod_revision."""
     return _decode(_class_of_any(stored.value), stored.value.value, stored.mod_revision)
 
 
 def object_reference(message: ApiObject) -> meta_pb2.ObjectReference:
-    """A reference to the object as it is now, as events carry it."""
+    """Return a reference to the object as it is now, as events carry it."""
     kind = kind_of(message)
     metadata = message.metadata
     return meta_pb2.ObjectReference(
@@ -98,17 +98,17 @@ def object_reference(message: ApiObject) -> meta_pb2.ObjectReference:
 
 
 def key_of(obj: ApiObject) -> Key:
-    """The namespace and name of an object."""
+    """Return the namespace and name of an object."""
     return obj.metadata.namespace, obj.metadata.name
 
 
 def object_key(kind: Kind, namespace: str, name: str) -> str:
-    """The key of one object; `namespace` is "" for a cluster-scoped kind."""
+    """Return the key of one object; `namespace` is "" for a cluster-scoped kind."""
     return f"{kind.key_prefix}{namespace}/{name}"
 
 
 def collection_prefix(kind: Kind, namespace: str = "") -> str:
-    """What all keys of a kind, or with a namespace all of its keys in there, begin with."""
+    """Return what all keys of a kind, or with a namespace all of its keys in there, begin with."""
     return f"{kind.key_prefix}{namespace}/" if namespace else kind.key_prefix
 
 
@@ -125,7 +125,7 @@ def parse_key(key: str) -> tuple[Kind, str, str]:
 
 
 def controller_of(message: ApiObject) -> meta_pb2.OwnerReference | None:
-    """The reference to the one owner that manages the object, if any."""
+    """Return the reference to the one owner that manages the object, if any."""
     for reference in message.metadata.owner_references:
         if reference.controller:
             return reference
@@ -141,13 +141,13 @@ def eventual_controller_of(message: ApiObject) -> meta_pb2.OwnerReference | None
 
 
 def is_controlled_by(message: ApiObject, owner: ApiObject) -> bool:
-    """Whether `owner`, identified by its uid, manages the object."""
+    """Return whether `owner`, identified by its uid, manages the object."""
     reference = controller_of(message)
     return reference is not None and reference.uid == owner.metadata.uid
 
 
 def new_owner_ref(owner: ApiObject) -> meta_pb2.OwnerReference:
-    """The reference by which an object is deleted with `owner`."""
+    """Return the reference by which an object is deleted with `owner`."""
     kind = kind_of(owner)
     return meta_pb2.OwnerReference(
         api_version=kind.api_version, kind=kind.kind, name=owner.metadata.name, uid=owner.metadata.uid
@@ -155,13 +155,13 @@ def new_owner_ref(owner: ApiObject) -> meta_pb2.OwnerReference:
 
 
 def new_controller_ref(owner: ApiObject) -> meta_pb2.OwnerReference:
-    """The reference by which what `owner` creates belongs to it and is managed by it."""
+    """Return the reference by which what `owner` creates belongs to it and is managed by it."""
     reference = new_owner_ref(owner)
     reference.controller = reference.block_owner_deletion = True
     return reference
 
 
 def object_name(message: ApiObject) -> str:
-    """How messages name an object: `pod/web` or `deployment.apps/web`."""
+    """Return how messages name an object: `pod/web` or `deployment.apps/web`."""
     kind = kind_of(message)
     return f"{kind.singular}{'.' if kind.group else ''}{kind.group}/{message.metadata.name}"

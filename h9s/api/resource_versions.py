@@ -21,39 +21,40 @@ _AHEAD = 10**5
 
 
 def of_object(revision: int, namespace: str, name: str) -> int:
-    """The resourceVersion of an object that was written at `revision`."""
+    """Return the resourceVersion of an object that was written at `revision`."""
     return revision * _POSITIONS + zlib.crc32(f"{namespace}/{name}".encode()) % _END
 
 
 def of_collection(revision: int) -> int:
-    """The resourceVersion of a list or bookmark that includes all changes of `revision`."""
+    """Return the resourceVersion of a list or bookmark that includes all changes of `revision`."""
     return revision * _POSITIONS + _END
 
 
 def normalized(version: int) -> int:
-    """A positive number as a REST resourceVersion. One that is too small to be that is a plain revision.
-    A larger one may be too: see `is_plain_revision`."""
+    """Return a positive number as a REST resourceVersion. One that is too small to be that is a plain
+    revision. A larger one may be too: see `is_plain_revision`."""
     return version if version >= _POSITIONS else of_collection(version)
 
 
 def is_plain_revision(number: int, *, latest: int) -> bool:
-    """Whether a number is a plain revision in a cluster that is at `latest`, which a restore takes beyond
-    any fixed size. As a REST resourceVersion, such a number would be of a revision that is long compacted."""
+    """Return whether a number is a plain revision in a cluster that is at `latest`, which a restore takes
+    beyond any fixed size. As a REST resourceVersion, such a number would be of a revision that is long
+    compacted."""
     return number < max(_POSITIONS, latest + _AHEAD)
 
 
 def revision_of(version: int) -> int:
-    """The revision that a REST resourceVersion belongs to."""
+    """Return the revision that a REST resourceVersion belongs to."""
     return version // _POSITIONS
 
 
 def last_complete_revision(version: int) -> int:
-    """The last revision that a watcher has read completely when it is at this REST resourceVersion."""
+    """Return the last revision that a watcher has read completely when it is at this REST resourceVersion."""
     return (version + 1) // _POSITIONS - 1
 
 
 def object_revision(version: int, namespace: str, name: str) -> int:
-    """The revision in an object's resourceVersion of either API: a manifest that kubectl printed may be
-    given to howbectl, and the other way round."""
+    """Return the revision in an object's resourceVersion of either API: a manifest that kubectl printed may
+    be given to howbectl, and the other way round."""
     revision = revision_of(version)
     return revision if revision and version == of_object(revision, namespace, name) else version

@@ -5,5 +5,5 @@ REVISION_GAP = 10**9
 
 
 def may_be_restored(*, earlier: int, now: int) -> bool:
-    """Whether a backup may have been restored between two revisions that one client has seen."""
+    """Return whether a backup may have been restored between two revisions that one client has seen."""
     return now < earlier or now // REVISION_GAP != earlier // REVISION_GAP

@@ -23,7 +23,7 @@ for _kind in KINDS:
 
 
 def validate_create(message: ApiObject) -> list[FieldError]:
-    """All errors of a new object whose name has been generated and whose defaults are set."""
+    """Return all errors of a new object whose name has been generated and whose defaults are set."""
     kind = kind_of(message)
     rules = rules_of(type(message))
     errors = metadata_errors(message.metadata, kind) + rules.spec(message) + validate_status(message)
@@ -35,7 +35,7 @@ def validate_create(message: ApiObject) -> list[FieldError]:
 
 
 def validate_update(new: ApiObject, old: ApiObject) -> list[FieldError]:
-    """All errors of an update from `old` to `new`, including changes of immutable fields.
+    """Return all errors of an update from `old` to `new`, including changes of immutable fields.
 
     Parts that have not changed are not validated again, and a recent rule does not object to what `old` has
     too. So an object that earlier, less strict rules accepted can still be updated.
@@ -55,12 +55,12 @@ def validate_update(new: ApiObject, old: ApiObject) -> list[FieldError]:
 
 
 def _anywhere(error: FieldError) -> str:
-    """The error without the positions in lists, which an update may shift."""
+    """Return the error without the positions in lists, which an update may shift."""
     return _INDEX.sub("", str(error))
 
 
 def validate_status(message: ApiObject) -> list[FieldError]:
-    """All errors of the object's status, if nothing else has changed."""
+    """Return all errors of the object's status, if nothing else has changed."""
     if own := rules_of(type(message)).status:
         return own(message)
     conditions = getattr(getattr(message, "status", None), "conditions", None)

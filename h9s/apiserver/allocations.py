@@ -21,7 +21,7 @@ def allocation_name(what: str, value: str | int) -> str:
 
 
 def required_allocations(message: ApiObject) -> dict[str, str]:
-    """The Allocations that the object needs: name -> address, port or CIDR."""
+    """Return the Allocations that the object needs: name -> address, port or CIDR."""
     claims: dict[str, str] = {}
 
     def claim(what: str, value: str | int) -> None:
@@ -45,7 +45,7 @@ def required_allocations(message: ApiObject) -> dict[str, str]:
 def new_allocation(
     name: str, value: str, owner: ApiObject, *, uid: str, now: Timestamp
 ) -> network_pb2.Allocation:
-    """The Allocation of the value to the owner."""
+    """Return the Allocation of the value to the owner."""
     allocation = network_pb2.Allocation()
     metadata = allocation.metadata
     metadata.name, metadata.uid, metadata.generation = name, uid, 1
@@ -57,7 +57,7 @@ def new_allocation(
 
 
 def is_owned_by(allocation: network_pb2.Allocation, owner: ApiObject) -> bool:
-    """Whether the object owns the Allocation; a new object with the same name does not."""
+    """Return whether the object owns the Allocation; a new object with the same name does not."""
     return allocation.spec.owner.uid == owner.metadata.uid
 
 

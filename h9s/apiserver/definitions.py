@@ -20,19 +20,20 @@ class Definitions:
         self._kinds = CustomKinds()
 
     def custom_kinds(self, view: View | None = None) -> CustomKinds:
-        """The custom kinds in a view; by default in the latest. The same object while they are the same."""
+        """Return the custom kinds in a view; by default in the latest. The same object while they are the
+        same."""
         definitions = self._definitions.at(self._store.view() if view is None else view)
         if definitions is not self._source:
             self._source, self._kinds = definitions, CustomKinds(definitions)
         return self._kinds
 
     def kind(self, group: str, kind: str) -> Kind:
-        """The kind named exactly so. Raises InvalidError, for which `is_unknown_kind` is true."""
+        """Return the kind named exactly so. Raises InvalidError, for which `is_unknown_kind` is true."""
         custom = self.custom_kinds().by_name(group, kind) if is_custom_group(group) else None
         return custom or kind_by(group, kind)
 
     def snapshot(self) -> Definitions:
-        """The definitions as they are now, for another thread."""
+        """Return the definitions as they are now, for another thread."""
         return _FixedDefinitions(self.custom_kinds())
 
 

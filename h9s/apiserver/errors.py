@@ -41,7 +41,8 @@ def as_h9s_error(error: Exception, *, doing: str) -> H9sError:
 
 
 def error_of_failure(failure: Failure, operations: Sequence[api_pb2.Operation]) -> H9sError:
-    """The error for a transaction that the store did not apply, other than for a guard of the server."""
+    """Return the error for a transaction that the store did not apply, other than for a guard of the
+    server."""
     if failure.kind is FailureKind.GUARD:
         return _failed_precondition(failure, operations)
     if failure.kind is FailureKind.EXPIRED:
@@ -78,7 +79,7 @@ def not_found(kind: Kind, namespace: str, name: str) -> NotFoundError:
 
 
 def already_exists(kind: Kind, namespace: str, name: str) -> AlreadyExistsError:
-    """An object of that name exists."""
+    """Return an object of that name exists."""
     return AlreadyExistsError(f"{_describe(kind, namespace, name)} already exists")
 
 
@@ -91,7 +92,7 @@ def revision_conflict(kind: Kind, namespace: str, name: str, revision: int) -> C
 
 
 def uid_conflict(kind: Kind, current: ApiObject, wanted: str) -> ConflictError:
-    """An object of that name exists, but with another uid than the client expects."""
+    """Return an object of that name exists, but with another uid than the client expects."""
     metadata = current.metadata
     return ConflictError(
         f"{_describe(kind, metadata.namespace, metadata.name)} is not the expected object: "

@@ -45,7 +45,7 @@ class Snapshot(NamedTuple):
 
 
 def copied(view: View) -> Iterator[list[tuple[str, bytes, int, int]]]:
-    """The objects for a `Snapshot`, in parts. Of Secrets, only the names. Raises TooLargeError."""
+    """Yield the objects for a `Snapshot`, in parts. Of Secrets, only the names. Raises TooLargeError."""
     count = size = 0
     for kind in COPIED_KINDS:
         after = ""
@@ -70,7 +70,7 @@ class _Unchecked:
 
 
 def make_plan(snapshot: Snapshot, request: bytes, share: slice) -> bytes:
-    """The serialized answer to a serialized request. Raises H9sError."""
+    """Return the serialized answer to a serialized request. Raises H9sError."""
     # The copy of the last plan.
     gc.collect()
     # Not at the top: the apiserver's own process has no use for the controllers.

@@ -87,7 +87,7 @@ def add_key(path: Path, *, clock: Clock, rng: random.Random) -> SecretKey:
 
 
 def new_key(*, clock: Clock, rng: random.Random) -> SecretKey:
-    """A new key. `rng` must be the system's."""
+    """Return a new key. `rng` must be the system's."""
     day = datetime.fromtimestamp(clock.wall(), UTC).strftime("%Y%m%d")
     return SecretKey(f"{day}-{rng.getrandbits(32):08x}", rng.randbytes(KEY_BYTES))
 
@@ -98,7 +98,7 @@ def save_keys(path: Path, keys: Sequence[SecretKey]) -> None:
 
 
 def format_keys(keys: Sequence[SecretKey]) -> bytes:
-    """The content of a file of keys."""
+    """Return the content of a file of keys."""
     document = {"keys": [{"id": key.id, "key": base64.b64encode(key.key).decode()} for key in keys]}
     return yaml.safe_dump(document, sort_keys=False).encode()
 
@@ -134,13 +134,13 @@ class SecretEncryption:
                 mutation.value = self._encrypt_value(mutation.key, mutation.value)
 
     def decrypt(self, found: KeyValue) -> KeyValue:
-        """The decrypted value. Raises UnavailableError if this replica does not have the key."""
+        """Return the decrypted value. Raises UnavailableError if this replica does not have the key."""
         if not found.key.startswith(_PREFIX) or not found.value.startswith(_MAGIC):
             return found
         return found._replace(value=self._decrypt_value(found.key, found.value))
 
     def decrypt_change(self, change: Change) -> Change:
-        """The change with both values decrypted."""
+        """Return the change with both values decrypted."""
         if not change.key.startswith(_PREFIX):
             return change
         current, previous = change.current, change.previous
@@ -149,14 +149,14 @@ class SecretEncryption:
         )
 
     def is_outdated(self, view: View, key: str) -> bool:
-        """Whether the stored value is not encrypted with the current key."""
+        """Return whether the stored value is not encrypted with the current key."""
         if not self._current or not key.startswith(_PREFIX):
             return False
         found = view.get(key)
         return found is not None and not found.value.startswith(self._header())
 
     def view(self, view: View) -> View:
-        """The same view, whose values are decrypted when they are read."""
+        """Return the same view, whose values are decrypted when they are read."""
         return _DecryptingView(view, self)
 
     def _encrypt_value(self, key: str, value: bytes) -> bytes:

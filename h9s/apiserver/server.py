@@ -341,7 +341,7 @@ class ApiServer:
         return server
 
     def _common(self, authenticator: CallAuthenticator) -> CommonArguments:
-        """What the services of one port share."""
+        """Return what the services of one port share."""
         return CommonArguments(
             store=self._store,
             authenticator=authenticator,
@@ -355,7 +355,7 @@ class ApiServer:
         )
 
     def services(self) -> list[tuple[Callable[[Any, grpc.aio.Server], None], object]]:
-        """The services, each with the function that adds it to a server."""
+        """Return the services, each with the function that adds it to a server."""
         timings = self._settings.timings
         tokens, users = self._tokens, self._users
         authenticator = Authenticator(

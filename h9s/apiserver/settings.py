@@ -106,7 +106,7 @@ class Settings:
     source: Path = Path("apiserver.yaml")
 
     def listening_at(self, address: str) -> str:
-        """Where the port of `address`, which clients use, is opened."""
+        """Return where the port of `address`, which clients use, is opened."""
         if not self.bind_address:
             return address
         return format_address(self.bind_address, address.rpartition(":")[2])
@@ -163,12 +163,12 @@ def parse(document: object, *, source: Path) -> Settings:
 
 
 def default_network() -> network_pb2.ClusterNetwork:
-    """The ClusterNetwork of a new cluster whose configuration has no `network`."""
+    """Return the ClusterNetwork of a new cluster whose configuration has no `network`."""
     return new_network(network_pb2.ClusterNetworkSpec(), source=Path())
 
 
 def new_network(spec: network_pb2.ClusterNetworkSpec, *, source: Path) -> network_pb2.ClusterNetwork:
-    """The ClusterNetwork with this spec and the defaults. Raises UsageError if it is not valid."""
+    """Return the ClusterNetwork with this spec and the defaults. Raises UsageError if it is not valid."""
     network = network_pb2.ClusterNetwork(spec=spec)
     network.metadata.name = NAME
     network.spec.transport = spec.transport or DIRECT
@@ -186,7 +186,7 @@ def _refuse(problems: Sequence[str], source: Path) -> None:
 
 
 def _problems(config: apiserver_pb2.ApiserverConfiguration) -> Iterator[str]:
-    """What is wrong with a configuration whose fields have the right types."""
+    """Yield what is wrong with a configuration whose fields have the right types."""
     yield from _missing(config, "", "cluster_id", "replica_id", "data_dir", "api_address", "peer_address")
     yield from _missing(config.pki, "pki.", "ca", "ca_key", "certificate", "key")
     yield from _bad_addresses(config, "", "api_address", "peer_address", "metrics_address", "join_address")

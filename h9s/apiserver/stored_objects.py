@@ -13,7 +13,8 @@ from h9s.store.protocol import View
 
 
 def find(view: View, cls: ClassOrKind[M], namespace: str, name: str) -> M | None:
-    """The object with its resourceVersion; None if there is none. A Secret needs a view that decrypts."""
+    """Return the object with its resourceVersion; None if there is none. A Secret needs a view that
+    decrypts."""
     kind = kind_of(cls)
     found = view.get(object_key(kind, namespace, name))
     return None if found is None else cast("M", decode(kind, found.value, found.mod_revision))
@@ -37,7 +38,7 @@ class DecodedObjects(Generic[M]):
         self._objects: tuple[M, ...] = ()
 
     def at(self, view: View) -> tuple[M, ...]:
-        """The objects in the view, sorted by name. Do not change them.
+        """Return the objects in the view, sorted by name. Do not change them.
 
         While none of them changes, this takes constant time and returns the same tuple. After a change it
         decodes only what has changed.

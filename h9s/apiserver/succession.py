@@ -54,7 +54,7 @@ class Witness(NamedTuple):
 
 
 def evidence(witnesses: Collection[Witness], *, has_leader: bool) -> list[str]:
-    """The names of those that show that this cluster was replaced; none if it may be in use. Pure."""
+    """Return the names of those that show that this cluster was replaced; none if it may be in use. Pure."""
     moved = {one.name: one for one in witnesses if one.has_moved}
     stayed = {one.name for one in witnesses} - {VIRTUAL, *moved}
     # Somebody may try a restore on a machine that the cluster no longer uses, but still lists.
@@ -79,7 +79,7 @@ class Succession:
         self.is_looking = False
 
     def moved(self) -> list[str]:
-        """The present `evidence`. It is asked for at every call, and there seldom is any."""
+        """Return the present `evidence`. It is asked for at every call, and there seldom is any."""
         return self._evidence[False] and self._evidence[bool(self._store.leadership().leader_id)]
 
     def require_in_use(self) -> None:
@@ -133,7 +133,7 @@ class Succession:
                 pause = min(2 * pause, _LONGEST_PAUSE)
 
     async def _catch_up(self) -> bool:
-        """Whether the state is current within a pause: before, it may lack nodes."""
+        """Return whether the state is current within a pause: before, it may lack nodes."""
         with suppress(TimeoutError):
             async with time_limit(_FIRST_PAUSE):
                 while True:

@@ -18,7 +18,7 @@ _TAGS = (f"{UID_TAG}append-only-test",)
 
 
 def is_untried(spec: BackupTargetSpec, status: BackupTargetStatus) -> bool:
-    """Whether an append-only target is new, was changed, or has failed the last attempt."""
+    """Return whether an append-only target is new, was changed, or has failed the last attempt."""
     return spec.append_only and (not status.phase or any(it.startswith(_WARNING) for it in status.warnings))
 
 

@@ -87,7 +87,7 @@ class Coordinator:
                 await is_set_within(self._has_work, DAY)
 
     def _work(self, owner: str) -> dict[str, Callable[[], Awaitable[object]]]:
-        """What has to run now, by the uid of its object."""
+        """Return what has to run now, by the uid of its object."""
         from h9s.backups.keeper import Keeper
         from h9s.backups.restore import Restoration
         from h9s.backups.target import Target

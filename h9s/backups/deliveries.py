@@ -55,7 +55,8 @@ class Delivery:
         return PurePosixPath(source.nfs.path or source.host_path.path or source.local.path)
 
     def fills(self, claim: PersistentVolumeClaim) -> bool:
-        """Whether the claim's host folder gets files, so that its services must follow to this node."""
+        """Return whether the claim's host folder gets files, so that its services must follow to this
+        node."""
         part, folder = self.part, host_folders.folder_of(claim)
         if (
             not (self.is_host_path and host_folders.is_tie(claim))
@@ -118,8 +119,8 @@ class Placement:
         return [placed for group in ordered if (placed := self._place(group))]
 
     def _place(self, group: Group) -> list[Delivery]:
-        """What was on one node stays together, and what was apart stays apart, as far as the nodes allow. So
-        the pods' affinities hold again."""
+        """Return what was on one node stays together, and what was apart stays apart, as far as the nodes
+        allow. So the pods' affinities hold again."""
         keys = [(part.namespace, part.name) for part in group.parts]
         deliveries = [self._deliveries[key] for key in keys if key in self._deliveries]
         if not deliveries:
@@ -163,7 +164,7 @@ class Placement:
         return deliveries
 
     def _settled_on(self, group: Group) -> set[str]:
-        """Where pods use its host paths now. A second run must not fill the folder of another node."""
+        """Return where pods use its host paths now. A second run must not fill the folder of another node."""
         paths = {(part.namespace, part.source.host_path.path) for part in group.parts}
         if not any(path for _, path in paths):
             return set()
@@ -255,7 +256,7 @@ class Placement:
         )
 
     def _class_on(self, node: str, order: ClaimRestore) -> str:
-        """The one that is asked for, or else the default, or else a local one."""
+        """Return the one that is asked for, or else the default, or else a local one."""
         default = storage.default_class(self._present.classes.values()) or StorageClass()
         offer, saved = replication.offer_of(self._present.nodes.get(node, Node())), order.status.backup
         lacks_drbd = offer.refusal or replication.refusal(saved.claim, size_bytes=saved.needed_bytes)

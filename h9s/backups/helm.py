@@ -32,7 +32,7 @@ class ChangedRelease:
 
 
 def is_record(obj: ApiObject) -> bool:
-    """Whether the object is Helm's record of one revision of a release."""
+    """Return whether the object is Helm's record of one revision of a release."""
     if isinstance(obj, Secret):
         return obj.type == "helm.sh/release.v1"
     metadata = obj.metadata

@@ -46,7 +46,7 @@ class Group:
 
 
 def node_problem(node: Node | None, name: str) -> str:
-    """Why the node cannot run a job; "" if it can."""
+    """Return why the node cannot run a job; "" if it can."""
     if node is None:
         return f"there is no node {name!r}"
     if not conditions.is_true(node.status.conditions, "Ready"):
@@ -57,22 +57,23 @@ def node_problem(node: Node | None, name: str) -> str:
 
 
 def is_provisioned(volume: PersistentVolume) -> bool:
-    """Whether h9s has made it, and can make it again."""
+    """Return whether h9s has made it, and can make it again."""
     return storage.is_local_path(volume) or replication.is_replicated(volume)
 
 
 def is_awaited(part: BackupPart) -> bool:
-    """Whether it is a folder that pods of a new cluster must wait for. An NFS server may have survived."""
+    """Return whether it is a folder that pods of a new cluster must wait for. An NFS server may have
+    survived."""
     return bool(part.source.ByteSize() and (part.snapshot or not part.source.HasField("nfs")))
 
 
 def has_hooks(pod: Pod) -> bool:
-    """Whether it runs, and wants a command to run."""
+    """Return whether it runs, and wants a command to run."""
     return pod.status.phase == "Running" and any(name in pod.metadata.annotations for name in _HOOKS)
 
 
 def uses(pod: Pod, part: BackupPart) -> bool:
-    """Whether the pod mounts the part."""
+    """Return whether the pod mounts the part."""
     owner, is_of_pod, _ = part.name.partition("/")
     if pod.metadata.namespace != part.namespace:
         return False
@@ -88,7 +89,7 @@ def uses(pod: Pod, part: BackupPart) -> bool:
 
 
 def would_use(workload: CronJob | DaemonSet, part: BackupPart) -> bool:
-    """Whether its pods mount the part if they run on its node."""
+    """Return whether its pods mount the part if they run on its node."""
     pod = Pod(spec=_pod_spec(workload))
     pod.metadata.namespace, pod.spec.node_name = workload.metadata.namespace, part.node_name
     return uses(pod, part)
@@ -202,7 +203,7 @@ class Inventory:
         return ""
 
     def _reader_of(self, volume: PersistentVolume, users: set[str]) -> tuple[str, str]:
-        """A node, or a problem."""
+        """Return a node, or a problem."""
         terms = node_affinity_terms(volume)
         nodes = sorted(users) or [
             name
@@ -244,7 +245,7 @@ class Inventory:
                     self.parts.append(part)
 
     def _claim_of(self, namespace: str, labels: Mapping[str, str], path: str, node: str = "") -> str:
-        """The claim that speaks for a stack's host path on this node; "" if none does."""
+        """Return the claim that speaks for a stack's host path on this node; "" if none does."""
         for claim in self._folder_claims if path else ():
             is_own = claim.metadata.namespace == namespace and host_folders.is_for(claim, labels)
             if (
@@ -292,7 +293,7 @@ def _pod_spec(workload: CronJob | DaemonSet | Deployment | StatefulSet) -> PodSp
 
 
 def _listed(pod: Pod, *annotations: str) -> set[str]:
-    """The names of the volumes that these annotations mean."""
+    """Return the names of the volumes that these annotations mean."""
     words = _words(pod, *annotations)
     return {each.name for each in pod.spec.volumes if words.intersection(_spellings(pod, each))}
 
@@ -304,14 +305,14 @@ def _words(pod: Pod, *annotations: str) -> set[str]:
 
 
 def _spellings(pod: Pod, volume: Volume) -> list[str]:
-    """How an annotation can name it: by its path on the host, its paths in containers, or its name."""
+    """Return how an annotation can name it: by its path on the host, its paths in containers, or its name."""
     mounts = (mount for each in pods.all_containers(pod) for mount in each.volume_mounts)
     inside = [mount.mount_path for mount in mounts if mount.name == volume.name]
     return [*map(host_folders.plain, filter(None, (volume.host_path.path, *inside))), volume.name]
 
 
 def _word(pod: Pod, volume: Volume) -> str:
-    """The first spelling that a list with commas can hold."""
+    """Return the first spelling that a list with commas can hold."""
     return next(each for each in _spellings(pod, volume) if "," not in each and each == each.strip())
 
 
@@ -346,7 +347,7 @@ def _place(source: PersistentVolumeSpec) -> str:
 
 
 def _title(pod: Pod) -> str:
-    """The same for all pods of a workload."""
+    """Return the same for all pods of a workload."""
     owner, namespace = controller_of(pod), pod.metadata.namespace
     return (
         f"pod {namespace}/{pod.metadata.name}" if owner is None else f"{owner.kind} {namespace}/{owner.name}"

@@ -44,7 +44,7 @@ _MOST_NAMED = 10
 
 
 def is_isolated(spec: BackupRestoreSpec) -> bool:
-    """Whether the restore makes a copy that has pods, and is not told to let them reach everything."""
+    """Return whether the restore makes a copy that has pods, and is not told to let them reach everything."""
     return bool(spec.copy_to) and not spec.claim_name and backups.REACH_ALL not in spec.reach
 
 
@@ -54,7 +54,7 @@ def policy_name(spec: BackupRestoreSpec) -> str:
 
 
 def is_policy(obj: ApiObject) -> bool:
-    """Whether it is the policy of a copy."""
+    """Return whether it is the policy of a copy."""
     return isinstance(obj, NetworkPolicy) and f"{obj.metadata.name}-".startswith(f"{backups.COPY_POLICY}-")
 
 
@@ -109,8 +109,8 @@ def _leads_out(policy: NetworkPolicy) -> bool:
 
 
 def socket_of(spec: PodSpec) -> str:
-    """A host path through which the pod can talk to other programs of its machine, even if it is read-only;
-    "" if it has none."""
+    """Return a host path through which the pod can talk to other programs of its machine, even if it is
+    read-only; "" if it has none."""
     paths = (each.host_path for each in spec.volumes)
     return next((each.path for each in paths if each.type == "Socket" or _SOCKETS.match(each.path)), "")
 
@@ -132,7 +132,7 @@ def require_no_strangers(spec: BackupRestoreSpec, chosen: Sequence[ApiObject], f
 
 
 def summary(spec: BackupRestoreSpec) -> RestoreStep:
-    """The first step of a copy's plan."""
+    """Return the first step of a copy's plan."""
     if not is_isolated(spec):
         reached = "all that the original does, and the original itself"
     else:
@@ -198,7 +198,8 @@ def _content(new: ApiObject) -> dict[str, Any]:
 
 
 def _mentions(value: object, namespace: str, path: str) -> Iterator[str]:
-    """The paths of the texts that have the namespace in a host name or after the word, or that are it."""
+    """Yield the paths of the texts that have the namespace in a host name or after the word, or that are
+    it."""
     if isinstance(value, dict):
         for key in sorted(value.keys() - _SKIPPED):
             yield from _mentions(value[key], namespace, f"{path}.{key}".lstrip("."))

@@ -173,7 +173,7 @@ class Keeper:
             self._next_check, self._may_clean_again = clock.monotonic() + pause, True
 
     async def _has_failed_node_changed(self) -> bool:
-        """Whether a node that could not open the target has returned, been upgraded or left since."""
+        """Return whether a node that could not open the target has returned, been upgraded or left since."""
         for name, problem in self._failed_nodes.items():
             if node_problem((await self._client.look_up(Node, name))[0], name) != problem:
                 return True

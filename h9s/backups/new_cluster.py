@@ -54,7 +54,7 @@ _LISTED = 10
 
 
 async def choose_backup(repository_at: Callable[[str], Repository], name: str) -> ClusterBackup:
-    """The one of this name or snapshot id, or else the newest. It does not guess between clusters, nor
+    """Return the one of this name or snapshot id, or else the newest. It does not guess between clusters, nor
     between a partial or damaged backup and an older one. Raises H9sError."""
     repository = repository_at(CLUSTER)
     stored = [each for each in await repository.snapshots() if each.tag(UID_TAG)]
@@ -101,8 +101,8 @@ def without_machines(
     now: float,
     rng: random.Random,
 ) -> StateSnapshot:
-    """The state, with an order to restore all volumes and images when so many `nodes` are ready. The target
-    gets the `url` and `keys` with which it has just been read: it may be a copy."""
+    """Return the state, with an order to restore all volumes and images when so many `nodes` are ready. The
+    target gets the `url` and `keys` with which it has just been read: it may be a copy."""
     name = backup.spec.target_name
     target, secret = (
         state.find(BackupTarget, "", name),
@@ -129,7 +129,7 @@ def without_machines(
 
 
 def with_objects(snapshot: StateSnapshot, objects: Sequence[ApiObject]) -> StateSnapshot:
-    """The state with these objects added or replaced. None of them may be a Secret."""
+    """Return the state with these objects added or replaced. None of them may be a Secret."""
     transaction = Transaction()
     for obj in objects:
         transaction.mutations.add(key=_key(obj), value=encode(obj))

@@ -48,8 +48,8 @@ def select(
     remarks: list[RestoreStep],
     taken: Container[str] = (),
 ) -> list[ApiObject]:
-    """The objects that are asked for, and those of the cluster's own that they need, in the order in which
-    they can be created. `saved`: those of the namespace and the cluster's own. `taken`: the claims
+    """Return the objects that are asked for, and those of the cluster's own that they need, in the order in
+    which they can be created. `saved`: those of the namespace and the cluster's own. `taken`: the claims
     whose files the backup has. Raises RefusedError."""
     inside = [each for each in saved if each.metadata.namespace]
     if spec.claim_name:
@@ -113,7 +113,7 @@ def _external_claims(members: Sequence[ApiObject]) -> list[str]:
 
 
 def _with_copied_folders(obj: ApiObject, claims: Sequence[volumes_pb2.PersistentVolumeClaim]) -> ApiObject:
-    """A stack's workload with the copy's volumes in place of the original's host folders."""
+    """Return a stack's workload with the copy's volumes in place of the original's host folders."""
     for claim in (each for each in claims if host_folders.is_for(each, obj.metadata.labels)):
         if host_folders.is_adopted(claim) or service_of(obj) not in host_folders.services_apart(claim):
             obj = copy.deepcopy(obj)
@@ -220,7 +220,7 @@ def _order(obj: ApiObject) -> tuple[object, ...]:
 
 
 def renewed(saved: M, spec: BackupRestoreSpec, remarks: list[RestoreStep]) -> M:
-    """The object as it is created: without what the old cluster had given it, and harmless if it is a
+    """Return the object as it is created: without what the old cluster had given it, and harmless if it is a
     copy."""
     new = new_from_old(saved, existing_owners=())
     if isinstance(new, volumes_pb2.PersistentVolumeClaim):
@@ -247,7 +247,7 @@ def renewed(saved: M, spec: BackupRestoreSpec, remarks: list[RestoreStep]) -> M:
 
 
 def has_finished(obj: ApiObject) -> bool:
-    """Whether it is a Job that has."""
+    """Return whether it is a Job that has."""
     ends = ("Complete", "Failed")
     return isinstance(obj, batch_pb2.Job) and any(
         conditions.is_true(obj.status.conditions, it) for it in ends

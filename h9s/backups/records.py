@@ -58,5 +58,5 @@ async def showing(client: Client, obj: R, progress: Callable[[], str]) -> AsyncI
 
 
 def at_most(lines: Sequence[str], count: int = _MOST_LINES) -> list[str]:
-    """The first lines, and the number of the others."""
+    """Return the first lines, and the number of the others."""
     return [*lines[:count], f"and {len(lines) - count} more"] if len(lines) > count else list(lines)

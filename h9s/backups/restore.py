@@ -167,7 +167,7 @@ class Restoration:
             await asyncio.sleep(_POLL_SECONDS)
 
     async def _able_nodes(self) -> list[str]:
-        """A node that has just become ready still has the taint that says otherwise."""
+        """Return a node that has just become ready still has the taint that says otherwise."""
         return [
             name
             for name, node in (await self._by_name(Node)).items()
@@ -465,7 +465,7 @@ class Restoration:
                     order = await self._until(order, lambda it: it.status.phase != snapshots.UNPACKING)
 
     async def _ties_to_move(self, delivery: Delivery) -> list[PersistentVolumeClaim]:
-        """The claims of host folders, changed to name the node that has their files now."""
+        """Return the claims of host folders, changed to name the node that has their files now."""
         claims = (await self._client.list(PersistentVolumeClaim, delivery.part.namespace)).items
         found = [it for it in claims if delivery.fills(it) and host_folders.node_of(it) != delivery.node]
         for claim in found:

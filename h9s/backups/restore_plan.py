@@ -243,7 +243,7 @@ class RestorePlan:
                 self._warnings.append(f"{object_name(pod)} loses its nodeName {named}, because {cause}")
 
     def _why_not_on(self, node: str, pod: Pod) -> str:
-        """Why the pod could not start with this `nodeName`; "" if it could."""
+        """Return why the pod could not start with this `nodeName`; "" if it could."""
         if problem := node_problem(self._present.nodes.get(node), node):
             return problem
         if elsewhere := self._nodes_with_data_of(pod) - {node}:
@@ -259,7 +259,7 @@ class RestorePlan:
         return found is not None and storage.waits_for_first_consumer(found)
 
     def _nodes_with_data_of(self, pod: Pod) -> set[str]:
-        """Where the pod's claims and host paths are after the restore."""
+        """Return where the pod's claims and host paths are after the restore."""
         namespace = self._spec.namespace
         saved = self._state.find(Pod, namespace, pod.metadata.name) or pod
         filled = (each for each in self._deliveries.values() if each.is_host_path and uses(saved, each.part))

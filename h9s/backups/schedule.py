@@ -40,7 +40,7 @@ def next_backup_time(target: BackupTarget) -> float:
 
 
 def backup_to_try(target: BackupTarget, own: Sequence[ClusterBackup], now: float) -> ClusterBackup | None:
-    """The newest one, unless one as good has passed lately."""
+    """Return the newest one, unless one as good has passed lately."""
     stored = [each for each in own if each.status.snapshot]
     if not (stored and target.spec.trial_days) or stored[0].status.phase == backups.DAMAGED:
         return None
@@ -62,15 +62,15 @@ def backup_to_try(target: BackupTarget, own: Sequence[ClusterBackup], now: float
 
 
 def is_new(target: BackupTarget, own: Sequence[ClusterBackup]) -> bool:
-    """Whether it has got no scheduled backup since it was added. Until then retention waits: the target may
-    have been added again, and has forgotten how many backups it kept."""
+    """Return whether it has got no scheduled backup since it was added. Until then retention waits: the
+    target may have been added again, and has forgotten how many backups it kept."""
     added = target.status.owner_time.seconds
     return not any(each.spec.scheduled and each.status.start_time.seconds > added for each in own)
 
 
 def expired(spec: BackupTargetSpec, own: Sequence[ClusterBackup]) -> list[ClusterBackup]:
-    """The scheduled backups that retention does not keep. Only days, weeks and months that have a backup
-    count, so neither a long failure nor a wrong clock empties the target."""
+    """Return the scheduled backups that retention does not keep. Only days, weeks and months that have a
+    backup count, so neither a long failure nor a wrong clock empties the target."""
     stored = [each for each in own if each.status.snapshot]
     complete = [each for each in stored if each.status.phase == backups.COMPLETE]
     kept = [*own[:1], *stored[:1], *complete[:1], *[each for each in complete if backups.is_proven(each)][:1]]

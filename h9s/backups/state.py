@@ -61,11 +61,11 @@ class SavedState:
         return None if found is None else cast("M", cls.FromString(self._encryption.decrypt(found).value))
 
     def of(self, cls: type[M]) -> list[M]:
-        """All objects of a kind, but not Secrets."""
+        """Return all objects of a kind, but not Secrets."""
         return [cast("M", cls.FromString(each.value)) for each in self._stored.scan(kind_of(cls).key_prefix)]
 
     def objects(self, *namespaces: str) -> Iterator[ApiObject]:
-        """All objects, or those of some namespaces, where "" stands for the cluster's own."""
+        """Yield all objects, or those of some namespaces, where "" stands for the cluster's own."""
         for each in self._stored.scan("/"):
             kind, namespace, _ = parse_key(each.key)
             if not namespaces or namespace in namespaces:
@@ -84,7 +84,7 @@ class SavedState:
 
 
 async def take_state(client: Client, apiserver_config: Path) -> SavedState:
-    """The cluster's objects at this revision, and this server's keys."""
+    """Return the cluster's objects at this revision, and this server's keys."""
     async with aclosing(client.backup()) as records:
         frames = [MAGIC] + [encode_frame(record) async for record in records]
     return await asyncio.to_thread(_with_keys, frames, apiserver_config)
@@ -110,8 +110,8 @@ async def read_description(repository: Repository, snapshot: str) -> ClusterBack
 
 
 def damage_of(backup: ClusterBackup, stored: Sequence[Snapshot]) -> str:
-    """What the snapshots in the repository of its parts show; "" if nothing. A trial that has passed since
-    counts for more than a mark: the repository may have been repaired."""
+    """Return what the snapshots in the repository of its parts show; "" if nothing. A trial that has passed
+    since counts for more than a mark: the repository may have been repaired."""
     there = {"", *(each.id for each in stored)}
     for part in backup.status.parts:
         if part.snapshot not in there:

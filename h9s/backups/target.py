@@ -100,7 +100,7 @@ class Target:
         return Repository(access_to(self.record.spec, self._data, name))
 
     async def for_nodes(self, name: str, *, may_create: bool = False) -> Repository:
-        """A repository of volumes, with the nodes' password."""
+        """Return a repository of volumes, with the nodes' password."""
         if not self._nodes_password:
             await self.open(may_create=False)
         users, nodes = self.repository(name), self.repository(name)

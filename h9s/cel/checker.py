@@ -76,7 +76,7 @@ def type_of_schema(schema: Schema) -> StaticType:
 
 
 def named_type(node: Node, variables: Collection[str]) -> Type | None:
-    """The type that the node names (`int`, `net.IP`), unless a variable hides it."""
+    """Return the type that the node names (`int`, `net.IP`), unless a variable hides it."""
     name = dotted_name(node)
     return Type(name) if name in TYPE_NAMES.values() and name.partition(".")[0] not in variables else None
 

@@ -175,7 +175,7 @@ def _call(function: str, arguments: list[Code]) -> Code:
 
 
 def _logical(function: str, operands: list[Code]) -> Code:
-    """An operand that decides the result hides the errors of the others, wherever it stands."""
+    """Return an operand that decides the result hides the errors of the others, wherever it stands."""
     decisive = function == "||"
     neutral = not decisive
 

@@ -21,7 +21,7 @@ def as_bool(value: Any) -> bool:
 
 
 def expand(name: str, target: Code, slots: list[int], bodies: list[Code], cost: int) -> Code:
-    """The code of `target.name(variables..., bodies...)`. `cost` is charged for each turn."""
+    """Return the code of `target.name(variables..., bodies...)`. `cost` is charged for each turn."""
     body = bodies[-1]
     if name in ("optMap", "optFlatMap"):
         return _optional_map(name, target, slots[0], body)

@@ -42,7 +42,7 @@ class Program:
         self.variables = frozenset(self._slots)
 
     def evaluate(self, variables: Mapping[str, Any], *, budget: Budget | None = None) -> Any:
-        """The value, which may share parts with the variables. Raises EvaluationError."""
+        """Return the value, which may share parts with the variables. Raises EvaluationError."""
         budget = budget or Budget()
         frame: list[Any] = [budget] * self._frame_size
         for name, slot in self._slots.items():

@@ -131,7 +131,7 @@ def dotted_name(node: Node) -> str:
 
 
 def property_name(field: str) -> str:
-    """The property that Kubernetes' escapes stand for: `__namespace__`, `x__dash__y`."""
+    """Return the property that Kubernetes' escapes stand for: `__namespace__`, `x__dash__y`."""
     if "__" not in field:
         return field
     if word := re.fullmatch(f"__({_RESERVED})__", field):

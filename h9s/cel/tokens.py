@@ -75,7 +75,7 @@ def _number(match: re.Match[str]) -> float:
 
 
 def _string(opening: re.Match[str]) -> tuple[str | bytes, int]:
-    """The value of the literal, and where it ends."""
+    """Return the value of the literal, and where it ends."""
     text, quote, prefix = opening.string, opening["quote"], opening["prefix"].lower()
     value = bytearray()
     offset = opening.end()

@@ -43,7 +43,7 @@ class UnorderedList(list[Any]):
         self.map_keys = tuple(keys)
 
     def by_identity(self, items: Iterable[Any], budget: Budget) -> dict[Any, Any]:
-        """The items, each under what makes it the same item in this list."""
+        """Return the items, each under what makes it the same item in this list."""
         found = {}
         for item in items:
             by_keys = self.map_keys and type(item) is dict
@@ -129,7 +129,7 @@ def _equal_lists(a: list[Any], b: list[Any], budget: Budget) -> bool:
 
 
 def hashable(value: Any, budget: Budget) -> Any:
-    """A key for sets: equal values have equal keys."""
+    """Return a key for sets: equal values have equal keys."""
     budget.charge(1)
     kind = type(value)
     if kind is bool:
@@ -154,7 +154,8 @@ def check_comparable(function: str, values: Sequence[Any], budget: Budget) -> No
 
 
 def to_json(value: Any, budget: Budget) -> Any:
-    """A copy that has only what JSON has. Raises EvaluationError for what cannot be written in JSON."""
+    """Return a copy that has only what JSON has. Raises EvaluationError for what cannot be written in
+    JSON."""
     budget.charge(1)
     kind = type(value)
     if kind is str:

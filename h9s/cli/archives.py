@@ -212,7 +212,7 @@ def _raise_on_failure(code: int, complaint: str) -> None:
 
 
 def packing(add: Callable[[tarfile.TarFile], None], count: Callable[[int], None] = lambda _: None) -> Feed:
-    """The feed of the archive that `add` fills in a thread. `count` gets the size of each piece."""
+    """Return the feed of the archive that `add` fills in a thread. `count` gets the size of each piece."""
 
     async def feed(call: Call) -> None:
         writer = _CallWriter(call, asyncio.get_running_loop(), count)

@@ -231,7 +231,7 @@ def _gateway_component(gateway: ApiEndpoint) -> Component:
 
 
 def is_renewed(lease: coordination_pb2.Lease, now: float) -> bool:
-    """Whether the holder of the Lease has renewed it in time."""
+    """Return whether the holder of the Lease has renewed it in time."""
     return now - lease.spec.renew_time.ToSeconds() <= lease.spec.lease_duration_seconds + 1
 
 

@@ -53,8 +53,8 @@ class Question(NamedTuple):
 
 
 def _operations(steps: Iterable[Step]) -> list[api_pb2.Operation]:
-    """The operations for steps that a dry run has answered. Custom objects decide nothing without their
-    operators, which no plan asks."""
+    """Return the operations for steps that a dry run has answered. Custom objects decide nothing without
+    their operators, which no plan asks."""
     changing = [step for step in steps if step.action is not Action.UNCHANGED]
     if custom := sorted({kind_of(step.message).kind for step in changing if kind_of(step.message).is_custom}):
         print_warning(f"the plan lacks what operators would do about: {', '.join(custom)}")
@@ -174,7 +174,7 @@ async def require_unchanged(client: Client, steps: Sequence[Step], revision: int
 
 
 def _declared(obj: ApiObject) -> tuple[object, ...]:
-    """What tells two versions of an object apart, but for their status."""
+    """Return what tells two versions of an object apart, but for their status."""
     metadata = obj.metadata
     annotations = {key: value for key, value in metadata.annotations.items() if key != REVISION_ANNOTATION}
     content: Any = copy.deepcopy(obj)

@@ -139,9 +139,9 @@ class Client:
         return self.delegated(access_pb2.Delegation(name=user.name, role=user.role, uid=user.uid))
 
     def delegated(self, delegation: access_pb2.Delegation) -> Client:
-        """A client whose calls are authorized and recorded as those of another user. Every client may ask
-        for an impersonation; with anything else, calls raise ForbiddenError unless this client is a gateway,
-        and the user a person or a program.
+        """Return a client whose calls are authorized and recorded as those of another user. Every client may
+        ask for an impersonation; with anything else, calls raise ForbiddenError unless this client is a
+        gateway, and the user a person or a program.
 
         It uses this client's connections and present certificate. It is cheap enough to make one for each
         request, and need not be closed.
@@ -200,7 +200,7 @@ class Client:
         revision: int = 0,
         metadata_only: bool = False,
     ) -> Listing[M]:
-        """All objects of a kind, at one revision, read page by page. An empty namespace means all."""
+        """Return all objects of a kind, at one revision, read page by page. An empty namespace means all."""
         request = api_pb2.ListRequest(
             key=ops.key_of(cls, "", namespace),
             label_selector=label_selector,
@@ -350,7 +350,7 @@ class Client:
         strict: bool = False,
         timeout: float | None = None,
     ) -> api_pb2.CommitResponse:
-        """An atomic transaction: all operations at one revision or none, exactly once.
+        """Return an atomic transaction: all operations at one revision or none, exactly once.
 
         `strict`: fields without effect are refused; otherwise the answer has a warning.
 
@@ -393,29 +393,30 @@ class Client:
         return await self._calls.call_leader(methods.HEARTBEAT, request, timeout=timeout)
 
     async def usage(self, namespace: str = "", *, node_name: str = "") -> api_pb2.UsageResponse:
-        """What nodes and containers use now, through any replica; `missing` in the answer names the nodes
-        that did not answer."""
+        """Return what nodes and containers use now, through any replica; `missing` in the answer names the
+        nodes that did not answer."""
         request = api_pb2.UsageRequest(namespace=namespace, node_name=node_name)
         return await self._calls.call_any(methods.USAGE, request)
 
     async def usage_history(
         self, node_name: str, namespace: str = "", *, pod_uids: Sequence[str] = ()
     ) -> api_pb2.UsageHistoryResponse:
-        """What these pods of a node have used in the last hour; without any, the node itself. `missing` in
-        the answer says why the node did not answer."""
+        """Return what these pods of a node have used in the last hour; without any, the node itself.
+        `missing` in the answer says why the node did not answer."""
         request = api_pb2.UsageHistoryRequest(node_name=node_name, namespace=namespace, pod_uids=pod_uids)
         return await self._calls.call_any(methods.USAGE_HISTORY, request)
 
     async def inspect_node(
         self, name: str, *, metrics: bool = False, pods: bool = False, path: str = ""
     ) -> api_pb2.InspectNodeResponse:
-        """What a node's howbelet says about itself. Raises RefusedError if it does not answer."""
+        """Return what a node's howbelet says about itself. Raises RefusedError if it does not answer."""
         request = api_pb2.InspectNodeRequest(node_name=name, metrics=metrics, pods=pods, path=path)
         # Measuring may take seconds, and asking another apiserver would only begin it again.
         return await self._calls.call_any(methods.INSPECT_NODE, request, patient=metrics or bool(path))
 
     async def logs(self, request: api_pb2.LogsRequest) -> AsyncGenerator[api_pb2.LogsResponse, None]:
-        """A container's output, through any replica. Ends if the connection breaks or the replica hangs."""
+        """Yield a container's output, through any replica. Ends if the connection breaks or the replica
+        hangs."""
         stream = self._calls.stream(await self._live_server(), methods.LOGS, request, PINNED)
         async with aclosing(stream):
             async for response in stream:
@@ -431,7 +432,8 @@ class Client:
     async def read_saved_log(
         self, request: saved_logs_pb2.ReadSavedLogRequest
     ) -> saved_logs_pb2.ReadSavedLogResponse:
-        """The lines of such a log. Raises NotFoundError, and RefusedError if its node does not answer."""
+        """Return the lines of such a log. Raises NotFoundError, and RefusedError if its node does not
+        answer."""
         return await self._calls.call_any(methods.READ_SAVED_LOG, request, patient=True)
 
     async def exec(
@@ -468,7 +470,7 @@ class Client:
     async def cluster_status(
         self, server: str = "", *, timeout: float | None = None, recent_seconds: int = 0
     ) -> cluster_pb2.ClusterStatusResponse:
-        """The state of any replica, or of the one at `server`, which is asked only once. With
+        """Return the state of any replica, or of the one at `server`, which is asked only once. With
         `recent_seconds` it has the latencies of that time, and the last failovers."""
         request = cluster_pb2.ClusterStatusRequest(recent_seconds=recent_seconds)
         if not server:
@@ -485,7 +487,7 @@ class Client:
         without_nodes: Iterable[str] = (),
         any_node: bool = False,
     ) -> plans_pb2.PlanResponse:
-        """What would happen after the operations, and then without these machines or any one. Raises
+        """Return what would happen after the operations, and then without these machines or any one. Raises
         UnsupportedError if an apiserver is too old for that."""
         request = plans_pb2.PlanRequest(operations=operations, without_nodes=without_nodes, any_node=any_node)
         try:
@@ -500,19 +502,19 @@ class Client:
     async def find_folders(
         self, namespace: str, pods: Iterable[core_pb2.Pod]
     ) -> host_folders_pb2.FindFoldersResponse:
-        """What each node has at the hostPaths of these pods. Raises what creating them would raise."""
+        """Return what each node has at the hostPaths of these pods. Raises what creating them would raise."""
         request = host_folders_pb2.FindFoldersRequest(namespace=namespace, pods=pods)
         return await self._calls.call_leader(
             methods.FIND_FOLDERS, request, timeout=_FIND_SECONDS, patient=True
         )
 
     async def find_proxies(self, namespace: str, stack: str) -> docker_view_pb2.FindProxiesResponse:
-        """A stack's remembered options, and the proxies of the others. Needs feature level 15."""
+        """Return a stack's remembered options, and the proxies of the others. Needs feature level 15."""
         request = docker_view_pb2.FindProxiesRequest(namespace=namespace, stack=stack)
         return await self._calls.call_any(methods.FIND_PROXIES, request)
 
     async def docker_view(self, request: docker_view_pb2.ReadDockerViewRequest) -> docker_view_pb2.DockerView:
-        """What the docker.sock of a pod shows. Raises RefusedError if the pod may not read it."""
+        """Return what the docker.sock of a pod shows. Raises RefusedError if the pod may not read it."""
         return await self._calls.call_any(methods.READ_DOCKER_VIEW, request)
 
     async def announce_gateway(
@@ -534,17 +536,17 @@ class Client:
     async def review_self(
         self, accesses: Iterable[cluster_pb2.ResourceAccess] = ()
     ) -> cluster_pb2.ReviewSelfResponse:
-        """Who this client is for the apiservers, and which of these accesses they deny it."""
+        """Return who this client is for the apiservers, and which of these accesses they deny it."""
         request = cluster_pb2.ReviewSelfRequest(accesses=accesses)
         return await self._calls.call_any(methods.REVIEW_SELF, request)
 
     async def create_join_token(self, ttl_seconds: int = 0) -> cluster_pb2.CreateJoinTokenResponse:
-        """A token that lets machines join; 0: valid for an hour."""
+        """Return a token that lets machines join; 0: valid for an hour."""
         request = cluster_pb2.CreateJoinTokenRequest(ttl_seconds=ttl_seconds)
         return await self._calls.call_leader(methods.CREATE_JOIN_TOKEN, request)
 
     async def backup(self, *, revision: int = 0, stale_ok: bool = False) -> AsyncGenerator[bytes, None]:
-        """A state snapshot's records (see `h9s.files.state_snapshot`), from any replica. Ends if the
+        """Yield a state snapshot's records (see `h9s.files.state_snapshot`), from any replica. Ends if the
         connection breaks or the replica hangs."""
         request = cluster_pb2.BackupRequest(revision=revision, stale_ok=stale_ok)
         stream = self._calls.stream(await self._live_server(), methods.BACKUP, request, TRANSFER)

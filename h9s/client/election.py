@@ -70,7 +70,7 @@ class LeaseTimings:
             raise ValueError(f"expected renew_interval < renew_deadline < duration: {self}")
 
     def stretched(self, round_trip: float) -> LeaseTimings:
-        """The timings if a renewal may take as long as `round_trip`."""
+        """Return the timings if a renewal may take as long as `round_trip`."""
         duration = min(
             max(self.duration, round_trip * _ROUND_TRIPS), max(self.duration, self.longest_duration)
         )
@@ -221,7 +221,7 @@ class LeaderElection:
             self._expiry.reschedule(asyncio.get_running_loop().time() + self._free_in())
 
     def _free_in(self) -> float:
-        """The seconds until this candidate may take the lease."""
+        """Return the seconds until this candidate may take the lease."""
         spec = self._lease.spec
         if spec.holder_identity in ("", self.identity):
             return 0.0

@@ -138,7 +138,7 @@ class EventRecorder:
                 return
 
     def _without_refused(self, batch: list[_Series], error: H9sError) -> list[_Series]:
-        """The part of a refused batch that may succeed, corrected where that helps."""
+        """Return the part of a refused batch that may succeed, corrected where that helps."""
         if error.operation is None:
             self._drop(batch, error)
             return []

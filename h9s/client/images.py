@@ -126,7 +126,7 @@ class Distribution:
 
 
 def distribution(image: LoadedImage, nodes: Sequence[core_pb2.Node]) -> Distribution:
-    """What the nodes' reports add up to. Pure."""
+    """Return what the nodes' reports add up to. Pure."""
     found = Distribution()
     ready = {node.metadata.name for node in loaded_images.ready_nodes(nodes)}
     for node in sorted(nodes, key=lambda node: node.metadata.name):

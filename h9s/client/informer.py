@@ -101,15 +101,15 @@ class Collection(Generic[M]):
         self._handlers: list[Callable[[M | None, M | None], None]] = []
 
     def get(self, namespace: str, name: str) -> M | None:
-        """The object, or None; `namespace` is "" for cluster-scoped kinds."""
+        """Return the object, or None; `namespace` is "" for cluster-scoped kinds."""
         return self._objects.get((namespace, name))
 
     def items(self) -> list[M]:
-        """All objects, in no particular order."""
+        """Return all objects, in no particular order."""
         return list(self._objects.values())
 
     def snapshot(self) -> Mapping[Key, M]:
-        """All objects by (namespace, name) as they are now; never changes. Costs a copy at the next
+        """Return all objects by (namespace, name) as they are now; never changes. Costs a copy at the next
         change."""
         self._is_shared = True
         return MappingProxyType(self._objects)
@@ -168,11 +168,11 @@ class Index(Generic[M, V]):
         collection.add_handler(self._add_new)
 
     def get(self, value: V) -> list[M]:
-        """All objects with a value, in no particular order."""
+        """Return all objects with a value, in no particular order."""
         return list(self._found[value].values()) if value in self._found else []
 
     def count(self, value: V) -> int:
-        """The number of objects with a value."""
+        """Return the number of objects with a value."""
         return len(self._found.get(value, ()))
 
     def __contains__(self, value: V) -> bool:

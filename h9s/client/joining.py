@@ -109,8 +109,8 @@ class JoinClient:
         self._check_clock = check_clock
 
     async def pin_ca(self, token: str, *, role: str) -> JoinToken:
-        """The token with the CA of its cluster. `token`: what the user has. One of `howbectl worker join`
-        contains the CA; the cluster's own for this role does not.
+        """Return the token with the CA of its cluster. `token`: what the user has. One of `howbectl worker
+        join` contains the CA; the cluster's own for this role does not.
 
         Raises UnauthenticatedError if the cluster has another token.
         """
@@ -146,8 +146,8 @@ class JoinClient:
         return JoinedNode(config=config, cluster_id=answer.cluster_id)
 
     async def _from_here(self, members: Sequence[str]) -> tuple[str, ...]:
-        """The apiservers' addresses for this machine. Behind a NAT, their own lead nowhere, and the hosts at
-        which it joins do."""
+        """Return the apiservers' addresses for this machine. Behind a NAT, their own lead nowhere, and the
+        hosts at which it joins do."""
         hosts = [address.rpartition(":")[0] for address in self._addresses]
         is_named = any(member.rpartition(":")[0] in hosts for member in members)
         if is_named or any(await asyncio.gather(*(asyncio.to_thread(_accepts, one) for one in members))):
@@ -235,7 +235,7 @@ class _JoinTransport(GrpcTransport):
 
 
 async def fetch_certificate(server: str, *, timeout: float) -> bytes:
-    """The certificate (PEM) that a server shows. Nothing is verified.
+    """Return the certificate (PEM) that a server shows. Nothing is verified.
 
     Raises NotConnectedError if there is none, TimeoutExpiredError if nothing answers.
     """
@@ -257,7 +257,7 @@ async def fetch_certificate(server: str, *, timeout: float) -> bytes:
 
 
 def _accepts(address: str) -> bool:
-    """Whether a TCP connection can be made. Blocks."""
+    """Return whether a TCP connection can be made. Blocks."""
     host, _, port = address.rpartition(":")
     try:
         socket.create_connection((host.strip("[]"), int(port)), _CONNECT_SECONDS).close()

@@ -104,7 +104,7 @@ def delete_unchanged(obj: ApiObject, *, propagation_policy: str = "") -> Operati
 
 
 def key_of(target: M | ClassOrKind[M], name: str = "", namespace: str = "") -> api_pb2.ObjectKey:
-    """The key of an object, or of a class with a name; without a name, of its collection."""
+    """Return the key of an object, or of a class with a name; without a name, of its collection."""
     kind = kind_of(target)
     if isinstance(target, Message):
         name, namespace = target.metadata.name, target.metadata.namespace

@@ -52,7 +52,7 @@ class WatchBatch(Generic[M]):
 
 
 def decode_object(cls: ClassOrKind[M], stored: api_pb2.Object) -> M:
-    """The typed object of an answer. Raises InternalError if the server sent another kind."""
+    """Return the typed object of an answer. Raises InternalError if the server sent another kind."""
     message, cls = from_object(stored), class_of(cls)
     if not isinstance(message, cls):
         raise InternalError(f"the apiserver sent a {type(message).__name__} instead of a {cls.__name__}")
@@ -62,7 +62,7 @@ def decode_object(cls: ClassOrKind[M], stored: api_pb2.Object) -> M:
 def decode_mixed_batch(
     kinds: Collection[Kind], response: api_pb2.WatchResponse, *, custom_objects: bool = False
 ) -> WatchBatch[ApiObject]:
-    """The typed form of one message of a watch on every kind, without the events of other kinds.
+    """Return the typed form of one message of a watch on every kind, without the events of other kinds.
     `custom_objects`: with those of all custom kinds."""
     takes_custom = custom_objects or any(kind.is_custom for kind in kinds)
 
@@ -83,7 +83,7 @@ def decode_mixed_batch(
 
 
 def decode_batch(cls: ClassOrKind[M], response: api_pb2.WatchResponse) -> WatchBatch[M]:
-    """The typed form of one message of a watch stream."""
+    """Return the typed form of one message of a watch stream."""
     return WatchBatch(
         revision=response.revision,
         events=tuple(

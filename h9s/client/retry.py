@@ -50,8 +50,9 @@ class RetryPolicy:
             raise ValueError(f"time limits must be above zero: {self}")
 
     def next_timeout(self, failures: int, *, usual: float = 0.0) -> float:
-        """The time limit of the next attempt, after `failures` attempts that timed out. `usual`: how long the
-        last answer to such a call took; on a slow machine, every call would be sent several times."""
+        """Return the time limit of the next attempt, after `failures` attempts that timed out. `usual`: how
+        long the last answer to such a call took; on a slow machine, every call would be sent several
+        times."""
         first = max(self.attempt_timeout, 2 * usual)
         return min(first * 2.0 ** min(failures, 30), self.attempt_timeout_maximum)
 
@@ -71,7 +72,7 @@ class Backoff:
         self._next = policy.initial
 
     def next(self) -> float:
-        """How many seconds to wait now."""
+        """Return how many seconds to wait now."""
         wait = self._next
         self._next = min(wait * self._policy.factor, self._policy.maximum)
         return wait * self._rng.uniform(1 - self._policy.jitter, 1 + self._policy.jitter)
@@ -82,8 +83,8 @@ class Backoff:
 
 
 def is_retriable(error: H9sError) -> bool:
-    """Whether the same call may succeed later or on another server: the error says so, the attempt timed
-    out, or the replica has not yet applied the requested revision."""
+    """Return whether the same call may succeed later or on another server: the error says so, the attempt
+    timed out, or the replica has not yet applied the requested revision."""
     return error.retriable or isinstance(error, TimeoutExpiredError | FutureRevisionError)
 
 
@@ -99,7 +100,7 @@ class RequestIds:
         self._offset_ms = 0
 
     def new(self) -> api_pb2.RequestId:
-        """A unique id."""
+        """Return a unique id."""
         return api_pb2.RequestId(
             nonce=self._rng.randbytes(_NONCE_BYTES), issued_at_ms=wall_ms(self._clock) + self._offset_ms
         )

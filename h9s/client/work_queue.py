@@ -50,7 +50,7 @@ class WorkQueue(Generic[K]):
         self._work_seconds = metrics.QUEUE_WORK_SECONDS.labels(name)
 
     def __len__(self) -> int:
-        """How many keys wait for a worker."""
+        """Return how many keys wait for a worker."""
         return self._ready.qsize()
 
     def add(self, key: K) -> None:
@@ -87,7 +87,7 @@ class WorkQueue(Generic[K]):
         self._backoffs.pop(key, None)
 
     async def get(self) -> K:
-        """The next key; call `done` when it is processed."""
+        """Return the next key; call `done` when it is processed."""
         key = await self._ready.get()
         now = self._clock.monotonic()
         self._wait_seconds.observe(now - self._dirty.pop(key))

@@ -34,19 +34,19 @@ class Disk:
             return file.read(most)
 
     def exists(self, path: str | Path, *, follow_link: bool = True) -> bool:
-        """Whether anything is there."""
+        """Return whether anything is there."""
         return self._mode(path, follow_link=follow_link) != 0
 
     def is_file(self, path: str | Path) -> bool:
-        """Whether it is a regular file, or a link to one."""
+        """Return whether it is a regular file, or a link to one."""
         return stat.S_ISREG(self._mode(path, follow_link=True))
 
     def is_folder(self, path: str | Path) -> bool:
-        """Whether it is a folder, or a link to one."""
+        """Return whether it is a folder, or a link to one."""
         return stat.S_ISDIR(self._mode(path, follow_link=True))
 
     def is_link(self, path: str | Path) -> bool:
-        """Whether it is a symbolic link."""
+        """Return whether it is a symbolic link."""
         return stat.S_ISLNK(self._mode(path, follow_link=False))
 
     def _mode(self, path: str | Path, *, follow_link: bool) -> int:

@@ -55,7 +55,7 @@ class Source:
         return value
 
     def is_placeholder(self, _text: str) -> bool:
-        """Whether the whole text stands for an encrypted file or variable."""
+        """Return whether the whole text stands for an encrypted file or variable."""
         return False
 
     def reveal(self, content: bytes) -> bytes:
@@ -73,13 +73,13 @@ def disk() -> Disk:
 
 
 def admitted(path: str | Path) -> str:
-    """The path in its normal form. Raises InvalidError if a project may not use it."""
+    """Return the path in its normal form. Raises InvalidError if a project may not use it."""
     SOURCE.get().admit(normal := os.path.normpath(path))
     return normal
 
 
 def shown(path: str | Path) -> str:
-    """The path as messages name it: relative if it is below the current folder."""
+    """Return the path as messages name it: relative if it is below the current folder."""
     return str(path).removeprefix(os.getcwd().rstrip("/") + "/")
 
 
@@ -99,7 +99,7 @@ def _stored_bytes(path: str | Path) -> bytes:
 
 
 def within_limit(content: bytes, source: str) -> bytes:
-    """The content. Raises InvalidError if it is too large."""
+    """Return the content. Raises InvalidError if it is too large."""
     if len(content) > MAX_BYTES:
         raise InvalidError(f"{source} is larger than 1 MiB")
     return content
@@ -111,12 +111,12 @@ def read_text(path: str | Path) -> str:
 
 
 def is_special(path: Path) -> bool:
-    """Whether it is a socket, a device or a pipe: nothing that can be copied."""
+    """Return whether it is a socket, a device or a pipe: nothing that can be copied."""
     return disk().exists(path) and not (disk().is_folder(path) or disk().is_file(path))
 
 
 def is_empty(path: Path) -> bool:
-    """Whether it is missing, or a folder that is known to have nothing."""
+    """Return whether it is missing, or a folder that is known to have nothing."""
     try:
         return not disk().names(path)
     except OSError as error:
@@ -162,7 +162,7 @@ def walk(root: Path, holes: Collection[Path] = ()) -> Iterator[tuple[str, Path, 
 
 
 def unreadable(error: OSError) -> InvalidError:
-    """The error about a file of the user."""
+    """Return the error about a file of the user."""
     return InvalidError(f"cannot read {shown(error.filename or 'a file')}: {error.strerror or error}")
 
 
@@ -183,7 +183,7 @@ def fingerprint(root: Path, holes: Collection[Path] = ()) -> str:
 
 
 def read_tree(root: Path, holes: Collection[Path] = ()) -> Tree | None:
-    """What `walk` finds; None if that does not fit into one object. Raises InvalidError."""
+    """Return what `walk` finds; None if that does not fit into one object. Raises InvalidError."""
     found: dict[str, File] = {}
     empty: set[str] = set()
     size = 0

@@ -28,7 +28,7 @@ class Places(dict[KeyPath, str]):
         return ": ".join(filter(None, (place, keys.removeprefix("."), message)))
 
     def error(self, path: KeyPath, message: str) -> InvalidError:
-        """The error about the value at `path`."""
+        """Return the error about the value at `path`."""
         return InvalidError(self.describe(path, message))
 
 

@@ -19,7 +19,8 @@ async def sleep_until_next(period: float) -> None:
 
 
 def until_next(period: float, *, now: float) -> float:
-    """The seconds from `now` to the first multiple of `period` that is at least half a period away. Pure."""
+    """Return the seconds from `now` to the first multiple of `period` that is at least half a period away.
+    Pure."""
     return period * (math.floor(now / period + 0.5) + 1) - now
 
 

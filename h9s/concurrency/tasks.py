@@ -14,7 +14,8 @@ T = TypeVar("T")
 
 
 async def shielded(task: asyncio.Future[T]) -> T:
-    """The task's result. If the caller is cancelled, the task goes on, and somebody must retrieve its error.
+    """Return the task's result. If the caller is cancelled, the task goes on, and somebody must retrieve its
+    error.
 
     From Python 3.14 on, `asyncio.shield` reports that error even if it is retrieved, which ends a daemon.
     """

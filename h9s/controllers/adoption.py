@@ -54,21 +54,21 @@ def claim_objects(owner: ApiObject, selector: Selector, candidates: Iterable[M])
 
 
 def adopt_and_release(owner: ApiObject, claimed: ClaimedObjects[M]) -> tuple[api_pb2.Operation, ...]:
-    """The updates that adopt and release; each fails if its object has changed."""
+    """Return the updates that adopt and release; each fails if its object has changed."""
     adoptions = (operations.update(with_controller(owner, candidate)) for candidate in claimed.adopt)
     releases = (operations.update(without_owners(each, {owner.metadata.uid})) for each in claimed.release)
     return (*adoptions, *releases)
 
 
 def with_controller(owner: ApiObject, candidate: M) -> M:
-    """The candidate with `owner` as its controller."""
+    """Return the candidate with `owner` as its controller."""
     changed = without_owners(candidate, {owner.metadata.uid})
     changed.metadata.owner_references.append(new_controller_ref(owner))
     return changed
 
 
 def without_owners(obj: M, uids: Container[str]) -> M:
-    """A copy of the object without the owners that have these uids."""
+    """Return a copy of the object without the owners that have these uids."""
     changed = copy.deepcopy(obj)
     changed.metadata.ClearField("owner_references")
     changed.metadata.owner_references.extend(
@@ -91,8 +91,8 @@ def metadata_for(owner: ApiObject, template: meta_pb2.ObjectMeta, *, name: str =
 def pod_for(
     owner: ApiObject, template: core_pb2.PodTemplateSpec, *, name: str = "", stem: str = ""
 ) -> core_pb2.Pod:
-    """A pod of the template that `owner` controls. Without a `name`, the apiserver generates one that begins
-    with `stem`, by default the owner's name."""
+    """Return a pod of the template that `owner` controls. Without a `name`, the apiserver generates one that
+    begins with `stem`, by default the owner's name."""
     pod = core_pb2.Pod(metadata=metadata_for(owner, template.metadata, name=name), spec=template.spec)
     pod.metadata.finalizers.extend(template.metadata.finalizers)
     if not name:

@@ -45,8 +45,8 @@ class ByController(Index[M, str]):
         self._collection = collection
 
     def candidates(self, owner: ApiObject, *, next_name: str = "") -> tuple[M, ...]:
-        """Those that the owner controls, those of its namespace without a controller, and any that already
-        has the name of the next one that it would create."""
+        """Return those that the owner controls, those of its namespace without a controller, and any that
+        already has the name of the next one that it would create."""
         namespace = owner.metadata.namespace
         found = (*self.get(owner.metadata.uid), *self.get(_orphans_key(namespace)))
         taken = self._collection.get(namespace, next_name)
@@ -126,32 +126,33 @@ class Cluster:
         self._custom_kinds = None
 
     def dependents(self, uid: str) -> list[ApiObject]:
-        """The objects of all kinds that have the owner with this uid."""
+        """Return the objects of all kinds that have the owner with this uid."""
         return [obj for index in self._by_owner for obj in index.get(uid)]
 
     def has_dependents(self, uid: str) -> bool:
-        """Whether there are `dependents`."""
+        """Return whether there are `dependents`."""
         return any(uid in index for index in self._by_owner)
 
     def dependents_of_kind(self, kind: Kind) -> list[ApiObject]:
-        """The objects that have an owner of this custom kind."""
+        """Return the objects that have an owner of this custom kind."""
         return self.dependents(kind.key_prefix)
 
     def selected_pods(self, service: services_pb2.Service) -> list[core_pb2.Pod]:
-        """The pods that a Service selects."""
+        """Return the pods that a Service selects."""
         namespace = service.metadata.namespace
         found = self.candidates(namespace, service.spec.selector) if service.spec.selector else ()
         return [pod for pod in found if selects_pod(service, namespace, pod.metadata.labels)]
 
     def candidates(self, namespace: str, labels: Mapping[str, str]) -> list[core_pb2.Pod]:
-        """The pods of a namespace that have the rarest of these labels; without labels, all of them."""
+        """Return the pods of a namespace that have the rarest of these labels; without labels, all of
+        them."""
         if not labels:
             return self.pods_by_namespace.get(namespace)
         keys = ((namespace, name, labels[name]) for name in sorted(labels))
         return self._pods_by_label.get(min(keys, key=self._pods_by_label.count))
 
     def records_of(self, pod: core_pb2.Pod) -> list[replication_pb2.ReplicatedVolume]:
-        """The records of the pod's replicated volumes."""
+        """Return the records of the pod's replicated volumes."""
         found = []
         for name in storage.claim_names(pod) if self.replicated_volumes else ():
             claim = self.claims.get(pod.metadata.namespace, name)
@@ -161,13 +162,13 @@ class Cluster:
         return list(filter(None, found))
 
     def is_active_namespace(self, namespace: str) -> bool:
-        """Whether objects can be created in the namespace."""
+        """Return whether objects can be created in the namespace."""
         found = self.namespaces.get("", namespace)
         return found is not None and not found.metadata.HasField("deletion_timestamp")
 
 
 def _orphans_key(namespace: str) -> str:
-    """The index key of a namespace's objects without a controller. No uid looks like it."""
+    """Return the index key of a namespace's objects without a controller. No uid looks like it."""
     return f"orphans/{namespace}"
 
 
@@ -177,7 +178,7 @@ def _controllers(obj: ApiObject) -> Iterable[str]:
 
 
 def _owners(obj: ApiObject) -> Iterable[str]:
-    """The uids of the owners, and the key prefixes of those that are of custom kinds."""
+    """Yield the uids of the owners, and the key prefixes of those that are of custom kinds."""
     for reference in obj.metadata.owner_references:
         yield reference.uid
         group = reference.api_version.rpartition("/")[0]

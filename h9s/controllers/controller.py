@@ -78,7 +78,7 @@ class Watch(Generic[K]):
 
 
 def keys_of_old_and_new(keys_of: Callable[[Any], Iterable[K]]) -> Callable[[Any, Any], Iterable[K]]:
-    """A function for `Watch`: the keys of the old and of the new object."""
+    """Return a function for `Watch`: the keys of the old and of the new object."""
 
     def keys(old: Any, new: Any) -> Iterable[K]:
         found = [] if old is None else list(keys_of(old))
@@ -108,7 +108,7 @@ class Controller(ABC, Generic[K]):
         self._clock = cluster.client.clock
 
     def watches(self) -> Sequence[Watch[K]]:
-        """The changes that enqueue keys."""
+        """Return the changes that enqueue keys."""
         return ()
 
     def initial_keys(self) -> Iterable[K]:
@@ -121,7 +121,7 @@ class Controller(ABC, Generic[K]):
         between them."""
 
     def event_object(self, key: K) -> ApiObject | None:
-        """The object that gets an event if the apiserver refuses a commit for the key."""
+        """Return the object that gets an event if the apiserver refuses a commit for the key."""
         return self._cluster.cache.of(self.events_on).get(*cast(Key, key)) if self.events_on else None
 
 

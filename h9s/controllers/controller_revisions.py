@@ -40,7 +40,7 @@ class History:
     changes: tuple[api_pb2.Operation, ...]
 
     def find(self, name: str) -> apps_pb2.ControllerRevision | None:
-        """The revision with that name, if it has a readable template."""
+        """Return the revision with that name, if it has a readable template."""
         found = next((each for each in self.revisions if each.metadata.name == name), None)
         return found if found is not None and _template(found) is not None else None
 
@@ -56,7 +56,7 @@ class History:
 
 
 def history_of(owner: RevisionOwner, revisions: Sequence[apps_pb2.ControllerRevision]) -> History | None:
-    """The history, from the owner's own revisions and any other object with the name of the next one.
+    """Return the history, from the owner's own revisions and any other object with the name of the next one.
 
     None if another object has that name: then `count_collision` leads to a different name.
     """
@@ -85,7 +85,7 @@ def history_of(owner: RevisionOwner, revisions: Sequence[apps_pb2.ControllerRevi
 
 
 def new_revision(owner: RevisionOwner, number: int) -> apps_pb2.ControllerRevision:
-    """A revision with the owner's current template."""
+    """Return a revision with the owner's current template."""
     template = owner.spec.template
     hashed = template_hash(template, owner.status.collision_count)
     # Clients match the revisions of a DaemonSet with its pods by the label that the pods have.
@@ -108,7 +108,7 @@ def new_revision(owner: RevisionOwner, number: int) -> apps_pb2.ControllerRevisi
 
 
 def is_valid_label(revision_name: str) -> bool:
-    """Whether the name is a valid label value. Earlier versions of h9s created longer names."""
+    """Return whether the name is a valid label value. Earlier versions of h9s created longer names."""
     return not names.label_value_problem(revision_name)
 
 
@@ -120,7 +120,7 @@ def count_collision(owner: RevisionOwner | apps_pb2.Deployment) -> api_pb2.Opera
 
 
 def _template(revision: apps_pb2.ControllerRevision) -> core_pb2.PodTemplateSpec | None:
-    """The stored template; None if it cannot be read, because a user has created the revision."""
+    """Return the stored template; None if it cannot be read, because a user has created the revision."""
     try:
         return template_of_revision(revision)
     except InvalidError:

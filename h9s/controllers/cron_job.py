@@ -79,8 +79,8 @@ def decide(observed: ObservedCronJob) -> Decision:
 
 
 def _or_without(decision: Decision, observed: ObservedCronJob) -> Decision:
-    """The decision. If the apiserver refuses the Job, because of a quota for example, all other changes are
-    made, an event is recorded, and the Job is retried later."""
+    """Return the decision. If the apiserver refuses the Job, because of a quota for example, all other
+    changes are made, an event is recorded, and the Job is retried later."""
 
     def if_refused(error: H9sError) -> Decision:
         note = failed_create(observed.cron_job, error, error.message, "Error creating job")
@@ -91,19 +91,20 @@ def _or_without(decision: Decision, observed: ObservedCronJob) -> Decision:
 
 
 def due_time(cron_job: batch_pb2.CronJob, schedule: cron_schedules.Schedule, now: float) -> float | None:
-    """The latest scheduled time that was not started yet, in seconds since 1970; None if no Job is due."""
+    """Return the latest scheduled time that was not started yet, in seconds since 1970; None if no Job is
+    due."""
     due = schedule.latest(after=_last(cron_job, now), until=now)
     return due if due is not None and due > _since(cron_job, now) else None
 
 
 def job_name(cron_job: batch_pb2.CronJob, schedule: cron_schedules.Schedule, due: float) -> str:
-    """The name of the Job for a scheduled time. It ends with that time in minutes since 1970, or in seconds
-    if the schedule has several times in a minute."""
+    """Return the name of the Job for a scheduled time. It ends with that time in minutes since 1970, or in
+    seconds if the schedule has several times in a minute."""
     return f"{cron_job.metadata.name}-{int(due) // (1 if schedule.is_within_minutes else 60)}"
 
 
 def new_job(cron_job: batch_pb2.CronJob, name: str) -> batch_pb2.Job:
-    """A Job of the template, controlled by the CronJob."""
+    """Return a Job of the template, controlled by the CronJob."""
     template = cron_job.spec.job_template
     return batch_pb2.Job(metadata=metadata_for(cron_job, template.metadata, name=name), spec=template.spec)
 
@@ -176,7 +177,7 @@ class _Run:
                     self._delete(job)
 
     def decision(self, requeue_after: float | None) -> Decision:
-        """The commit. It fails if the CronJob has changed since it was read."""
+        """Return the commit. It fails if the CronJob has changed since it was read."""
         return Decision(
             guarded(self._cron_job, self._status, self._changes), tuple(self._event_notes), requeue_after
         )
@@ -206,8 +207,8 @@ class _Run:
 
 
 def _last(cron_job: batch_pb2.CronJob, now: float) -> float:
-    """The last scheduled time that was started; or, if it is later, when the CronJob was created or its
-    schedule changed. Earlier times are not started."""
+    """Return the last scheduled time that was started; or, if it is later, when the CronJob was created or
+    its schedule changed. Earlier times are not started."""
     started = cron_job.status.HasField("last_schedule_time")
     last = cron_job.status.last_schedule_time if started else cron_job.metadata.creation_timestamp
     changed_at = schedule_changed_at(cron_job)
@@ -231,7 +232,7 @@ def _age(job: batch_pb2.Job) -> tuple[int, str]:
 
 
 def names_due(cron_job: batch_pb2.CronJob, now: float) -> Iterable[str]:
-    """The name of the Job that is due, if any: the view must include any Job with this name."""
+    """Return the name of the Job that is due, if any: the view must include any Job with this name."""
     try:
         schedule = cron_schedules.parse(cron_job.spec.schedule, cron_job.spec.time_zone)
     except InvalidError:

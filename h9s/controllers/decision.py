@@ -73,20 +73,21 @@ def wait_for_restore(owner: ApiObject) -> Decision:
 
 
 def pod_notes(owner: ApiObject, first: int, *, created: int = 0, deleted: int = 0) -> tuple[EventNote, ...]:
-    """The event for a commit whose operations from position `first` on create pods, or else delete them."""
+    """Return the event for a commit whose operations from position `first` on create pods, or else delete
+    them."""
     verb, count = ("Create", created) if created else ("Delete", deleted)
     note = EventNote(owner, "Normal", f"Successful{verb}", f"{verb}d pod", range(first, first + count))
     return (note,) if count else ()
 
 
 def first_batch(objects: Sequence[M]) -> list[M]:
-    """The first objects, as many as one commit may write, but at least one if there are any."""
+    """Return the first objects, as many as one commit may write, but at least one if there are any."""
     sizes = accumulate(each.ByteSize() for each in objects[1:BATCH_SIZE])
     return list(objects[: 1 + sum(size <= BATCH_BYTES for size in sizes)])
 
 
 def earliest(*delays: float | None) -> float | None:
-    """The shortest delay; None if all are None."""
+    """Return the shortest delay; None if all are None."""
     return min((delay for delay in delays if delay is not None), default=None)
 
 

@@ -64,13 +64,13 @@ def decide(observed: ObservedStack) -> Decision:
 
 
 def revision_of(pod: core_pb2.Pod) -> tuple[str, str]:
-    """The same for all pods that a workload makes from one template."""
+    """Return the same for all pods that a workload makes from one template."""
     owner = eventual_controller_of(pod)
     return (owner or pod.metadata).uid, pod.metadata.labels.get("controller-revision-hash", "")
 
 
 def _unmet(observed: ObservedStack, service: str, condition: str) -> str:
-    """Why a pod with this dependency waits; "" if it does not."""
+    """Return why a pod with this dependency waits; "" if it does not."""
     waiting = f"waits until the service {service} {_WORDS.get(condition, condition)}"
     if jobs := [job for job in observed.jobs if _is_of(job, service)]:
         job = max(jobs, key=lambda each: each.metadata.creation_timestamp.ToNanoseconds())

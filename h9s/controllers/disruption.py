@@ -88,7 +88,7 @@ def _fill(status: policy_pb2.PodDisruptionBudgetStatus, observed: ObservedDisrup
 
 
 def _expected_and_desired(observed: ObservedDisruption) -> tuple[int, int]:
-    """How many pods are expected, and how many of them must be healthy. Raises InvalidError."""
+    """Return how many pods are expected, and how many of them must be healthy. Raises InvalidError."""
     spec = observed.budget.spec
     if spec.max_unavailable.WhichOneof("value") is not None:
         expected = _expected(observed)
@@ -102,7 +102,7 @@ def _expected_and_desired(observed: ObservedDisruption) -> tuple[int, int]:
 
 
 def _expected(observed: ObservedDisruption) -> int:
-    """The sum of the replicas of the pods' workloads. Pods without a controller do not count."""
+    """Return the sum of the replicas of the pods' workloads. Pods without a controller do not count."""
     controllers = {}
     for pod in observed.pods:
         controller = eventual_controller_of(pod)
@@ -159,8 +159,8 @@ class DisruptionController(Controller[Key]):
     def _scale(
         self, namespace: str, controller: meta_pb2.OwnerReference, below: frozenset[str] = frozenset()
     ) -> Scale | None:
-        """The scale of the controller's top-level owner. `below`: uids of the owners visited so far, so that
-        objects that control each other cause no endless recursion."""
+        """Return the scale of the controller's top-level owner. `below`: uids of the owners visited so far,
+        so that objects that control each other cause no endless recursion."""
         if controller.uid in below:
             return None
         collection = self._cluster.scalable.get(controller.kind)

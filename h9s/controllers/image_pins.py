@@ -173,7 +173,8 @@ class ImagePinController(Controller[Workload]):
         return image_pins.pin_states(self._sets.get("", node), key_of(pin)).get(key_of(pin), "")
 
     def _second_copies(self, own: Iterable[Pod]) -> list[str] | None:
-        """The other nodes with copies of the pods' replicated volumes; None if they cannot move with any."""
+        """Return the other nodes with copies of the pods' replicated volumes; None if they cannot move with
+        any."""
         found = {
             (pod.spec.node_name, each.node_name)
             for pod in own
@@ -227,7 +228,7 @@ class ImagePinController(Controller[Workload]):
         return best, _ROOM_SECONDS if best and (any(requirements.requests) or ranks[best[0]][0]) else None
 
     def _affinities(self, pod: Pod) -> list[Terms]:
-        """Where the volumes are that stay behind if the pod moves."""
+        """Return where the volumes are that stay behind if the pod moves."""
         cluster = self._cluster
         claims = (cluster.claims.get(pod.metadata.namespace, name) for name in storage.claim_names(pod))
         volumes = (cluster.volumes.get("", each.spec.volume_name) for each in claims if each is not None)
@@ -239,7 +240,7 @@ class ImagePinController(Controller[Workload]):
         return [terms for terms in found if terms is not None]
 
     def _is_tied(self, pod: Pod) -> bool:
-        """Whether its placement or a volume names one node."""
+        """Return whether its placement or a volume names one node."""
         affinities = requirements_of(pod).node_terms or (), *self._affinities(pod)
         return storage.HOSTNAME_LABEL in pod.spec.node_selector or any(map(_names_one_node, affinities))
 
@@ -259,7 +260,7 @@ class ImagePinController(Controller[Workload]):
         return suits
 
     def _ring(self, key: Workload) -> list[str]:
-        """All nodes, from one on that depends on the workload."""
+        """Return all nodes, from one on that depends on the workload."""
         names = list(self._nodes)
         start = zlib.crc32(str(key).encode()) % (len(names) or 1)
         return names[start:] + names[:start]
@@ -354,7 +355,7 @@ def _is_ephemeral(claim: Any, pod: Pod) -> bool:
 def _references(
     key: Workload, owner: ApiObject | None, own: Sequence[Pod], built_in: Collection[str]
 ) -> list[meta_pb2.OwnerReference]:
-    """The workload if it is known, or else the pods' own controller."""
+    """Return the workload if it is known, or else the pods' own controller."""
     if owner is not None:
         return [new_owner_ref(owner)]
     found = eventual_controller_of(own[0]) if own else None

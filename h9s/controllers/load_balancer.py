@@ -48,7 +48,7 @@ def decide(observed: ObservedLoadBalancer) -> Decision:
 
 
 def address_of_node(node: core_pb2.Node, kind: str = "InternalIP") -> str:
-    """The node's address for load balancers; "" if it has none, is not ready or is excluded. `kind`:
+    """Return the node's address for load balancers; "" if it has none, is not ready or is excluded. `kind`:
     ExternalIP is the address that servers share (`howbelet --external-address`)."""
     if not conditions.is_true(node.status.conditions, "Ready") or EXCLUDED_LABEL in node.metadata.labels:
         return ""
@@ -57,8 +57,8 @@ def address_of_node(node: core_pb2.Node, kind: str = "InternalIP") -> str:
 
 
 def _addresses(observed: ObservedLoadBalancer) -> list[str]:
-    """The Service's address from the pools; if there are none or it is older, the addresses of the nodes,
-    shared ones first."""
+    """Return the Service's address from the pools; if there are none or it is older, the addresses of the
+    nodes, shared ones first."""
     if not uses_builtin_load_balancer(observed.service.spec):
         return []
     if observed.network.spec.load_balancer_addresses and observed.service.spec.load_balancer_ip:

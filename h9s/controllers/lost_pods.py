@@ -21,8 +21,8 @@ from h9s.placement.volume_matching import node_affinity_terms
 def can_move(
     pod: core_pb2.Pod, volumes: Iterable[volumes_pb2.PersistentVolume], nodes: Iterable[core_pb2.Node]
 ) -> bool:
-    """Whether a replacement of the pod could start on another node now, if that had room. Room can be made,
-    and a pod that waits shows the need. `volumes`: those of the pod's claims."""
+    """Return whether a replacement of the pod could start on another node now, if that had room. Room can be
+    made, and a pod that waits shows the need. `volumes`: those of the pod's claims."""
     owner = controller_of(pod)
     if pods.was_created_with_node(pod) or (owner is not None and owner.kind == "DaemonSet"):
         return False
@@ -40,8 +40,8 @@ def can_move(
 
 
 def tied_folder(pod: core_pb2.Pod, claims: Collection[volumes_pb2.PersistentVolumeClaim]) -> str:
-    """The host folder that would tie a replacement of the pod to its node; "" if there is none. The pod
-    may be older than the tie, and show nothing of it."""
+    """Return the host folder that would tie a replacement of the pod to its node; "" if there is none. The
+    pod may be older than the tie, and show nothing of it."""
     labels, names = pod.metadata.labels, sorted(host_folders.possible_claims(pod))
     for claim in filter(None, (claims.get(pod.metadata.namespace, name) for name in names)):
         if host_folders.is_tie(claim) and host_folders.is_for(claim, labels):
@@ -65,8 +65,8 @@ def why_it_stays(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.Persisten
 
 
 def obstacle(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]) -> Details | None:
-    """Why no replacement of the pod can run, and the ways out; None if one can, or the pod has no owner.
-    `node_volumes`: those that only its node can use."""
+    """Return why no replacement of the pod can run, and the ways out; None if one can, or the pod has no
+    owner. `node_volumes`: those that only its node can use."""
     owner, node = controller_of(pod), pod.spec.node_name
     if owner is None:
         return None
@@ -98,7 +98,7 @@ def _held_by_volume(
 
 
 def outlook(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]) -> Details:
-    """What follows from the pod's eviction."""
+    """Return what follows from the pod's eviction."""
     if controller_of(pod) is None:
         return Details(text="the pod is evicted, and has no owner that would replace it")
     replaced = Details(text="the pod is evicted so that its owner can replace it on another node")

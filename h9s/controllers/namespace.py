@@ -27,7 +27,7 @@ _RETRY_SECONDS = 1.0
 
 
 def decide(namespace: core_pb2.Namespace, content: Sequence[ApiObject], *, now: float) -> Decision:
-    """The next step for a namespace that is being deleted. `content`: all objects in it."""
+    """Return the next step for a namespace that is being deleted. `content`: all objects in it."""
     remaining = [obj for obj in content if not obj.metadata.HasField("deletion_timestamp")]
     if remaining:
         batch = first_batch(remaining)
@@ -52,7 +52,7 @@ def decide(namespace: core_pb2.Namespace, content: Sequence[ApiObject], *, now: 
 
 
 def _conditions(content: Sequence[ApiObject]) -> list[meta_pb2.Condition]:
-    """What holds a namespace, in Kubernetes' words, which scripts look for."""
+    """Return what holds a namespace, in Kubernetes' words, which scripts look for."""
     kinds = Counter(f"{kind.plural}.{kind.group}" for kind in map(kind_of, content))
     finalizers = Counter(name for obj in content for name in obj.metadata.finalizers)
     left = format_names(
@@ -112,7 +112,7 @@ class NamespaceController(Controller[str]):
             raise
 
     def _keys_of_deleted_pod(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable[str]:
-        """The namespace of a deleted pod, if it is being deleted: it waits for its last pod."""
+        """Return the namespace of a deleted pod, if it is being deleted: it waits for its last pod."""
         if old is None or new is not None or self._cluster.is_active_namespace(old.metadata.namespace):
             return ()
         return (old.metadata.namespace,)

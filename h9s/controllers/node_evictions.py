@@ -129,12 +129,12 @@ def eviction_order(pod: core_pb2.Pod) -> tuple[int, str, str]:
 
 
 def no_execute_taints(node: core_pb2.Node) -> list[placement_pb2.Taint]:
-    """The node's taints with effect NoExecute."""
+    """Return the node's taints with effect NoExecute."""
     return [taint for taint in node.spec.taints if taint.effect == taints.NO_EXECUTE]
 
 
 def _eviction(observed: ObservedNode, node: core_pb2.Node, pod: core_pb2.Pod) -> _Eviction | None:
-    """The earliest eviction of the pod; None if it stays."""
+    """Return the earliest eviction of the pod; None if it stays."""
     is_deleted = pod.metadata.HasField("deletion_timestamp")
     if observed.not_ready_since is not None and pod.status.phase == pods.PENDING and pods.is_pinned(pod):
         # Its successor would be there at once, and so on without end.
@@ -196,8 +196,8 @@ def _not_ready_eviction(
 
 
 def _takes_explanations(node: core_pb2.Node) -> bool:
-    """Whether a pod that stays on the node may say so in its status. A howbelet that runs says it better, and
-    one of an earlier version would not take it out again."""
+    """Return whether a pod that stays on the node may say so in its status. A howbelet that runs says it
+    better, and one of an earlier version would not take it out again."""
     is_older = node.status.node_info.kubelet_version and RUNTIME_READY not in node.status.declared_features
     return not is_older and why_not_ready(node) != RUNTIME_UNAVAILABLE
 
@@ -212,7 +212,7 @@ def _given_up_eviction(observed: ObservedNode, pod: core_pb2.Pod) -> _Eviction |
 
 
 def _due(observed: ObservedNode, pod: core_pb2.Pod, key: str, since: float, seconds: float) -> float | None:
-    """The end of `seconds`, or of the pod's own toleration of the taint with this key; None: never."""
+    """Return the end of `seconds`, or of the pod's own toleration of the taint with this key; None: never."""
     taint, since = taints.Taint(key, "", taints.NO_EXECUTE), max(since, observed.timeout_since)
     if taints.untolerated(pod.spec.tolerations, (taint,)) is not None:
         return since + seconds
@@ -227,23 +227,24 @@ def is_given_up(pod: core_pb2.Pod | None) -> bool:
 
 
 def _waits_for_its_node(pod: core_pb2.Pod) -> bool:
-    """Whether the pod has not started, and nobody would replace it: it starts when its node is back."""
+    """Return whether the pod has not started, and nobody would replace it: it starts when its node is
+    back."""
     return pod.status.phase in ("", pods.PENDING) and controller_of(pod) is None
 
 
 def why_not_ready(node: core_pb2.Node) -> str:
-    """The reason of the condition Ready; "" if the node is ready."""
+    """Return the reason of the condition Ready; "" if the node is ready."""
     ready = conditions.get(node.status.conditions, READY)
     return "" if ready is None or ready.status == "True" else ready.reason
 
 
 def is_ready(node: core_pb2.Node) -> bool:
-    """Whether the node's condition Ready is True."""
+    """Return whether the node's condition Ready is True."""
     return conditions.is_true(node.status.conditions, "Ready")
 
 
 def is_marked_not_ready(pod: core_pb2.Pod) -> bool:
-    """Whether the pod was marked not ready because its node is not ready."""
+    """Return whether the pod was marked not ready because its node is not ready."""
     ready = conditions.get(pod.status.conditions, "Ready")
     return ready is not None and ready.status == "False" and ready.reason == _NODE_NOT_READY
 

@@ -128,7 +128,7 @@ class NodeLifecycleController(Controller[str]):
         return Decision(decision.operations, (announcement, *decision.event_notes), decision.requeue_after)
 
     def _staying(self, node: str, members: Iterable[core_pb2.Pod]) -> frozenset[str]:
-        """The uids of the active pods that no other node could run."""
+        """Return the uids of the active pods that no other node could run."""
         cluster, nodes = self._cluster, self._cluster.nodes.items()
         active = list(filter(pods.is_active, members))
         # While its howbelet runs, a pod that nobody would replace can only start again where it is.
@@ -238,8 +238,8 @@ class NodeLifecycleController(Controller[str]):
             self._tainted_since[name] = {key: known.get(key, now) for key in found}
 
     def _keys_of_node(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> Iterable[str]:
-        """A node whose readiness, taints or reason for not being ready have changed. If it was the last or
-        the first ready node, also all nodes that are not ready."""
+        """Return a node whose readiness, taints or reason for not being ready have changed. If it was the
+        last or the first ready node, also all nodes that are not ready."""
         if old is not None and new is not None and is_ready(old) == is_ready(new):
             same = _taint_keys(old) == _taint_keys(new) and why_not_ready(old) == why_not_ready(new)
             return () if same else (new.metadata.name,)
@@ -252,7 +252,7 @@ class NodeLifecycleController(Controller[str]):
 
 
 def _keys_of_pod(old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable[str]:
-    """The node of a pod that was just bound, evicted or deleted: further pods there may be due."""
+    """Return the node of a pod that was just bound, evicted or deleted: further pods there may be due."""
     if new is None or not new.spec.node_name:
         return ()
     if old is None or not old.spec.node_name:

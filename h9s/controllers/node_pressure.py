@@ -17,8 +17,8 @@ from h9s.placement.taints import PRESSURE_TAINTS, Taint, read_taint
 
 
 def _differences(node: core_pb2.Node) -> set[Taint]:
-    """The taints to add or to remove. A howbelet that went back to a version without eviction leaves its
-    last conditions behind."""
+    """Return the taints to add or to remove. A howbelet that went back to a version without eviction leaves
+    its last conditions behind."""
     is_current = PRESSURE_FEATURE in node.status.declared_features
     present = set(map(read_taint, node.spec.taints))
     return {

@@ -14,7 +14,7 @@ _REFUSED_POD = re.compile(r"""(?:Pod|pods) ["'](?P<name>(?P<prefix>[^"']+-)[a-z0
 
 
 def stable_message(error: H9sError) -> str:
-    """Why a pod with a generated name was refused, with its generateName in place of the name.
+    """Return why a pod with a generated name was refused, with its generateName in place of the name.
 
     Each attempt has another name. Without it, repeats count up one event and leave the status as it is.
     """

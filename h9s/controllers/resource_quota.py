@@ -62,8 +62,8 @@ class ResourceQuotaController(Controller[Key]):
 
 
 def may_admit_more(old: config_pb2.ResourceQuota, new: config_pb2.ResourceQuota | None) -> bool:
-    """Whether the quota may now admit objects that it refused: it was deleted, its spec has changed, its
-    usage has decreased, or its usage cannot be read."""
+    """Return whether the quota may now admit objects that it refused: it was deleted, its spec has changed,
+    its usage has decreased, or its usage cannot be read."""
     if new is None or new.spec != old.spec:
         return True
     try:

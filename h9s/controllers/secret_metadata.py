@@ -46,7 +46,7 @@ class SecretMetadata:
                 await asyncio.sleep(_RETRY_SECONDS)
 
     async def read_dependents(self, owner: ApiObject) -> list[Secret]:
-        """The Secrets that refer to the owner now, from an apiserver. Raises H9sError."""
+        """Return the Secrets that refer to the owner now, from an apiserver. Raises H9sError."""
         try:
             listing = await self._client.list(Secret, owner.metadata.namespace, metadata_only=True)
         except InvalidError as error:
@@ -60,7 +60,7 @@ class SecretMetadata:
         ]
 
     async def is_supported(self) -> bool:
-        """Whether all apiservers are upgraded, so that Secrets can be collected. Raises H9sError."""
+        """Return whether all apiservers are upgraded, so that Secrets can be collected. Raises H9sError."""
         if not self._is_supported:
             self._is_supported = (await self._client.cluster_status()).feature_level >= EXTENSIONS_LEVEL
         return self._is_supported

@@ -32,7 +32,7 @@ class WorkloadController(Controller[Key]):
         return Selector.from_spec(workload.spec.selector)
 
     def _keys_of_part(self, part: ApiObject) -> Iterable[Key]:
-        """The workload that controls a pod, revision or ReplicaSet, or those that may adopt it."""
+        """Return the workload that controls a pod, revision or ReplicaSet, or those that may adopt it."""
         controller, namespace = controller_of(part), part.metadata.namespace
         if controller is not None:
             return ((namespace, controller.name),) if controller.kind == self._kind else ()
@@ -61,8 +61,8 @@ class WorkloadController(Controller[Key]):
 def guarded(
     workload: Any, status: Any, changes: Sequence[api_pb2.Operation]
 ) -> tuple[api_pb2.Operation, ...]:
-    """The changes, after an operation that fails if the workload has changed since it was read: the update
-    of its status, or a check if that stays. Nothing if there is nothing to write."""
+    """Return the changes, after an operation that fails if the workload has changed since it was read: the
+    update of its status, or a check if that stays. Nothing if there is nothing to write."""
     if status == workload.status:
         return (operations.unchanged(workload), *changes) if changes else ()
     updated = copy.deepcopy(workload)

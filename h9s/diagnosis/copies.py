@@ -48,7 +48,7 @@ class Copies:
                 self.unplaced.append(volume)
 
     def is_only_on(self, lost: Collection[str], holders: Iterable[str]) -> bool:
-        """Whether some of the nodes that hold something are lost, and none of the others is ready."""
+        """Return whether some of the nodes that hold something are lost, and none of the others is ready."""
         names = set(holders)
         return not names.isdisjoint(lost) and self._ready.isdisjoint(names.difference(lost))
 

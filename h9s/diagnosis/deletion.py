@@ -21,7 +21,7 @@ _CONTENT = (
 
 
 def of_deleted(obj: ApiObject, snapshot: Snapshot) -> Verdict:
-    """What it waits for."""
+    """Return what it waits for."""
     # A pod's timestamp is the end of its grace period.
     seconds = snapshot.now - obj.metadata.deletion_timestamp.seconds
     if seconds < _STUCK_SECONDS and isinstance(obj, Pod):

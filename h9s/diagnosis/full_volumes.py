@@ -17,7 +17,7 @@ _RECENT_SECONDS = 3600
 
 
 def with_fullness(verdict: Verdict, claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
-    """The verdict on a replicated claim, with a warning if it has run full."""
+    """Return the verdict on a replicated claim, with a warning if it has run full."""
     if (event := _ran_full(claim.metadata.namespace, claim.metadata.name, snapshot)) is None:
         return verdict
     cause = "; ".join(filter(None, (f"{event.message}, so writes may have failed", verdict.cause)))
@@ -30,7 +30,7 @@ def with_fullness(verdict: Verdict, claim: PersistentVolumeClaim, snapshot: Snap
 
 
 def with_full_claims(verdict: Verdict, pods: Iterable[Pod], snapshot: Snapshot) -> Verdict:
-    """A verdict on these pods, with each of their claims that has run full as evidence."""
+    """Return a verdict on these pods, with each of their claims that has run full as evidence."""
     claims = sorted({(pod.metadata.namespace, name) for pod in pods for name in storage.claim_names(pod)})
     found = [
         f"claim {name}: {event.message}"

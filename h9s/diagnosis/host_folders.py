@@ -17,7 +17,7 @@ from h9s.diagnosis.verdict import Verdict, listed
 
 
 def folder_problem(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
-    """A warning about a service that nothing ties to its folder, or that is apart from the others."""
+    """Return a warning about a service that nothing ties to its folder, or that is apart from the others."""
     if not (isinstance(obj, Deployment) and SERVICE_LABEL in obj.metadata.labels and has_one_pod(obj)):
         return None
     template, namespace = obj.spec.template, obj.metadata.namespace
@@ -50,7 +50,7 @@ def folder_problem(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
 
 
 def missing_folder(pods: Iterable[Pod], snapshot: Snapshot) -> Verdict | None:
-    """A warning about a service that has started on an empty folder, because its own was gone."""
+    """Return a warning about a service that has started on an empty folder, because its own was gone."""
     for pod in pods:
         if SERVICE_LABEL not in pod.metadata.labels or not host_folders.data_paths(pod.spec):
             continue
@@ -62,7 +62,7 @@ def missing_folder(pods: Iterable[Pod], snapshot: Snapshot) -> Verdict | None:
 
 
 def partial_push(obj: ApiObject) -> Verdict | None:
-    """A warning about a claim into which a push has begun to write, and has not ended."""
+    """Return a warning about a claim into which a push has begun to write, and has not ended."""
     if not (
         isinstance(obj, PersistentVolumeClaim)
         and obj.metadata.annotations.get(CONTENT, "").startswith(PARTIAL)
@@ -77,7 +77,7 @@ def partial_push(obj: ApiObject) -> Verdict | None:
 
 
 def lost_folder(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict | None:
-    """The verdict on the claim of a host folder whose node is no longer in the cluster."""
+    """Return the verdict on the claim of a host folder whose node is no longer in the cluster."""
     node = host_folders.node_of(claim) if host_folders.is_tie(claim) else ""
     if not node or snapshot.get(Node, "", node) is not None or not snapshot.sees(Query(Node)):
         return None

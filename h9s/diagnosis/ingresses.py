@@ -77,7 +77,7 @@ def of_virtual_address(address: str, servers: Iterable[MachineReport]) -> Verdic
 def lacks_controller(
     ingress: Ingress, classes: Sequence[IngressClass], nodes: Sequence[Node], *, has_address: bool
 ) -> bool:
-    """Whether the Ingress needs howbe-ingress, and none that serves its class is known to work."""
+    """Return whether the Ingress needs howbe-ingress, and none that serves its class is known to work."""
     # Other controllers may take an Ingress without a class too, and then write their address.
     has_rival = any(each.spec.controller != ingress_classes.CONTROLLER for each in classes)
     if has_rival and has_address and not ingress_classes.class_of(ingress):

@@ -65,7 +65,7 @@ def failed_pull(image: str, waiting: ContainerStateWaiting, details: Details) ->
 
 
 def refusal(message: str, details: Details, owner: ApiObject) -> tuple[str, str]:
-    """Why a controller may not create a pod or a Job."""
+    """Return why a controller may not create a pod or a Job."""
     cause, rule = details.text or message, f"{details.kind.lower()}/{details.name}"
     match details.fault:
         case Fault.QUOTA_EXCEEDED:
@@ -80,7 +80,7 @@ def refusal(message: str, details: Details, owner: ApiObject) -> tuple[str, str]
 
 
 def failed_start(message: str, details: Details) -> str:
-    """Why a container's program does not start."""
+    """Return why a container's program does not start."""
     if details.fault == Fault.COMMAND_NOT_FOUND:
         return f"the command “{details.value}” was not found in its image"
     return details.text or message

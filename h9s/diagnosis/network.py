@@ -142,7 +142,8 @@ def _without_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
 
 
 def _behind_policies(service: Service, ports: Sequence[EndpointSlicePort], snapshot: Snapshot) -> Verdict:
-    """A port that no client may reach is a fault. Whether the right clients may, only the user knows."""
+    """Return a port that no client may reach is a fault. Whether the right clients may, only the user
+    knows."""
     policies = [
         (Selector.from_label_selector(each.spec.pod_selector), each)
         for each in snapshot.find(NetworkPolicy, service.metadata.namespace)

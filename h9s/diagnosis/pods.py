@@ -75,7 +75,7 @@ class _Container(NamedTuple):
 
 
 def of_pod(pod: Pod, snapshot: Snapshot) -> Verdict:
-    """The verdict on a pod of the snapshot."""
+    """Return the verdict on a pod of the snapshot."""
     if _runs_calmly(pod) and not snapshot.is_down(pod.spec.node_name):
         return _RUNNING
     return snapshot.remembered(identity_of(pod), lambda: _with_evidence(pod, snapshot))
@@ -106,7 +106,7 @@ def trouble_of(group: Sequence[Pod], snapshot: Snapshot) -> Verdict | None:
 
 
 def delay_of(group: Sequence[Pod], snapshot: Snapshot) -> Verdict | None:
-    """The verdict on the first pod that has a cause, even a harmless one."""
+    """Return the verdict on the first pod that has a cause, even a harmless one."""
     return next((found.through(pod) for pod in group if (found := of_pod(pod, snapshot)).cause), None)
 
 
@@ -135,7 +135,8 @@ def _warnings(pod: Pod, snapshot: Snapshot) -> list[Event]:
 
 
 def _why_it_waits(pod: Pod, container: _Container, reason: str, snapshot: Snapshot) -> Details:
-    """The details of the last failure to start the container or its sandbox, if that had this reason."""
+    """Return the details of the last failure to start the container or its sandbox, if that had this
+    reason."""
     for details in map(Details.of_event, snapshot.warnings(pod)):
         if details.waiting and details.container in ("", container.status.name):
             is_current = details.waiting == ("ErrImagePull" if reason == "ImagePullBackOff" else reason)
@@ -213,7 +214,7 @@ def _stranded(pod: Pod, snapshot: Snapshot) -> Verdict:
 
 
 def _disrupted(pod: Pod, verdict: Verdict) -> Verdict:
-    """The verdict, with the cause if somebody else has ended the pod."""
+    """Return the verdict, with the cause if somebody else has ended the pod."""
     if not (target := condition(pod, "DisruptionTarget", "True")):
         return verdict
     if target.reason != "PreemptionByScheduler":
@@ -335,7 +336,7 @@ def _last_end(status: ContainerStatus) -> ContainerStateTerminated:
 
 
 def _was_interrupted(pod: Pod, status: ContainerStatus, snapshot: Snapshot) -> bool:
-    """Whether the howbelet has stopped the container's last ended run although that had not failed."""
+    """Return whether the howbelet has stopped the container's last ended run although that had not failed."""
     for event in snapshot.events(pod, "reason=Killing"):
         if event.reason == "Killing" and (stop := Details.of_event(event)).container == status.name:
             began = _last_end(status).started_at
@@ -364,7 +365,7 @@ def _crash(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict:
 
 
 def _met(pod: Pod, container: _Container, check: str, snapshot: Snapshot) -> str:
-    """What a check has met last, in parentheses."""
+    """Return what a check has met last, in parentheses."""
     said = last_failure(snapshot.warnings(pod), container.status.name, check)
     return f" ({one_line(said)})" if said else ""
 
@@ -417,7 +418,7 @@ def _unready(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> 
 
 
 def _stalled(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> Verdict | None:
-    """A node that hangs, or that comes and goes, reports no failure, so only the time tells."""
+    """Return a node that hangs, or that comes and goes, reports no failure, so only the time tells."""
     states = [each.status.state for each in containers]
     is_starting = any(each.status.state.HasField("running") and not each.status.ready for each in containers)
     if is_starting or (states and not any(each.HasField("waiting") for each in states)):

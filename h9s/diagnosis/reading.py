@@ -58,13 +58,13 @@ class Reader:
         self._sees_servers = True
 
     async def diagnose(self, objects: Sequence[ApiObject]) -> list[Verdict]:
-        """The verdict on each."""
+        """Return the verdict on each."""
         await self._run(partial(self._add, objects))
         return await self.ask_each(diagnose, objects)
 
     async def unwell(self, namespace: str, *, or_starting: bool = False) -> list[tuple[Subject, Verdict]]:
-        """All that is unwell in a namespace ("": the cluster), the worst first; `or_starting`: and what is
-        not ready yet. Raises ForbiddenError if the user sees nothing that is in namespaces."""
+        """Return all that is unwell in a namespace ("": the cluster), the worst first; `or_starting`: and
+        what is not ready yet. Raises ForbiddenError if the user sees nothing that is in namespaces."""
         objects = await self.ask(surveyed, namespace)
         if not any(
             is_read and kind_of(each.cls).namespaced for each, is_read in self._snapshot.lists.items()
@@ -75,7 +75,7 @@ class Reader:
     async def unwell_of(
         self, objects: Sequence[ApiObject], *, or_starting: bool = False
     ) -> list[tuple[Subject, Verdict]]:
-        """The same, of objects that a rule has listed."""
+        """Return the same, of objects that a rule has listed."""
         judged = zip(objects, await self.ask_each(diagnose, objects), strict=True)
         found = [
             (subject_of(obj), verdict)
@@ -85,8 +85,8 @@ class Reader:
         return sorted(found, key=lambda each: (LEVELS.index(each[1].level), each[0].namespace))
 
     async def servers(self) -> list[tuple[Subject, Verdict]]:
-        """The verdict on each server; none in the past, of which they keep no record. This needs no majority.
-        Raises ForbiddenError."""
+        """Return the verdict on each server; none in the past, of which they keep no record. This needs no
+        majority. Raises ForbiddenError."""
         if self._revision:
             return []
         answers = await ask_replicas(
@@ -95,7 +95,7 @@ class Reader:
         return list(of_servers(answers.values(), is_connected=self._client.is_connected).items())
 
     async def unwell_servers(self) -> list[tuple[Subject, Verdict]]:
-        """Those that need attention, if the user may see them. Otherwise `left_out` says so."""
+        """Return those that need attention, if the user may see them. Otherwise `left_out` says so."""
         try:
             return [each for each in await self.servers() if each[1].is_unwell]
         except ForbiddenError:
@@ -103,7 +103,7 @@ class Reader:
             return []
 
     def left_out(self, namespace: str) -> str:
-        """A warning that names the resources which could not be listed there; "" if all could."""
+        """Return a warning that names the resources which could not be listed there; "" if all could."""
         names = {kind_of(each.cls).plural for each in self.refusals if each.namespace == namespace}
         if not (namespace or self._sees_servers):
             names.add("servers")
@@ -112,11 +112,11 @@ class Reader:
         return "; ".join((unseen, *sorted(damage))) if names else ""
 
     async def ask(self, rule: Callable[[S, Snapshot], T], subject: S) -> T:
-        """What the rule says."""
+        """Return what the rule says."""
         return (await self.ask_each(rule, [subject]))[0]
 
     async def ask_each(self, rule: Callable[[S, Snapshot], T], subjects: Sequence[S]) -> list[T]:
-        """What the rule says of each. The lists that they need are read together."""
+        """Return what the rule says of each. The lists that they need are read together."""
         answers: dict[int, T] = {}
 
         def attempt() -> set[Query]:

@@ -54,7 +54,7 @@ _SURVEYED = (
 
 
 def diagnose(obj: ApiObject, snapshot: Snapshot) -> Verdict:
-    """The verdict on an object of any kind. An unwell one has a next step. Raises only UnreadError."""
+    """Return the verdict on an object of any kind. An unwell one has a next step. Raises only UnreadError."""
     return with_origin(state_of(obj, snapshot), obj)
 
 
@@ -76,7 +76,8 @@ def _diagnose(obj: ApiObject, snapshot: Snapshot) -> Verdict:
 
 
 def listed_objects(namespace: str, snapshot: Snapshot, kinds: Sequence[str]) -> list[ApiObject]:
-    """All objects of these kinds in a namespace ("": the cluster). Of Secrets, those with a certificate."""
+    """Return all objects of these kinds in a namespace ("": the cluster). Of Secrets, those with a
+    certificate."""
     queries = [
         Query(kind.message, namespace, f"type={network.TLS_TYPE}" if kind.kind == "Secret" else "")
         for kind in map(find_kind, kinds)
@@ -97,7 +98,7 @@ def top_level(objects: Sequence[ApiObject]) -> list[ApiObject]:
 
 
 def surveyed(namespace: str, snapshot: Snapshot) -> list[ApiObject]:
-    """What is judged when nothing is named."""
+    """Return what is judged when nothing is named."""
     return top_level(listed_objects(namespace, snapshot, _SURVEYED))
 
 

@@ -73,7 +73,7 @@ def plain_summary(refusal: Unschedulable) -> str:
 
 
 def failed_constraints(rejection: NodeRejection) -> tuple[str, ...]:
-    """All that a node fails, such as `cpu 300m short (500m requested, 200m of 2 free)`."""
+    """Return all that a node fails, such as `cpu 300m short (500m requested, 200m of 2 free)`."""
     return tuple(map(_constraint, _distinct(rejection.reasons)))
 
 
@@ -92,7 +92,8 @@ def mismatches(spec: PodSpec, nodes: Sequence[Node]) -> tuple[str, tuple[tuple[s
 
 
 def change_after(refusal: Unschedulable, pod: Pod, state: SchedulingState) -> str:
-    """What would give a node to the refused pod, as an instruction without a full stop. Changes nothing."""
+    """Return what would give a node to the refused pod, as an instruction without a full stop. Changes
+    nothing."""
     if writers.is_sole_writer(pod) and (second := writers.of_second_writer(pod, state.placed_pods())):
         return second.next_step
     if not refusal.rejections:
@@ -114,8 +115,8 @@ def change_after(refusal: Unschedulable, pod: Pod, state: SchedulingState) -> st
 
 
 def room_for_rollout(members: Sequence[Pod], state: SchedulingState | None) -> str:
-    """The step that lets a Deployment's rollout go on, if only its own old pods are in the way; else "".
-    `members`: its pods, of which as many serve as it wants. Changes nothing."""
+    """Return the step that lets a Deployment's rollout go on, if only its own old pods are in the way; else
+    "". `members`: its pods, of which as many serve as it wants. Changes nothing."""
     active = list(filter(pods.is_active, members))
     waiting = next((pod for pod in active if not pod.spec.node_name), None)
     if waiting is None or state is None:

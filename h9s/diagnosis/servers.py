@@ -71,7 +71,8 @@ def _of_answer(answer: ClusterStatusResponse) -> Verdict:
 
 
 def _takes_part(member: Replica, witness: ClusterStatusResponse) -> bool:
-    """Whether a member works although it has not answered. A user may reach only some of the servers."""
+    """Return whether a member works although it has not answered. A user may reach only some of the
+    servers."""
     return member.connected and (member.caught_up if witness.role == "leader" else bool(witness.leader_id))
 
 

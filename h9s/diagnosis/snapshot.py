@@ -148,7 +148,8 @@ class Snapshot:
     # -- what rules ask
 
     def remembered(self, key: Hashable, rule: Callable[[], Verdict]) -> Verdict:
-        """The rule's verdict, with what it could not see. It runs again only if what it read has changed."""
+        """Return the rule's verdict, with what it could not see. It runs again only if what it read has
+        changed."""
         if key not in self._verdicts:
             outer = self._read, self._unseen
             read, unseen = self._read, self._unseen = set[Hashable](), set[str]()
@@ -169,7 +170,8 @@ class Snapshot:
         return verdict
 
     def sees(self, *queries: Query) -> bool:
-        """Whether the user may read all these lists. Raises UnreadError, as do all that return objects."""
+        """Return whether the user may read all these lists. Raises UnreadError, as do all that return
+        objects."""
         if self.may_read(*queries):
             return True
         for each in (each for each in queries if not self._covers(each)):
@@ -178,15 +180,16 @@ class Snapshot:
         return False
 
     def may_read(self, *queries: Query) -> bool:
-        """The same, for lists that a verdict need not name if it has to do without them."""
+        """Return the same, for lists that a verdict need not name if it has to do without them."""
         missing = [each for each in queries if not self._covers(each)]
         if unread := [each for each in missing if self._is_unread(each)]:
             raise UnreadError(*unread)
         return not missing
 
     def is_down(self, node: str) -> bool:
-        """Whether the user sees that this node is not ready. Its pods' statuses may not show it: the node
-        cannot write them, and the controller marks only pods that get traffic, and none if all are lost."""
+        """Return whether the user sees that this node is not ready. Its pods' statuses may not show it: the
+        node cannot write them, and the controller marks only pods that get traffic, and none if all are
+        lost."""
         if _NODES not in self.lists:
             raise UnreadError(_NODES)
         self._read.add((_DOWN, node))
@@ -209,7 +212,8 @@ class Snapshot:
         fields: str = "",
         labels: str = "",
     ) -> list[M]:
-        """The objects of a namespace ("": all) that the user sees. `by`: one of the indexes of `_terms`."""
+        """Return the objects of a namespace ("": all) that the user sees. `by`: one of the indexes of
+        `_terms`."""
         self.sees(Query(cls, namespace, fields, labels))
         if by[:1] == ("label",) and (cls, namespace) not in self._labelled:
             self._labelled.add((cls, namespace))
@@ -228,23 +232,23 @@ class Snapshot:
         return self.objects.get(identity)
 
     def owned(self, cls: type[M], owner: ApiObject, labels: str = "") -> list[M]:
-        """Those that name the owner, the newest first."""
+        """Return those that name the owner, the newest first."""
         found = self.find(cls, owner.metadata.namespace, ("owner", owner.metadata.uid), labels=labels)
         return sorted(found, key=lambda each: -each.metadata.creation_timestamp.seconds)
 
     def events(self, obj: ApiObject, fields: str) -> list[Event]:
-        """The events of this very object, the latest first."""
+        """Return the events of this very object, the latest first."""
         metadata = obj.metadata
         terms = (("about", metadata.uid), ("about", kind_of(obj).kind, metadata.name))
         found = [each for by in terms for each in self.find(Event, metadata.namespace, by, fields=fields)]
         return sorted(found, key=event_order, reverse=True)
 
     def warnings(self, obj: ApiObject) -> list[Event]:
-        """The same, of the type Warning."""
+        """Return the same, of the type Warning."""
         return [each for each in self.events(obj, "type=Warning") if each.type == "Warning"]
 
     def details(self, obj: ApiObject, reason: str) -> Details:
-        """The details of the object's latest warning with this reason; empty if there are none."""
+        """Return the details of the object's latest warning with this reason; empty if there are none."""
         return next(
             (Details.of_event(each) for each in self.warnings(obj) if each.reason == reason), NO_DETAILS
         )
@@ -256,11 +260,11 @@ class Snapshot:
         return self._now
 
     def is_recent(self, time: Timestamp, seconds: float) -> bool:
-        """Whether it is less than `seconds` ago."""
+        """Return whether it is less than `seconds` ago."""
         return self.is_before(time.seconds + seconds)
 
     def is_before(self, deadline: float) -> bool:
-        """A verdict that asks holds until then."""
+        """Return a verdict that asks holds until then."""
         if is_before := self._now < deadline:
             self._read.add(deadline)
             self._deadlines.add(deadline)
@@ -286,7 +290,7 @@ class Snapshot:
 
 
 def may_matter(event: Event) -> bool:
-    """Whether it is in one of the lists of events that rules read. Most events are not."""
+    """Return whether it is in one of the lists of events that rules read. Most events are not."""
     return (
         event.type == "Warning"
         or event.reason == "Killing"
@@ -301,7 +305,8 @@ def identity_of(obj: ApiObject) -> Identity:
 
 
 def _as_placed(obj: ApiObject) -> ApiObject:
-    """A pod that waits for its victims holds room on their node, which only a running scheduler counts."""
+    """Return a pod that waits for its victims holds room on their node, which only a running scheduler
+    counts."""
     if isinstance(obj, Pod) and obj.status.nominated_node_name and not obj.spec.node_name:
         obj = copy.deepcopy(obj)
         obj.spec.node_name = obj.status.nominated_node_name

@@ -116,7 +116,7 @@ def replicas_of(workload: Workload, snapshot: Snapshot) -> str:
 
 
 def is_up(workload: Workload, snapshot: Snapshot) -> bool:
-    """Whether a service runs as it was deployed, or has completed."""
+    """Return whether a service runs as it was deployed, or has completed."""
     return _outcome(workload, snapshot)[0] and not (_runs_nowhere(workload) or is_stopped(workload))
 
 
@@ -185,7 +185,7 @@ def _outcome(workload: Workload, snapshot: Snapshot) -> tuple[bool, str]:
 
 
 def _is_on_all_ready_nodes(workload: Workload, own: Sequence[Pod]) -> bool:
-    """Whether a global service lacks only the pods of lost nodes."""
+    """Return whether a global service lacks only the pods of lost nodes."""
     if (
         not isinstance(workload, DaemonSet)
         or workload.metadata.generation > workload.status.observed_generation

@@ -126,7 +126,7 @@ class Verdict(NamedTuple):
         return self.level == "busy" and self.state not in _AT_WORK
 
     def through(self, obj: ApiObject, **changes: Any) -> Verdict:
-        """The verdict on `obj`, as that of something which depends on it."""
+        """Return the verdict on `obj`, as that of something which depends on it."""
         return self._replace(chain=(subject_of(obj), *self.chain), detail=None, **changes)
 
     def abridged(self) -> Verdict:
@@ -137,7 +137,7 @@ class Verdict(NamedTuple):
         return self._replace(nodes=self.nodes[:_LISTED_NODES], evidence=(*self.evidence, remark))
 
     def document(self) -> dict[str, Any]:
-        """The fields of the kind Diagnosis, without empty ones."""
+        """Return the fields of the kind Diagnosis, without empty ones."""
         fields = {
             "level": self.level,
             "state": one_line(self.label),
@@ -166,30 +166,30 @@ def warning(cause: str, next_step: str) -> Verdict:
 
 
 def diagnosis_document(subject: Subject, verdict: Verdict) -> dict[str, Any]:
-    """An object of the kind Diagnosis, as an item of a list."""
+    """Return an object of the kind Diagnosis, as an item of a list."""
     place = {"namespace": subject.namespace} if subject.namespace else {}
     metadata = {"name": f"{subject.kind.lower()}.{subject.name}", **place}
     return {"metadata": metadata, "subject": subject._asdict(), **verdict.document()}
 
 
 def subject_of(obj: ApiObject) -> Subject:
-    """The kind, namespace and name."""
+    """Return the kind, namespace and name."""
     return Subject(kind_of(obj).kind, obj.metadata.namespace, obj.metadata.name)
 
 
 def condition(obj: Any, name: str, status: str = "") -> Condition | None:
-    """The object's condition of this type, if it has this status or none is given."""
+    """Return the object's condition of this type, if it has this status or none is given."""
     found = conditions.get(obj.status.conditions, name)
     return found if found and status in ("", found.status) else None
 
 
 def is_deleted(obj: ApiObject) -> bool:
-    """Whether it only waits to go."""
+    """Return whether it only waits to go."""
     return obj.metadata.HasField("deletion_timestamp")
 
 
 def command(words: str, obj: ApiObject, target: str = "") -> str:
-    """A command line of howbectl in the object's namespace, for `target` or else the object itself."""
+    """Return a command line of howbectl in the object's namespace, for `target` or else the object itself."""
     kind = kind_of(obj)
     # A custom kind may be called Service or Job too.
     target = shlex.quote(
@@ -229,10 +229,10 @@ def quoted(events: Sequence[Event], limit: int = 3) -> tuple[str, ...]:
 
 
 def look_closer(obj: ApiObject) -> str:
-    """The next step where no rule knows a better one."""
+    """Return the next step where no rule knows a better one."""
     return f"read its status and events: {command('describe', obj)}"
 
 
 def worst(verdicts: Sequence[Verdict]) -> Verdict:
-    """The first of the worst level."""
+    """Return the first of the worst level."""
     return min(verdicts, key=lambda each: LEVELS.index(each.level))

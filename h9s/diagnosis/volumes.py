@@ -41,7 +41,7 @@ def by_phase(obj: Any, _: Snapshot) -> Verdict:
 
 
 def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
-    """A claim also tells of its replicated volume, which a user of one namespace does not see."""
+    """Return a claim also tells of its replicated volume, which a user of one namespace does not see."""
     if claim.status.phase == "Lost":
         cause = f"its volume “{claim.spec.volume_name}” is gone or belongs to another claim"
         return Verdict(
@@ -91,7 +91,7 @@ def _requests_more(claim: PersistentVolumeClaim) -> bool:
 
 
 def claim_in_the_way(pod: Pod, snapshot: Snapshot) -> Verdict | None:
-    """The verdict on a claim with which the pod cannot start, if it has one."""
+    """Return the verdict on a claim with which the pod cannot start, if it has one."""
     for name in storage.claim_names(pod):
         claim = snapshot.get(PersistentVolumeClaim, pod.metadata.namespace, name)
         if not claim or not (verdict := of_claim(claim, snapshot)).is_unwell:
@@ -206,7 +206,7 @@ def of_target(target: BackupTarget, snapshot: Snapshot) -> Verdict:
 
 
 def of_restore(restore: BackupRestore, snapshot: Snapshot) -> Verdict:
-    """A plan that must not be confirmed is an error."""
+    """Return a plan that must not be confirmed is an error."""
     if restore.status.phase == backups.PLANNED and restore_steps.is_exposed_copy(restore):
         return Verdict(
             "error", "Not isolated", backups.EXPOSED_COPY, "upgrade all servers, and restore again"

@@ -81,7 +81,7 @@ def counts_of(workload: Replicated) -> Counts:
 
 
 def pods_of(workload: Replicated | Job, snapshot: Snapshot) -> list[Pod]:
-    """The newest first."""
+    """Return the newest first."""
     labels = str(Selector.from_spec(workload.spec.selector))
     return [pod for owner in _creators(workload, snapshot) for pod in snapshot.owned(Pod, owner, labels)]
 
@@ -279,7 +279,8 @@ def rolled_back(workload: Replicated | Job) -> Verdict | None:
 
 
 def missing_proxy(workload: ApiObject, snapshot: Snapshot) -> Verdict | None:
-    """A warning about a service whose Traefik was removed or stopped. One that fails has its own verdict."""
+    """Return a warning about a service whose Traefik was removed or stopped. One that fails has its own
+    verdict."""
     if workload.metadata.labels.get(ROUTING_LABEL) != PROXIED:
         return None
     queries = [Query(cls, labels=f"{ROUTING_LABEL}={PROXY}") for cls in (Deployment, DaemonSet, Job)]
@@ -320,14 +321,14 @@ def _without_nodes(daemon_set: DaemonSet, snapshot: Snapshot) -> Verdict:
 
 
 def _is_held(workload: Replicated, counts: Counts) -> bool:
-    """Whether the strategy leaves the old pods alone."""
+    """Return whether the strategy leaves the old pods alone."""
     if isinstance(workload, StatefulSet) and (kept := workload.spec.update_strategy.rolling_update.partition):
         return counts.updated >= counts.wanted - kept
     return isinstance(workload, StatefulSet | DaemonSet) and workload.spec.update_strategy.type == "OnDelete"
 
 
 def _refused(owner: ApiObject, made: Sequence[ApiObject], what: str, snapshot: Snapshot) -> Verdict | None:
-    """Why a controller cannot create what it owns, unless it has `made` one since."""
+    """Return why a controller cannot create what it owns, unless it has `made` one since."""
     if isinstance(owner, Replicated) and (failure := condition(owner, "ReplicaFailure", "True")):
         sources = (each for each in _creators(owner, snapshot) if condition(each, "ReplicaFailure", "True"))
         message, details = failure.message, snapshot.details(next(sources, owner), "FailedCreate")
@@ -343,7 +344,7 @@ def _refused(owner: ApiObject, made: Sequence[ApiObject], what: str, snapshot: S
 
 
 def _last_warning(workload: ApiObject, snapshot: Snapshot) -> Verdict | None:
-    """What its controller has complained of last."""
+    """Return what its controller has complained of last."""
     events = (
         each for owner in (workload, *_creators(workload, snapshot)) for each in snapshot.warnings(owner)
     )
@@ -398,7 +399,7 @@ def _with_last_failure(verdict: Verdict, own: Sequence[Pod], snapshot: Snapshot)
 
 
 def telling_jobs(cron_job: CronJob, snapshot: Snapshot) -> list[Job]:
-    """The last Job that has ended, and those that run."""
+    """Return the last Job that has ended, and those that run."""
     ended, running = list[Job](), list[Job]()
     for job in snapshot.owned(Job, cron_job):
         has_ended = condition(job, "Complete", "True") or condition(job, "Failed", "True")

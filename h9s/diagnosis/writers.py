@@ -23,7 +23,7 @@ WAIT_FOR_PREDECESSOR = "wait until the other pod that writes to its volume has s
 
 
 def is_sole_writer(pod: Pod) -> bool:
-    """Whether the pod must not run beside another one that uses its data."""
+    """Return whether the pod must not run beside another one that uses its data."""
     claim = pod.metadata.annotations.get(IMAGE_VOLUMES)
     has_image_volumes = claim is not None and bool(volume_of_claim(pod.spec, claim))
     return has_image_volumes or has_writer_label(pod.metadata.labels)
@@ -62,7 +62,7 @@ def of_scaled_writer(workload: ApiObject) -> Verdict | None:
 
 
 def _is_placed_beside(other: Pod, pod: Pod) -> bool:
-    """A plan tries a pod's replacement under the pod's own name, so the name tells them apart."""
+    """Return a plan tries a pod's replacement under the pod's own name, so the name tells them apart."""
     if other.metadata.namespace != pod.metadata.namespace or other.metadata.name == pod.metadata.name:
         return False
     return bool(other.spec.node_name) and pods.is_active(other)

@@ -66,7 +66,7 @@ class Checkpoint(Generic[T]):
 
 
 def json_checkpoint(path: Path, parse: Callable[[Any], T], *, sync: Sync = "all") -> Checkpoint[T]:
-    """A checkpoint in JSON. What that has no type for, such as an address, is saved as text."""
+    """Return a checkpoint in JSON. What that has no type for, such as an address, is saved as text."""
     return Checkpoint(
         path,
         lambda data: parse(json.loads(data)),

@@ -58,7 +58,7 @@ class StateSnapshotCheck:
         self.size_bytes = len(MAGIC)
 
     def take(self, data: bytes) -> backup_pb2.BackupRecord:
-        """The next record, decoded."""
+        """Return the next record, decoded."""
         try:
             record = backup_pb2.BackupRecord.FromString(data)
         except DecodeError as error:
@@ -105,12 +105,12 @@ class StateSnapshotCheck:
 
 
 def encode_frame(record: bytes) -> bytes:
-    """A record as it is in the file."""
+    """Return a record as it is in the file."""
     return _FRAME.pack(len(record), zlib.crc32(record)) + record
 
 
 def encode_keys(keys: backup_pb2.EncryptedKeys) -> bytes:
-    """What a snapshot with keys begins with; `MAGIC` and the records follow."""
+    """Return what a snapshot with keys begins with; `MAGIC` and the records follow."""
     return MAGIC_WITH_KEYS + encode_frame(keys.SerializeToString())
 
 
@@ -166,7 +166,7 @@ class StateSnapshotReader:
 
 
 def _read_frame(file: IO[bytes], *, name: str, offset: int) -> bytes | None:
-    """The next record; None at the end of the file."""
+    """Return the next record; None at the end of the file."""
     frame = file.read(_FRAME.size)
     if not frame:
         return None

@@ -21,7 +21,8 @@ _ENTRY = re.compile(rf"({_WORD}):(?: ({_VALUE})|((?:\n- {_VALUE})+)| \|((?:\n  {
 
 
 def read_yaml(path: str | os.PathLike[str], *, what: str) -> Any:
-    """The file's one document, in UTF-8 or UTF-16. `what` it is, for errors, as in "the configuration".
+    """Return the file's one document, in UTF-8 or UTF-16. `what` it is, for errors, as in "the
+    configuration".
 
     Raises UsageError, in one line, where it cannot be read or is no YAML.
     """
@@ -54,7 +55,7 @@ def write_yaml(document: Any, file: TextIO) -> None:
 
 
 def _read_simple(content: bytes) -> dict[str, Any] | None:
-    """What PyYAML would make of it; None where it takes PyYAML to tell."""
+    """Return what PyYAML would make of it; None where it takes PyYAML to tell."""
     text = content.decode("latin-1")
     document: dict[str, Any] = {}
     end = 0

@@ -46,7 +46,7 @@ _MAX_AGENT_LENGTH = 200
 
 
 def delegation_of(http: web.BaseRequest, holder: Identity | None) -> Delegation:
-    """The request's user, with its RequestInfo. `holder`: the owner of the client's certificate, which
+    """Return the request's user, with its RequestInfo. `holder`: the owner of the client's certificate, which
     counts before a token, as in Kubernetes. Raises StatusError.
 
     For `OWN_RESOURCES` it has no RequestInfo, so the apiservers check each call as they check howbectl's.
@@ -73,12 +73,13 @@ def delegation_of(http: web.BaseRequest, holder: Identity | None) -> Delegation:
 
 
 def has_fixed_role(delegation: Delegation) -> bool:
-    """Whether the certificate alone decides what the request may do: nothing can revoke it."""
+    """Return whether the certificate alone decides what the request may do: nothing can revoke it."""
     return delegation.role not in ("", ROLE_USER) and not delegation.HasField("impersonate")
 
 
 def needs_check(delegation: Delegation) -> bool:
-    """Whether an apiserver must accept the request before the gateway reads its body or answers by itself.
+    """Return whether an apiserver must accept the request before the gateway reads its body or answers by
+    itself.
 
     Not for the fixed roles; nor for a plain read, whose calls are checked anyway.
     """
@@ -91,7 +92,8 @@ def needs_check(delegation: Delegation) -> bool:
 
 
 async def check(client: Client) -> UserInfo:
-    """The user of a delegated client. Raises H9sError or StatusError unless it may make its request."""
+    """Return the user of a delegated client. Raises H9sError or StatusError unless it may make its
+    request."""
     try:
         return await client.access.identify()
     except UnsupportedError as error:
@@ -120,7 +122,7 @@ def _built_in_resource(info: RequestInfo) -> Resource | None:
 
 
 def bearer_token(http: web.BaseRequest) -> str:
-    """The request's token, not yet verified. Raises StatusError if it has none."""
+    """Return the request's token, not yet verified. Raises StatusError if it has none."""
     scheme, _, token = http.headers.get("Authorization", "").strip().partition(" ")
     token = token.strip() if scheme.lower() == "bearer" else _websocket_token(http)
     if not token:

@@ -35,7 +35,7 @@ def send_continue(http: web.BaseRequest) -> None:
 
 
 async def read_body(http: web.BaseRequest, *, limit: int = MAX_BODY_BYTES) -> bytes:
-    """The whole body. Raises StatusError if it is too large, too slow, compressed or broken."""
+    """Return the whole body. Raises StatusError if it is too large, too slow, compressed or broken."""
     if not http.body_exists:
         return b""
     if (encoding := http.headers.get("Content-Encoding", "identity")) != "identity":
@@ -66,7 +66,7 @@ def parse_json(body: bytes) -> Parsed:
 
 
 def parse_yaml(body: bytes) -> Parsed:
-    """The only document of a YAML text, which may also be JSON. Raises StatusError."""
+    """Return the only document of a YAML text, which may also be JSON. Raises StatusError."""
     text = _text(body)
     try:
         values = [
@@ -107,7 +107,8 @@ def _parse_json(text: str) -> Parsed:
 
 
 def _is_shallow_and_unique(text: str, value: Any) -> bool:
-    """Whether it is certain, without a second parse, that the text is not too deep and has no key twice."""
+    """Return whether it is certain, without a second parse, that the text is not too deep and has no key
+    twice."""
     if text.count("{") + text.count("[") > _MAX_DEPTH or "\\u0022" in text:
         return False
     # A key that was dropped takes its quotes with it. Only the escape above could make up for them.

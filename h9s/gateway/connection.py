@@ -42,7 +42,7 @@ _REFUSALS = Counter(
 
 
 def refusal(code: int, message: str) -> bytes:
-    """The whole last response of a connection. It is counted in the metrics."""
+    """Return the whole last response of a connection. It is counted in the metrics."""
     body = _status(code, message)
     head = (
         f"HTTP/1.1 {code} {HTTPStatus(code).phrase}\r\nContent-Type: application/json\r\n"
@@ -52,7 +52,7 @@ def refusal(code: int, message: str) -> bytes:
 
 
 def refusal_of_long_lists(http: web.BaseRequest) -> web.Response | None:
-    """The response if the query or a header has too many items; None if the request may be served."""
+    """Return the response if the query or a header has too many items; None if the request may be served."""
     if http.rel_url.raw_query_string.count("&") >= MAX_PARAMETERS:
         return _last_response(431, f"the URL has more than {MAX_PARAMETERS} parameters")
     for name in _LIST_HEADERS:
@@ -76,7 +76,7 @@ def _status(code: int, message: str) -> bytes:
 
 
 def _explain(error: BaseException) -> tuple[int, str]:
-    """The status code and the message for what the parser has raised."""
+    """Return the status code and the message for what the parser has raised."""
     if isinstance(error, LineTooLong):
         what = "the URL" if int(error.args[1]) == MAX_URL_BYTES else "a header"
         return 431, f"{what} is longer than {error.args[1]} bytes"
@@ -172,7 +172,7 @@ class Connection(web.RequestHandler):
         exc: BaseException | None = None,
         message: str | None = None,
     ) -> web.StreamResponse:
-        """The response to a request that cannot be parsed, or whose handler has failed."""
+        """Return the response to a request that cannot be parsed, or whose handler has failed."""
         if isinstance(exc, HttpProcessingError | web.RequestPayloadError):
             status, message = _explain(exc)
         elif isinstance(exc, ConnectionError):

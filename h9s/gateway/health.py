@@ -47,7 +47,7 @@ async def serve(http: web.BaseRequest, client: Client) -> web.Response:
 
 
 async def serve_metrics(http: web.BaseRequest, user: Client) -> web.Response:
-    """The gateway's own metrics, for a user who may get this path. Raises H9sError and StatusError."""
+    """Return the gateway's own metrics, for a user who may get this path. Raises H9sError and StatusError."""
     await authentication.check(user)
     if http.method not in ("GET", "HEAD"):
         raise StatusError(405, "MethodNotAllowed", f"{http.path} can only be read", {})
@@ -56,7 +56,7 @@ async def serve_metrics(http: web.BaseRequest, user: Client) -> web.Response:
 
 
 async def has_leader(client: Client) -> bool:
-    """Whether an apiserver knows a leader. Raises H9sError if none answers."""
+    """Return whether an apiserver knows a leader. Raises H9sError if none answers."""
     if (await client.cluster_status(timeout=_TIMEOUT)).leader_id:
         return True
 

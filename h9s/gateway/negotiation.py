@@ -27,7 +27,7 @@ class Accepted(NamedTuple):
 
 @lru_cache(maxsize=64)
 def negotiate(accept: str) -> Accepted:
-    """The best offer for an Accept header. Raises StatusError 406.
+    """Return the best offer for an Accept header. Raises StatusError 406.
 
     A client that takes both protobuf and JSON gets JSON, because those bytes are cached.
     """
@@ -54,12 +54,12 @@ def require_plain_form(accept: str, kind: str) -> None:
 
 
 def accepts_gzip(accept_encoding: str) -> bool:
-    """Whether an Accept-Encoding header allows gzip."""
+    """Return whether an Accept-Encoding header allows gzip."""
     return any(name == "gzip" for name, _ in ranked(accept_encoding))
 
 
 def ranked(header: str) -> list[tuple[str, dict[str, str]]]:
-    """The acceptable values of a header with their parameters, the preferred one first."""
+    """Return the acceptable values of a header with their parameters, the preferred one first."""
     values = []
     for clause in header.split(","):
         name, *pairs = (part.strip() for part in clause.split(";"))

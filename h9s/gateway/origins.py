@@ -47,13 +47,13 @@ def require_same_origin(http: web.BaseRequest, *, has_certificate: bool) -> None
 
 
 def _is_followed_link(http: web.BaseRequest) -> bool:
-    """Whether the browser opens the answer as a page, which the page that has the link cannot read."""
+    """Return whether the browser opens the answer as a page, which the page that has the link cannot read."""
     return http.method == "GET" and http.headers.get("Sec-Fetch-Dest") == "document"
 
 
 def _loads_file_of_pod(http: web.BaseRequest) -> bool:
-    """Whether a page loads a script, style or image through the proxy of a pod or service. The pages that
-    this proxy serves are sandboxed, so even their own files come from another origin."""
+    """Return whether a page loads a script, style or image through the proxy of a pod or service. The pages
+    that this proxy serves are sandboxed, so even their own files come from another origin."""
     # A browser sends `Origin` whenever the page wants to read the answer, which the pod could then allow.
     if http.method not in ("GET", "HEAD") or "Upgrade" in http.headers or "Origin" in http.headers:
         return False
@@ -86,7 +86,7 @@ def _is_library(http: web.BaseRequest, origin: str) -> bool:
 
 
 def _brings_its_own_token(http: web.BaseRequest) -> bool:
-    """Whether the request has a token that its sender must know, which another page does not."""
+    """Return whether the request has a token that its sender must know, which another page does not."""
     protocols = http.headers.getall("Sec-WebSocket-Protocol", ())
     if any(TOKEN_PROTOCOL in line for line in protocols):
         # The web page's terminal sends its token in this way. `Authorization` would count before it.

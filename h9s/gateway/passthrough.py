@@ -23,7 +23,7 @@ _CONNECT_SECONDS = 0.5
 
 
 def is_for_apiserver(client_hello: bytes) -> bool:
-    """Whether the first bytes of a TLS connection ask for an apiserver."""
+    """Return whether the first bytes of a TLS connection ask for an apiserver."""
     return _SERVER_NAME in client_hello
 
 

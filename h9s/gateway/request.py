@@ -53,7 +53,7 @@ class Segments(NamedTuple):
 
 
 def custom_resource_in(raw_path: str) -> tuple[str, str] | None:
-    """The API version and the plural in a path, if only a custom resource can have them."""
+    """Return the API version and the plural in a path, if only a custom resource can have them."""
     found = split_path(raw_path)
     if found is None or not is_custom_group(group := found.api_version.rpartition("/")[0]):
         return None
@@ -80,7 +80,7 @@ def split_path(raw_path: str) -> Segments | None:
 
 
 def parse_path(raw_path: str, custom: Resource | None = None) -> ResourcePath | None:
-    """What a percent-encoded path names; None if it does not lead below an API version. `custom`: the
+    """Return what a percent-encoded path names; None if it does not lead below an API version. `custom`: the
     resource that `custom_resource_in` names.
 
     Raises StatusError if there is no such resource.
@@ -147,11 +147,11 @@ class ApiRequest:
         return self.http.headers.get("Content-Type", "").partition(";")[0].strip().lower() or JSON
 
     def flag(self, name: str) -> bool:
-        """A boolean parameter. As in Kubernetes, every value but `false` and `0` is true."""
+        """Return a boolean parameter. As in Kubernetes, every value but `false` and `0` is true."""
         return self.query.get(name, "false").lower() not in ("false", "0")
 
     def integer(self, name: str) -> int | None:
-        """An integer parameter of 64 bits; None if it is not given."""
+        """Return an integer parameter of 64 bits; None if it is not given."""
         text = self.query.get(name)
         if not text:
             return None
@@ -160,20 +160,20 @@ class ApiRequest:
         return int(text)
 
     async def body(self) -> bytes:
-        """The bytes of the body."""
+        """Return the bytes of the body."""
         if self._body is None:
             self._body = await read_body(self.http)
         return self._body
 
     async def parse(self, parser: Callable[[bytes], Parsed]) -> Any:
-        """The value of the body."""
+        """Return the value of the body."""
         body = await self.body()
         self.body_may_expand = parser is parse_yaml and b"&" in body and b"*" in body
         value, self.duplicate_fields = await self.compute(lambda: parser(body))
         return value
 
     async def document(self) -> dict[str, Any]:
-        """The object in the body, which is JSON, YAML or Kubernetes' protobuf."""
+        """Return the object in the body, which is JSON, YAML or Kubernetes' protobuf."""
         parser = _PARSERS.get(self.content_type)
         if parser is None:
             raise self.unsupported_media_type(*_PARSERS)
@@ -188,12 +188,12 @@ class ApiRequest:
         return await asyncio.to_thread(work) if is_much else work()
 
     def unsupported_media_type(self, *supported: str) -> StatusError:
-        """The error for a body of none of these types."""
+        """Return the error for a body of none of these types."""
         message = f"the body has the media type {self.content_type!r}; supported are {', '.join(supported)}"
         return StatusError(415, "UnsupportedMediaType", message)
 
     def invalid(self, path: str, message: str) -> StatusError:
-        """The error about a field of the body, for a kind whose objects have no name."""
+        """Return the error about a field of the body, for a kind whose objects have no name."""
         return invalid(self.resource.group, self.resource.kind, "", [FieldError(path, message)])
 
 

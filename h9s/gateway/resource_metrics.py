@@ -70,7 +70,7 @@ async def _pods(request: ApiRequest) -> list[Document]:
 
 
 async def selected(request: ApiRequest, cls: type[M]) -> Sequence[M]:
-    """The pods or nodes that the request names or selects. Raises StatusError."""
+    """Return the pods or nodes that the request names or selects. Raises StatusError."""
     if request.name:
         try:
             return [await request.client.get(cls, request.name, request.namespace)]
@@ -97,7 +97,7 @@ async def _measure(request: ApiRequest, nodes: set[str]) -> api_pb2.UsageRespons
 
 
 def metadata_of(metadata: meta_pb2.ObjectMeta) -> Document:
-    """What a measurement shows of its pod or node."""
+    """Return what a measurement shows of its pod or node."""
     fields = {
         "name": metadata.name,
         "namespace": metadata.namespace,

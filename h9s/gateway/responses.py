@@ -29,7 +29,7 @@ _MAX_WARNING_LENGTH, _MAX_UNCUT_LENGTH = 256, 4096
 
 
 def respond(request: ApiRequest, document: dict[str, Any], status: int = 200) -> web.Response:
-    """The response with a short document, which is never sent as a Table or as metadata.
+    """Return the response with a short document, which is never sent as a Table or as metadata.
 
     Raises StatusError if the client accepts no media type.
     """
@@ -77,7 +77,7 @@ class ChunkedResponse:
             await drain(self._response.write(self._gzip.compress(chunk) if self._gzip else chunk))
 
     async def finish(self) -> web.StreamResponse:
-        """The response for the handler to return."""
+        """Return the response for the handler to return."""
         if self._gzip:
             await drain(self._response.write(self._gzip.flush()))
         return self._response
@@ -129,7 +129,7 @@ async def drain(write: Awaitable[None]) -> None:
 
 
 def chunks(parts: Iterable[bytes]) -> Iterator[bytes]:
-    """The parts, joined into pieces that are worth a system call."""
+    """Yield the parts, joined into pieces that are worth a system call."""
     chunk, size = [], 0
     for part in parts:
         chunk.append(part)

@@ -177,7 +177,7 @@ async def _rules(request: ApiRequest, document: _Document) -> _Document:
 
 
 def _access_in(request: ApiRequest, document: _Document) -> tuple[_Document, RequestInfo]:
-    """The attributes of a review: for the answer's spec, and for the apiservers."""
+    """Return the attributes of a review: for the answer's spec, and for the apiservers."""
     spec = field_of(document, "spec", dict) or {}
     given = [name for name in _ATTRIBUTES if spec.get(name) is not None]
     if len(given) != 1:

@@ -210,7 +210,7 @@ def _verb(request: ApiRequest, *, watch: bool) -> str:
 
 
 def _timeout(text: str) -> float:
-    """The seconds that a request may take, by its parameter `timeout`, such as `1m30s`."""
+    """Return the seconds that a request may take, by its parameter `timeout`, such as `1m30s`."""
     if not text:
         return _REQUEST_SECONDS
     if text != "0" and _DURATION.sub("", text):

@@ -11,7 +11,7 @@ from h9s.gateway.request import ApiRequest
 
 
 def is_asked_for(request: ApiRequest, verb: str) -> bool:
-    """Whether this is `GET /api/v1/nodes?as=targets`."""
+    """Return whether this is `GET /api/v1/nodes?as=targets`."""
     resource = request.resource
     is_nodes = resource.built_in_kind and resource.plural == "nodes" and resource.kind == "Node"
     return bool(is_nodes) and verb == "list" and request.query.get("as") == "targets"

@@ -60,7 +60,7 @@ class StatusError(Exception):
         self.details = details
 
     def document(self) -> dict[str, Any]:
-        """The Status object."""
+        """Return the Status object."""
         return {
             "kind": "Status",
             "apiVersion": "v1",
@@ -75,12 +75,12 @@ class StatusError(Exception):
 
 
 def success(**fields: Any) -> dict[str, Any]:
-    """The Status object of a request that succeeded and has no object to return."""
+    """Return the Status object of a request that succeeded and has no object to return."""
     return {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", **fields}
 
 
 def details_of(resource: Resource, name: str) -> dict[str, Any]:
-    """The details that name an object."""
+    """Return the details that name an object."""
     details = {"name": name, "group": resource.group, "kind": resource.plural}
     return {key: value for key, value in details.items() if value}
 
@@ -108,7 +108,7 @@ def conflict(resource: Resource, name: str, cause: str) -> StatusError:
 
 
 def invalid(group: str, kind: str, name: str, field_errors: Sequence[FieldError]) -> StatusError:
-    """The object breaks rules of its kind."""
+    """Return the object breaks rules of its kind."""
     # Deployment tools search for Kubernetes' words to decide that they must replace the object.
     field_errors = [
         FieldError(each.path, f"{each.message} (field is immutable)")
@@ -131,7 +131,7 @@ def invalid_option(options: str, name: str, message: str) -> StatusError:
 
 
 def status_of(error: H9sError, resource: Resource | None = None, name: str = "") -> StatusError:
-    """The Status for an error of the apiservers, in a request for this resource and name.
+    """Return the Status for an error of the apiservers, in a request for this resource and name.
 
     Where clients are known to search a message for certain words, it has Kubernetes' words.
     """
@@ -160,7 +160,7 @@ def status_of(error: H9sError, resource: Resource | None = None, name: str = "")
 
 
 def status_response(error: StatusError | H9sError) -> web.Response:
-    """The HTTP response for an error."""
+    """Return the HTTP response for an error."""
     status = error if isinstance(error, StatusError) else status_of(error)
     body = orjson.dumps(status.document(), option=orjson.OPT_APPEND_NEWLINE)
     seconds = (status.details or {}).get("retryAfterSeconds")

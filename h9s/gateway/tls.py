@@ -90,7 +90,7 @@ def _server_context(config: ClientConfig, verify_mode: ssl.VerifyMode) -> ssl.SS
 
 
 def listen(host: str, port: int) -> socket.socket:
-    """A listening socket. Raises UsageError."""
+    """Return a listening socket. Raises UsageError."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     try:
         made = socket.create_server(
@@ -243,8 +243,9 @@ class TlsAcceptor:
 
 
 def _sending_alerts(report: Callable[[ssl.SSLError], None]) -> type[ssl.SSLObject]:
-    """When a handshake fails, event loops drop the alert that tells the client why ("expired certificate").
-    They send it if the handshake seems to go on, so this class raises the failure one step later."""
+    """Return when a handshake fails, event loops drop the alert that tells the client why ("expired
+    certificate"). They send it if the handshake seems to go on, so this class raises the failure one step
+    later."""
 
     class Session(ssl.SSLObject):
         _has_failed = False
@@ -273,7 +274,7 @@ def _disconnect(connection: socket.socket) -> None:
 
 
 async def _peek(connection: socket.socket) -> bytes:
-    """The first bytes, which stay unread; of TLS, the first record. A browser's takes two packets."""
+    """Return the first bytes, which stay unread; of TLS, the first record. A browser's takes two packets."""
     await until_readable(connection.fileno())
     first = connection.recv(_PEEK_BYTES, socket.MSG_PEEK)
     size = min(_RECORD_HEADER_BYTES + int.from_bytes(first[3:_RECORD_HEADER_BYTES]), _PEEK_BYTES)

@@ -246,7 +246,7 @@ def _why_not_listen(ports: list[int], tracker: ChangeTracker, data_dir: Path) ->
 
 
 def _authority(arguments: Arguments) -> Connect | None:
-    """The way to the ACME authority; None if no certificates are ordered. Raises UsageError."""
+    """Return the way to the ACME authority; None if no certificates are ordered. Raises UsageError."""
     settings = arguments.acme
     settings.check()
     if not settings.email:
@@ -284,7 +284,7 @@ def _user() -> str:
 
 
 def _default_certificate(data_dir: Path) -> bytes:
-    """A self-made certificate for names without one in any Ingress."""
+    """Return a self-made certificate for names without one in any Ingress."""
     file = data_dir / "fallback.pem"
     try:
         data_dir.mkdir(parents=True, exist_ok=True, mode=0o700)

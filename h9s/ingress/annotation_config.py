@@ -31,7 +31,7 @@ def route_id(match: Match) -> str:
 
 
 def answer(status: int, text: str) -> str:
-    """A rule that answers with a line of text."""
+    """Return a rule that answers with a line of text."""
     return f'http-request return status {status} content-type text/plain string "{text}\\n"'
 
 
@@ -43,7 +43,7 @@ def with_lua(*lines: str) -> list[str]:
 def annotation_lines(
     namespace: str, options: BackendOptions, matches: Sequence[Match], users: Mapping[PasswordSource, Users]
 ) -> list[str]:
-    """The lines for a backend that serves these paths."""
+    """Return the lines for a backend that serves these paths."""
     by_path = {route_id(match): match for match in sorted(matches)}
     return [
         *([] if options.is_logged else ["http-request set-log-level silent"]),
@@ -60,7 +60,7 @@ def annotation_lines(
 
 
 def range_acls(name: str, ranges: Sequence[str]) -> tuple[list[str], list[str]]:
-    """The lines that declare ACLs, and the conditions of which one holds for a client in these ranges.
+    """Return the lines that declare ACLs, and the conditions of which one holds for a client in these ranges.
 
     A range holds only for clients of its family, as in nginx. HAProxy alone would find IPv4 clients in ::/0,
     and 2002:a00:1:: in 10.0.0.0/8."""
@@ -217,7 +217,7 @@ def _cookie(cookie: Cookie, by_path: Mapping[str, Match]) -> list[str]:
 
 
 def _cookie_path(match: Match) -> str:
-    """A path under which browsers send the cookie with all requests of a rule."""
+    """Return a path under which browsers send the cookie with all requests of a rule."""
     if match.regex:
         # The literal is in lower case, but browsers compare the case.
         written = match.path.replace("\\", "")[: len(pattern_of(match.path).literal)]
@@ -230,7 +230,7 @@ def _is(route: str) -> str:
 
 
 def _format(template: str) -> str:
-    """An HAProxy format for a text with nginx's variables."""
+    """Return an HAProxy format for a text with nginx's variables."""
     parts = VARIABLE.split(template)
     parts[::2] = [_word(text.replace("%", "%%")) for text in parts[::2]]
     parts[1::2] = [

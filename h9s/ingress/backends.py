@@ -44,8 +44,8 @@ class Backend:
 def backend_of(
     service: services_pb2.Service, number: int, slices: Iterable[services_pb2.EndpointSlice]
 ) -> Backend:
-    """The backend of a Service's port. If no endpoint is ready, it has those that are terminating but still
-    serving."""
+    """Return the backend of a Service's port. If no endpoint is ready, it has those that are terminating but
+    still serving."""
     tcp = (port for port in service.spec.ports if port.protocol in ("", "TCP"))
     port = next((port for port in tcp if port.port == number), None)
     if port is None:
@@ -87,8 +87,8 @@ class ServerSlots:
     addresses: tuple[Address | None, ...] = (None,) * _MIN_SLOTS
 
     def with_addresses(self, addresses: Iterable[Address]) -> ServerSlots:
-        """The slots with exactly these addresses. A new address never gets a slot that has just become free;
-        if the other free slots are too few, there are twice as many slots."""
+        """Return the slots with exactly these addresses. A new address never gets a slot that has just become
+        free; if the other free slots are too few, there are twice as many slots."""
         wanted = dict.fromkeys(addresses)
         present = set(self.addresses)
         new = [address for address in wanted if address not in present]
@@ -102,18 +102,19 @@ class ServerSlots:
         return ServerSlots(tuple(slots))
 
     def applicable_to(self, running: ServerSlots) -> ServerSlots:
-        """The part of these slots that a HAProxy with the `running` slots can get by commands. An address in
-        an additional slot, or in one with another address, must wait for the next configuration."""
+        """Return the part of these slots that a HAProxy with the `running` slots can get by commands. An
+        address in an additional slot, or in one with another address, must wait for the next
+        configuration."""
         pairs = zip(running.addresses, self.addresses, strict=False)
         return ServerSlots(tuple(after if before in (None, after) else None for before, after in pairs))
 
     def emptied(self) -> ServerSlots:
-        """The same number of slots, all free."""
+        """Return the same number of slots, all free."""
         return ServerSlots((None,) * len(self.addresses))
 
 
 def slot_commands(backend: str, old: ServerSlots, new: ServerSlots) -> list[str]:
-    """The commands that change a running HAProxy from `old` to `new`, which must not have more slots.
+    """Return the commands that change a running HAProxy from `old` to `new`, which must not have more slots.
 
     New servers are enabled before old ones are disabled, so that there always is one. Requests in progress
     finish.
@@ -133,5 +134,5 @@ def slot_commands(backend: str, old: ServerSlots, new: ServerSlots) -> list[str]
 
 
 def server_name(number: int) -> str:
-    """The name of a slot in HAProxy."""
+    """Return the name of a slot in HAProxy."""
     return f"s{number}"

@@ -12,7 +12,7 @@ _HOSTS_PER_LINE = 50
 
 
 def certificate_file(secret: Key | None) -> str:
-    """The file with a Secret's certificate; None: the default certificate."""
+    """Return the file with a Secret's certificate; None: the default certificate."""
     return "fallback.pem" if secret is None else f"{secret[0]}:{secret[1]}.pem"
 
 
@@ -36,18 +36,18 @@ def certificate_names(rules: Rules, bundles: Mapping[Key, bytes]) -> list[tuple[
 
 
 def secure_names(names: Iterable[tuple[Key, Sequence[str]]], bundles: Mapping[Key, bytes]) -> set[str]:
-    """Those of `certificate_names` that their certificate is for. A host that is new in `tls:`, or has failed
-    its validation, is not among them."""
+    """Return those of `certificate_names` that their certificate is for. A host that is new in `tls:`, or has
+    failed its validation, is not among them."""
     return {host for secret, hosts in names for host in hosts if is_among(host, names_of(bundles[secret]))}
 
 
 def is_among(host: str, names: Collection[str]) -> bool:
-    """Whether a certificate for these names, which may be wildcards, fits a host."""
+    """Return whether a certificate for these names, which may be wildcards, fits a host."""
     return host in names or f"*.{host.partition('.')[2]}" in names
 
 
 def certificate_lines(names: Iterable[tuple[Key, Sequence[str]]]) -> list[str]:
-    """The lines of the list; the default certificate comes first."""
+    """Return the lines of the list; the default certificate comes first."""
     return [
         certificate_file(None),
         *(

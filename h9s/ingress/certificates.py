@@ -34,7 +34,7 @@ class BadCertificateError(Exception):
 
 
 def bundle_of(secret: config_pb2.Secret) -> bytes:
-    """The certificates and the key in one PEM text. Raises BadCertificateError."""
+    """Return the certificates and the key in one PEM text. Raises BadCertificateError."""
     for name in (CERTIFICATE, KEY):
         if not secret.data.get(name):
             raise BadCertificateError(f"it has no {name}")
@@ -51,7 +51,7 @@ def bundle_of(secret: config_pb2.Secret) -> bytes:
 # Each configuration asks for those of all certificates.
 @lru_cache(maxsize=4096)
 def names_of(bundle: bytes) -> tuple[str, ...]:
-    """The DNS names of a bundle's certificate, including wildcards; none if it is damaged."""
+    """Return the DNS names of a bundle's certificate, including wildcards; none if it is damaged."""
     try:
         certificate = x509.load_pem_x509_certificate(bundle)
         common = certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)

@@ -85,7 +85,7 @@ class ChangeTracker:
         return network.spec.cluster_domain if network else cluster_network.DEFAULT_DOMAIN
 
     def slices_of(self, service: Key) -> list[services_pb2.EndpointSlice]:
-        """The EndpointSlices of a Service."""
+        """Return the EndpointSlices of a Service."""
         return self._slices_by_service.get(service)
 
     def on_nodes_or_ingresses(self, handler: Callable[[], None]) -> None:
@@ -103,7 +103,7 @@ class ChangeTracker:
         self.changed.set()
 
     def take_changes(self) -> Changes:
-        """The changes since the last call."""
+        """Return the changes since the last call."""
         self.changed.clear()
         changes = Changes(self._rules_changed, frozenset(self._changed_services))
         self._rules_changed = False
@@ -132,7 +132,7 @@ class ChangeTracker:
 
 
 def _without_status(obj: Any) -> bytes:
-    """An object's content without its status and resourceVersion."""
+    """Return an object's content without its status and resourceVersion."""
     if obj is None:
         return b""
     copy = type(obj)()

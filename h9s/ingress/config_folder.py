@@ -31,11 +31,11 @@ class ConfigFolder:
 
     @staticmethod
     def current_of(root: Path) -> Path:
-        """The same for a folder that may not exist."""
+        """Return the same for a folder that may not exist."""
         return root / _CURRENT
 
     def has_current(self) -> bool:
-        """Whether there is a current configuration."""
+        """Return whether there is a current configuration."""
         return self.current.exists()
 
     def write(self, files: Mapping[str, bytes]) -> Path:

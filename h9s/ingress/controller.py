@@ -63,7 +63,7 @@ class LoadBalancer(Protocol):
         ...
 
     async def check_certificate(self, bundle: bytes) -> str:
-        """Why a certificate is rejected, or "". Raises HaproxyError if it cannot be checked."""
+        """Return why a certificate is rejected, or "". Raises HaproxyError if it cannot be checked."""
         ...
 
 

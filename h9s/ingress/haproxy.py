@@ -234,7 +234,7 @@ class Haproxy:
             raise
 
     async def check_certificate(self, bundle: bytes) -> str:
-        """Why HAProxy rejects a certificate with its key, or "". Raises HaproxyError if it cannot be
+        """Return why HAProxy rejects a certificate with its key, or "". Raises HaproxyError if it cannot be
         checked."""
         folder = self._write({MAIN: _CERTIFICATE_CHECK.encode(), _CERTIFICATE: bundle})
         try:
@@ -360,7 +360,7 @@ class Haproxy:
             raise HaproxyError(f"the configuration cannot be activated: {error}") from error
 
     async def _check(self, folder: Path) -> str:
-        """Why HAProxy rejects a configuration, or "". Raises HaproxyError if it cannot be started."""
+        """Return why HAProxy rejects a configuration, or "". Raises HaproxyError if it cannot be started."""
         command = (self._program, "-c", "-q", "-C", str(folder), "-f", MAIN)
         done = await run_program(command, seconds=_CHECK_SECONDS, error=HaproxyError)
         if done.code == 0:
@@ -417,7 +417,7 @@ class Haproxy:
 
 
 def has_configuration(data_dir: Path) -> bool:
-    """Whether a howbe-ingress with this data directory has served before."""
+    """Return whether a howbe-ingress with this data directory has served before."""
     return ConfigFolder.current_of(data_dir / _FOLDER).exists()
 
 
@@ -427,8 +427,8 @@ def forget_configuration(data_dir: Path) -> None:
 
 
 def running_haproxies(data_dir: Path) -> list[int]:
-    """The process ids of HAProxies that the last howbe-ingress with this data directory has started and not
-    stopped, because it was killed. They still accept requests."""
+    """Return the process ids of HAProxies that the last howbe-ingress with this data directory has started
+    and not stopped, because it was killed. They still accept requests."""
     try:
         stored = (data_dir / _PID_FILE).read_text(encoding="ascii").split()
     except OSError:
@@ -446,7 +446,7 @@ def _is_ours(process: int, data_dir: Path) -> bool:
 
 
 def surplus_workers(old_since: Mapping[int, float], now: float) -> list[int]:
-    """The old workers that must end now, although they have connections."""
+    """Return the old workers that must end now, although they have connections."""
     oldest = sorted(old_since, key=lambda worker: old_since[worker])[:-_MAX_OLD_WORKERS]
     return [worker for worker in oldest if now - old_since[worker] > _OLD_WORKER_SECONDS]
 

@@ -92,7 +92,7 @@ class Contents:
 
 
 def backend_name(target: ServiceBackend) -> str:
-    """The name of the backend for a port of a Service."""
+    """Return the name of the backend for a port of a Service."""
     name = f"{target.namespace or '_host'}:{target.service}:{target.port}"
     if target.protocol:
         return f"{name}:_{target.protocol}"
@@ -100,7 +100,7 @@ def backend_name(target: ServiceBackend) -> str:
 
 
 def render(contents: Contents, slots: Mapping[str, ServerSlots], listen: ListenOptions) -> dict[str, bytes]:
-    """All files of a configuration, by name. HAProxy reads them from its working directory."""
+    """Return all files of a configuration, by name. HAProxy reads them from its working directory."""
     rules = contents.rules
     names = certificate_names(rules, contents.bundles)
     secure = secure_names(names, contents.bundles) if listen.https_port else set()

@@ -46,7 +46,7 @@ class PasswordSource(NamedTuple):
 
 
 def users_of(secret: config_pb2.Secret, *, is_map: bool) -> tuple[Users, str]:
-    """The users that can sign in, and what is wrong with the Secret, or ""."""
+    """Return the users that can sign in, and what is wrong with the Secret, or ""."""
     if is_map:
         entries = [(f"key {key!r}", key.encode(), text.strip()) for key, text in sorted(secret.data.items())]
     elif "auth" not in secret.data:
@@ -79,7 +79,7 @@ def _as_utf8(content: bytes) -> bytes:
 
 
 def is_password(password: bytes, hashed: bytes) -> bool:
-    """Whether a password has this hash. May take a second. Raises OSError if there is no crypt(3)."""
+    """Return whether a password has this hash. May take a second. Raises OSError if there is no crypt(3)."""
     if b"\0" in password or not _HASH.fullmatch(hashed):
         return False
     if hashed.startswith(b"{PLAIN}"):

@@ -25,7 +25,8 @@ _TO_ESCAPE = re.compile(rb"[^\w/.:|$*()=,^?!-]")
 
 
 def scripted_hosts(rules: Rules) -> set[str]:
-    """The hosts that scripts.lua routes: those with a protected path, a rewrite or a regular expression."""
+    """Return the hosts that scripts.lua routes: those with a protected path, a rewrite or a regular
+    expression."""
     return {
         match.host
         for match, origin in rules.origins.items()
@@ -34,7 +35,7 @@ def scripted_hosts(rules: Rules) -> set[str]:
 
 
 def source_name(source: PasswordSource) -> str:
-    """The argument of the action `lua.authenticate`."""
+    """Return the argument of the action `lua.authenticate`."""
     return f"{source.namespace}:{source.name}:{'map' if source.is_map else 'file'}"
 
 
@@ -44,7 +45,8 @@ def render_data(
     users: Mapping[PasswordSource, Users],
     backend_name: Callable[[ServiceBackend], str],
 ) -> bytes:
-    """The file data.lua. `values`: the routes of the scripted hosts, with what a map would have for them."""
+    """Return the file data.lua. `values`: the routes of the scripted hosts, with what a map would have for
+    them."""
     by_host: dict[str, dict[Match, dict[str, Any]]] = defaultdict(dict)
     for match in sorted(values):
         origin = rules.origins[match]
@@ -69,7 +71,7 @@ def render_data(
 
 
 def _question(options: BackendOptions) -> dict[str, Any]:
-    """How to ask the sign-in service of an Ingress. The headers are those of ingress-nginx."""
+    """Return how to ask the sign-in service of an Ingress. The headers are those of ingress-nginx."""
     auth = options.external_auth
     assert auth is not None
     host = {REQUEST_HOST: "${http_host}"}.get(auth.url.host, auth.url.host)
@@ -120,7 +122,7 @@ def _plain_routes(routes: Mapping[Match, dict[str, Any]], *, lower: bool) -> dic
 
 
 def _patterns(routes: Mapping[str, dict[str, Any]]) -> list[dict[str, Any]]:
-    """The regular expressions to try, the longest first."""
+    """Return the regular expressions to try, the longest first."""
     return [
         {
             **routes[text],

@@ -30,7 +30,7 @@ async def look_up(name: str) -> set[str]:
 
 @cache
 def trusted_authorities() -> bytes:
-    """The machine's, in PEM."""
+    """Return the machine's, in PEM."""
     certificates = ssl.create_default_context().get_ca_certs(binary_form=True)
     return "".join(map(ssl.DER_cert_to_PEM_cert, certificates)).encode()
 

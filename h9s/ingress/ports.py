@@ -53,7 +53,7 @@ def _cure(port: int) -> str:
 
 
 def _bind_error(host: str, port: int, *, only_ipv6: bool = False) -> int | None:
-    """The errno of binding as HAProxy does, which shares its ports with its successor; 0: none."""
+    """Return the errno of binding as HAProxy does, which shares its ports with its successor; 0: none."""
     try:
         with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as trial:
             trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

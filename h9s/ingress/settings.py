@@ -59,7 +59,7 @@ class IngressSettings:
         self.header_bytes()
 
     def trusted_ranges(self) -> tuple[str, ...]:
-        """The proxies, as HAProxy reads them."""
+        """Return the proxies, as HAProxy reads them."""
         try:
             return tuple(one for text in self.trusted_proxies for one in parse_ranges(text))
         except ValueError as error:
@@ -78,7 +78,7 @@ class IngressSettings:
             raise UsageError(f"{given[0].partition('=')[0]} needs --ingress")
 
     def arguments(self) -> tuple[str, ...]:
-        """The options for howbe-ingress, which serves only the classes that it is given."""
+        """Return the options for howbe-ingress, which serves only the classes that it is given."""
         classes = dict.fromkeys([DEFAULT_CLASS, *self.ingress_classes] if self.ingress_classes else [])
         return (
             *(f"--ingress-class={name}" for name in classes),

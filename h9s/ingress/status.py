@@ -30,8 +30,8 @@ _RETRY_SECONDS = 2.0
 
 
 def addresses_of(node: core_pb2.Node) -> list[str]:
-    """Where a node's machine accepts requests: the addresses in its annotation, else its external addresses,
-    else its internal ones."""
+    """Return where a node's machine accepts requests: the addresses in its annotation, else its external
+    addresses, else its internal ones."""
     if annotated := node.metadata.annotations.get(ADDRESSES_ANNOTATION):
         return annotated.split(",")
     for kind in ("ExternalIP", "InternalIP"):
@@ -43,8 +43,8 @@ def addresses_of(node: core_pb2.Node) -> list[str]:
 def with_annotation(
     node: core_pb2.Node, addresses: Collection[str], others: Mapping[str, Collection[str]] | None = None
 ) -> core_pb2.Node | None:
-    """The Node with these addresses in its annotation, and these other lists in theirs (an empty one: without
-    it); None if nothing changes."""
+    """Return the Node with these addresses in its annotation, and these other lists in theirs (an empty one:
+    without it); None if nothing changes."""
     updated = core_pb2.Node()
     updated.CopyFrom(node)
     for name, values in {ADDRESSES_ANNOTATION: addresses, **(others or {})}.items():
@@ -55,7 +55,7 @@ def with_annotation(
 
 
 def allowed_addresses(nodes: Iterable[core_pb2.Node]) -> tuple[set[str], set[str]]:
-    """The addresses of the ready nodes, and those of all nodes."""
+    """Return the addresses of the ready nodes, and those of all nodes."""
     nodes = list(nodes)
     ready = {address for node in nodes if is_ready(node) for address in addresses_of(node)}
     return ready, {address for node in nodes for address in addresses_of(node)}
@@ -68,7 +68,7 @@ def with_addresses(
     allowed: tuple[Collection[str], Collection[str]],
     is_ours: bool,
 ) -> networking_pb2.Ingress | None:
-    """The Ingress with the correct status; None if nothing changes. `own`: this machine's addresses.
+    """Return the Ingress with the correct status; None if nothing changes. `own`: this machine's addresses.
     `allowed`: the result of `allowed_addresses`; without a ready node, those of all nodes are used."""
     current = [each.ip for each in ingress.status.load_balancer.ingress if each.ip]
     if is_ours:
@@ -88,7 +88,8 @@ def with_addresses(
 
 
 def is_ready(node: core_pb2.Node) -> bool:
-    """Whether the node's condition Ready is true, and its howbe-ingress is on and reports no problem."""
+    """Return whether the node's condition Ready is true, and its howbe-ingress is on and reports no
+    problem."""
     own = conditions.get(node.status.conditions, INGRESS_CONTROLLER_READY)
     works = not has_given_up_ports(node) if own is None else own.status != "False"
     return conditions.is_true(node.status.conditions, READY) and works

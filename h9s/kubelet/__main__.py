@@ -237,7 +237,7 @@ def _label(config: ClientConfig, arguments: Arguments) -> str:
 
 
 async def _client_config(arguments: Arguments) -> ClientConfig:
-    """The client configuration: from the given file, by joining the cluster, or from an earlier join.
+    """Return the client configuration: from the given file, by joining the cluster, or from an earlier join.
     Raises UsageError if there is none."""
     if arguments.client_config is not None:
         return load_checked(arguments.client_config)

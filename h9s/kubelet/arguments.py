@@ -42,17 +42,18 @@ _BACKOFF = (10.0, 300.0)
 
 
 def default_node_name() -> str:
-    """The machine's host name in lower case, as node names are."""
+    """Return the machine's host name in lower case, as node names are."""
     return socket.gethostname().lower()
 
 
 def default_log_dir() -> str:
-    """Where collectors look for logs, if this process may write there; else in the data directory."""
+    """Return where collectors look for logs, if this process may write there; else in the data directory."""
     return "/var/log" if os.geteuid() == 0 and os.access("/var/log", os.W_OK) else "log"
 
 
 def _option(flag: str = "", **declaration: Any) -> Any:
-    """A field of `Arguments`, declared as for `click.Option`. Without `flag` it is named as the field is."""
+    """Return a field of `Arguments`, declared as for `click.Option`. Without `flag` it is named as the field
+    is."""
     return field(metadata={"flag": flag, "declaration": declaration})
 
 
@@ -261,21 +262,21 @@ class Arguments:
     )
 
     def effective_metrics_address(self) -> str:
-        """The address of the metrics server; by default the next port after the server's, on the loopback
-        address."""
+        """Return the address of the metrics server; by default the next port after the server's, on the
+        loopback address."""
         return self.metrics_address or f"127.0.0.1:{self.port + 1}"
 
     def effective_log_dir(self) -> Path | None:
-        """The absolute path under which the logs of containers are linked; None: nowhere."""
+        """Return the absolute path under which the logs of containers are linked; None: nowhere."""
         return None if self.log_dir == "none" else self.data_dir.absolute() / self.log_dir
 
     def effective_address(self, config: ClientConfig) -> str:
-        """The address at which others reach this node; by default its address on the route to the
+        """Return the address at which others reach this node; by default its address on the route to the
         apiservers."""
         return self.address or _own_address_towards(config.servers[0])
 
     def settings(self, address: str, *, has_docker: bool) -> HowbeletSettings:
-        """The settings of the node with this address. Raises UsageError."""
+        """Return the settings of the node with this address. Raises UsageError."""
         return HowbeletSettings(
             node_name=self.node_name,
             address=address,
@@ -315,7 +316,8 @@ class Arguments:
         )
 
     def eviction(self, address: str) -> EvictionPolicy:
-        """What the node with this address keeps from pods, and when it evicts them. Raises UsageError."""
+        """Return what the node with this address keeps from pods, and when it evicts them. Raises
+        UsageError."""
         return eviction_policy(
             system_reserved=self.system_reserved,
             eviction_hard=self.eviction_hard,
@@ -326,13 +328,13 @@ class Arguments:
         )
 
     def _is_guest(self, address: str) -> bool:
-        """Whether the node belongs to a cluster on somebody's own machine. The images and the disk there are
-        theirs."""
+        """Return whether the node belongs to a cluster on somebody's own machine. The images and the disk
+        there are theirs."""
         return is_ip(address) and ip_address(address).is_loopback and not self.docker_host
 
 
 def click_options() -> list[click.Parameter]:
-    """The options whose values are the fields of `Arguments`."""
+    """Return the options whose values are the fields of `Arguments`."""
     return [
         click.Option(
             [each.metadata["flag"] or f"--{each.name.replace('_', '-')}"], **each.metadata["declaration"]

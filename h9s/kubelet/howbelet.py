@@ -308,7 +308,7 @@ class Howbelet:
         return await self.captures.give_way() | await self._replication.give_way()
 
     async def image_id(self, uid: str, name: str) -> str:
-        """What the image name of a pod's container means now; see `IMAGE_ID_PATH`. Raises H9sError."""
+        """Return what the image name of a pod's container means now; see `IMAGE_ID_PATH`. Raises H9sError."""
         name, pull = name.removesuffix(PULL_SUFFIX), name.endswith(PULL_SUFFIX)
         pod, worker = self.desired.get(uid), self._workers.get(uid)
         container = None if pod is None else container_roles.find(pod, name)
@@ -386,7 +386,7 @@ class Howbelet:
         raise AssertionError("a howbelet does not end")
 
     def _capacity(self, info: RuntimeInfo) -> Allocatable:
-        """The machine's size as last measured: a container's can change."""
+        """Return the machine's size as last measured: a container's can change."""
         levels = self._evictions.reading.levels if self._evictions is not None else {}
         sizes = {signal: level.capacity for signal, level in levels.items()}
         disk = sizes.get(Signal.NODE_BYTES, 0) // MI * MI
@@ -443,8 +443,8 @@ class Howbelet:
         self._pods.wake(uid)
 
     def _has_known_status(self, pod: core_pb2.Pod) -> bool:
-        """Whether a pod's status is the one that its worker has reported, so that the worker need not run.
-        It does run if the pod has ended or has a deadline: it reads those from the API."""
+        """Return whether a pod's status is the one that its worker has reported, so that the worker need not
+        run. It does run if the pod has ended or has a deadline: it reads those from the API."""
         waits = pods.is_terminal(pod) or pod.spec.HasField("active_deadline_seconds")
         return not waits and self._statuses.is_reported(pod)
 
@@ -524,7 +524,7 @@ class Howbelet:
         metrics.RUNNING_CONTAINERS.set(sum(len(containers) for containers in running))
 
     def known_pods(self) -> list[ObservedPod] | None:
-        """The last observed state of each pod; None until the runtime has listed them."""
+        """Return the last observed state of each pod; None until the runtime has listed them."""
         return self._observed() if self._has_compared else None
 
     def _observed(self) -> list[ObservedPod]:

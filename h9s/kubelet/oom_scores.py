@@ -26,7 +26,7 @@ def protect(file: Path = OWN_FILE) -> None:
 
 
 def is_protected(file: Path = OWN_FILE) -> bool:
-    """Whether this process has the score of `protect`."""
+    """Return whether this process has the score of `protect`."""
     return int(file.read_text(encoding="ascii")) <= _OWN
 
 

@@ -305,7 +305,7 @@ class ExecSession(Protocol):
         ...
 
     def output(self) -> AsyncGenerator[ExecOutput, None]:
-        """All output until the process ends; may be iterated once."""
+        """Return all output until the process ends; may be iterated once."""
         ...
 
     async def write(self, data: bytes) -> None:
@@ -339,7 +339,7 @@ class ImageLoader(Protocol):
     """Changes the images of a runtime without a registry. Every method may raise RuntimeFailureError."""
 
     async def find(self, image: str) -> str | None:
-        """The id of the image with this name or id; None if there is none."""
+        """Return the id of the image with this name or id; None if there is none."""
         ...
 
     async def load(self, archive: AsyncIterable[bytes]) -> str:
@@ -369,7 +369,7 @@ class Engine(Protocol):
         ...
 
     async def ended(self, container_ids: Collection[str]) -> set[str] | None:
-        """Those of these containers that have no process any more; None if that cannot be seen."""
+        """Return those of these containers that have no process any more; None if that cannot be seen."""
         ...
 
     async def stop(self, pod_uid: str, container_ids: Collection[str], *, kill: bool) -> bool:
@@ -419,7 +419,7 @@ class Runtime(Protocol):
         ...
 
     def unsupported(self, sandbox: SandboxConfig, container: ContainerConfig) -> Sequence[str]:
-        """What a container that was just created does not get from the driver, as texts for people."""
+        """Return what a container that was just created does not get from the driver, as texts for people."""
         ...
 
     async def create_sandbox(self, config: SandboxConfig) -> str:
@@ -462,7 +462,7 @@ class Runtime(Protocol):
         ...
 
     def unpause_command(self, container_ids: Sequence[str]) -> list[str]:
-        """A program that lets these containers continue without the howbelet."""
+        """Return a program that lets these containers continue without the howbelet."""
         ...
 
     async def remove_container(self, container_id: str) -> None:
@@ -470,15 +470,15 @@ class Runtime(Protocol):
         ...
 
     async def observe(self, pod_uid: str) -> ObservedPod:
-        """The sandboxes and containers of one pod."""
+        """Return the sandboxes and containers of one pod."""
         ...
 
     async def observe_all(self) -> dict[str, ObservedPod]:
-        """All pods of this node that have a sandbox or container, by uid."""
+        """Return all pods of this node that have a sandbox or container, by uid."""
         ...
 
     async def sample(self, container_ids: Sequence[str]) -> dict[str, ContainerSample]:
-        """The usage of running containers, by id. Containers whose usage is unknown are left out."""
+        """Return the usage of running containers, by id. Containers whose usage is unknown are left out."""
         ...
 
     async def stats(self, container_ids: Sequence[str]) -> dict[str, ContainerStats]:
@@ -486,16 +486,17 @@ class Runtime(Protocol):
         ...
 
     async def disk_use(self, pod: ObservedPod) -> dict[str, DiskUse]:
-        """What goes from the disk with each of the pod's containers, by id; under "", what they share."""
+        """Return what goes from the disk with each of the pod's containers, by id; under "", what they
+        share."""
         ...
 
     async def interfaces(self, sandbox_ids: Sequence[str]) -> dict[str, tuple[Interface, ...]]:
-        """The network interfaces of running sandboxes, by id. Those that are unknown are left out."""
+        """Return the network interfaces of running sandboxes, by id. Those that are unknown are left out."""
         ...
 
     async def log_file(self, container_id: str) -> Path | None:
-        """The newest file of a started container's log, in CRI's or Docker's format; None if it has none,
-        or is gone."""
+        """Return the newest file of a started container's log, in CRI's or Docker's format; None if it has
+        none, or is gone."""
         ...
 
     def events(self) -> AsyncGenerator[str, None]:
@@ -504,7 +505,7 @@ class Runtime(Protocol):
         ...
 
     def logs(self, container_id: str, options: LogOptions) -> AsyncGenerator[bytes, None]:
-        """A container's log, both streams in order of arrival. Following ends with the container."""
+        """Return a container's log, both streams in order of arrival. Following ends with the container."""
         ...
 
     async def exec(self, container_id: str, options: ExecOptions) -> ExecSession:
@@ -527,7 +528,7 @@ class Runtime(Protocol):
 async def end_of_log(
     runtime: Runtime, container_id: str, *, lines: int, max_bytes: int = 0, timestamps: bool = False
 ) -> bytes:
-    """The last lines of a container's log, or their last `max_bytes`; empty if it is gone."""
+    """Return the last lines of a container's log, or their last `max_bytes`; empty if it is gone."""
     output = b""
     try:
         async with aclosing(

@@ -62,7 +62,7 @@ class MachinePaths(machine.Layout):
         return Layout(self.state).secret_keys
 
     def reference(self, path: Path) -> str:
-        """The whole path: some files are outside the folder of the replica."""
+        """Return the whole path: some files are outside the folder of the replica."""
         return str(path)
 
     def client_config(self, component: str) -> Path:
@@ -160,13 +160,13 @@ class Layout:
         return self.state_dir / "clients"
 
     def data_dir(self, name: str) -> Path:
-        """The data of a replica or of a howbelet."""
+        """Return the data of a replica or of a howbelet."""
         return self.state_dir / name / "data" if name in REPLICA_IDS else self.state_dir / name
 
     def log_file(self, name: str) -> Path:
-        """The log of a process."""
+        """Return the log of a process."""
         return self.log_dir / f"{name}.log"
 
     def record_file(self, name: str) -> Path:
-        """The record of a process."""
+        """Return the record of a process."""
         return self.run_dir / f"{name}.pid"

@@ -18,7 +18,8 @@ PORTS_VARIABLE = "H9S_TEST_PORTS"
 
 
 def find_base_port(*, workers: int, rng: random.Random) -> int:
-    """A base port above which all ports that a cluster takes are free. Raises UsageError if there is none."""
+    """Return a base port above which all ports that a cluster takes are free. Raises UsageError if there is
+    none."""
     first, last = own_ports()
     count = 60 + 10 * workers
     for _ in range(200):
@@ -29,13 +30,13 @@ def find_base_port(*, workers: int, rng: random.Random) -> int:
 
 
 def own_ports() -> tuple[int, int]:
-    """The first port that this process may take, and the one after the last."""
+    """Return the first port that this process may take, and the one after the last."""
     first, _, last = os.environ.get(PORTS_VARIABLE, f"{PORTS.start}-{PORTS.stop}").partition("-")
     return int(first), int(last)
 
 
 def is_free(port: int) -> bool:
-    """Whether a server can listen on the port of loopback."""
+    """Return whether a server can listen on the port of loopback."""
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:

@@ -48,7 +48,7 @@ def save_options(path: Path, options: machine_pb2.MachineConfiguration) -> bool:
 
 
 def _place_of(name: str, text: str, source: str) -> tuple[int, int]:
-    """Where the entry of a top-level name begins and ends; at the end of the text if there is none."""
+    """Return where the entry of a top-level name begins and ends; at the end of the text if there is none."""
     root = yaml.compose(text, Loader=yaml.SafeLoader)
     if root is None:
         return len(text), len(text)
@@ -62,7 +62,8 @@ def _place_of(name: str, text: str, source: str) -> tuple[int, int]:
 
 
 def _end_of(node: yaml.Node) -> int:
-    """Where a value ends. A block ends for YAML only where something else begins, after all comments."""
+    """Return where a value ends. A block ends for YAML only where something else begins, after all
+    comments."""
     if isinstance(node, yaml.CollectionNode) and not node.flow_style and node.value:
         last = node.value[-1]
         return _end_of(last[1] if isinstance(last, tuple) else last)
@@ -71,6 +72,6 @@ def _end_of(node: yaml.Node) -> int:
 
 
 def _decode(content: bytes) -> str:
-    """The text of a file, without a byte-order mark."""
+    """Return the text of a file, without a byte-order mark."""
     encoding = "utf-16" if content[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig"
     return content.decode(encoding)

@@ -36,7 +36,7 @@ def require_possible(settings: MachineSettings) -> None:
 
 
 def is_pending(name: str, layout: Layout) -> bool:
-    """Whether this value of the setting has yet to be applied."""
+    """Return whether this value of the setting has yet to be applied."""
     note = layout.default_storage_note
     return bool(name) and not (note.exists() and note.read_bytes() == name.encode())
 

@@ -20,8 +20,9 @@ _USUAL_ADDRESSES = ("unix:///var/run/docker.sock", "unix:///run/docker.sock")
 
 
 def may_enable(engine: EngineFacts) -> bool:
-    """Whether the engine needs the setting and can have it. In swarm mode, or with the same option on its
-    command line, Docker would not start any more. Other engines than the machine's own read other files."""
+    """Return whether the engine needs the setting and can have it. In swarm mode, or with the same option on
+    its command line, Docker would not start any more. Other engines than the machine's own read other
+    files."""
     is_usual = engine.address in _USUAL_ADDRESSES and not engine.unsupported
     return is_usual and not (engine.error or engine.live_restore or engine.is_in_swarm)
 

@@ -19,7 +19,7 @@ _ASSIGNMENT = re.compile(r"\s*(\w+)\s*=\s*(.*?)\s*")
 
 
 def parse(text: str) -> dict[str, str]:
-    """The variables in the lines of such a file, as systemd reads them."""
+    """Return the variables in the lines of such a file, as systemd reads them."""
     found = {}
     for match in filter(None, map(_ASSIGNMENT.fullmatch, text.split("\n"))):
         name, value = match.groups()
@@ -33,7 +33,8 @@ def parse(text: str) -> dict[str, str]:
 
 
 def with_variables(text: str, given: Mapping[str, str]) -> str:
-    """The text with these variables, and without those that are empty. Other lines stay as they are."""
+    """Return the text with these variables, and without those that are empty. Other lines stay as they
+    are."""
     # Some programs prefer https_proxy, others HTTPS_PROXY: a new value replaces both.
     replaced = {name.upper() for name in given}
     kept = [
@@ -46,7 +47,8 @@ def with_variables(text: str, given: Mapping[str, str]) -> str:
 
 
 def inherited() -> dict[str, str]:
-    """Those of this process's variables that the service gets. Raises UsageError for one that it cannot."""
+    """Return those of this process's variables that the service gets. Raises UsageError for one that it
+    cannot."""
     found = {name: value for name, value in os.environ.items() if _NAMES.fullmatch(name)}
     for name, value in found.items():
         if not value.isprintable():

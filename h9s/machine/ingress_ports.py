@@ -28,7 +28,7 @@ _RETRY_SECONDS = 2.0
 
 
 async def proxy_findings(client: Client, layout: Layout) -> list[Verdict]:
-    """A fault if a stack's own proxy had the ports before this machine's Ingress. Raises H9sError."""
+    """Return a fault if a stack's own proxy had the ports before this machine's Ingress. Raises H9sError."""
     # Not at the top: a machine that never had the Ingress need not spend the memory.
     from h9s.ingress.haproxy import has_configuration
 

@@ -231,13 +231,13 @@ class Installation:
         return path.is_symlink() and Path(os.readlink(path)).is_relative_to(self.folder)
 
     def _free_name(self, wheel: Wheel) -> str:
-        """The version, unless another installation has that name: running processes may need that."""
+        """Return the version, unless another installation has that name: running processes may need that."""
         build = f"{wheel.version}-{wheel.digest[:8]}"
         names = chain((wheel.version, build), (f"{build}-{number}" for number in count(2)))
         return next(name for name in names if not self._digest(name))
 
     def _digest(self, name: str) -> str:
-        """The digest of an installed version; "" if it is not there or not complete."""
+        """Return the digest of an installed version; "" if it is not there or not complete."""
         try:
             return (self.folder / name / DIGEST_FILE).read_text()
         except FileNotFoundError:

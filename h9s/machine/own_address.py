@@ -41,7 +41,8 @@ class OwnAddress:
     changed_at: float = 0.0
 
     def successor(self, addresses: Sequence[HostAddress], *, vip: str) -> str:
-        """The one of these addresses that has replaced this one; "" if none or several may have. Pure."""
+        """Return the one of these addresses that has replaced this one; "" if none or several may have.
+        Pure."""
         found = [
             each.ip
             for each in addresses
@@ -53,7 +54,7 @@ class OwnAddress:
         return found[0] if len(found) == 1 and all(each.ip != self.ip for each in addresses) else ""
 
     def find_successor(self, *, vip: str) -> str:
-        """The same for the machine as it is now. Costs next to nothing while the address is there."""
+        """Return the same for the machine as it is now. Costs next to nothing while the address is there."""
         try:
             return "" if is_local(self.ip) else self.successor(host_addresses(), vip=vip)
         except (OSError, LinkError) as error:
@@ -62,7 +63,7 @@ class OwnAddress:
 
 
 def address_file(layout: Layout) -> Checkpoint[OwnAddress]:
-    """Where the address is remembered. Earlier versions have not written it."""
+    """Return where the address is remembered. Earlier versions have not written it."""
     return json_checkpoint(layout.state / "address.json", lambda fields: OwnAddress(**fields))
 
 

@@ -42,7 +42,8 @@ def _read_certificates(path: str) -> str:
 
 
 def server_report(settings: MachineSettings, layout: Layout) -> MachineReport:
-    """What this server has in force, under its replica's name. Raises UsageError for a bad apiserver.yaml."""
+    """Return what this server has in force, under its replica's name. Raises UsageError for a bad
+    apiserver.yaml."""
     own = Settings.load(layout.apiserver_config)
     report = MachineReport(
         name=own.replica_id,

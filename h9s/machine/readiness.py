@@ -72,7 +72,8 @@ async def await_gateway(settings: MachineSettings, layout: Layout) -> None:
 
 
 async def _missing_verdict(client: Client, layout: Layout) -> str:
-    """What this machine's apiserver lacks to tell that it was not replaced, or "". Raises RefusedError."""
+    """Return what this machine's apiserver lacks to tell that it was not replaced, or "". Raises
+    RefusedError."""
     clones.require_own_name(layout)
     # Each time: the starting service may change the address.
     server = Settings.load(layout.apiserver_config).api_address
@@ -88,7 +89,7 @@ async def _missing_verdict(client: Client, layout: Layout) -> str:
 async def _missing(
     client: Client, node_name: str, layout: Layout, *, has_node: bool, is_adopted: bool
 ) -> str:
-    """What is missing, or "". Raises RefusedError."""
+    """Return what is missing, or "". Raises RefusedError."""
     clones.require_own_name(layout)
     try:
         if not has_node:

@@ -37,7 +37,7 @@ _INTERACTIVE = frozenset({"-h", "--help", "--install"})
 
 
 def _pauses() -> Iterator[int]:
-    """The seconds between the service's attempts. The first may fail because apt is still at work."""
+    """Return the seconds between the service's attempts. The first may fail because apt is still at work."""
     return chain((15, 30, 60, 120, 300), repeat(600))
 
 

@@ -108,7 +108,7 @@ def _introduce(request: StartRequest, identity: MachineIdentity, *, shows_tokens
 def _chooses_storage(
     options: machine_pb2.MachineConfiguration, settings: MachineSettings, layout: Layout, *, install: bool
 ) -> bool:
-    """Whether a person chooses the default class with this start. A later start of the service is not
+    """Return whether a person chooses the default class with this start. A later start of the service is not
     refused: a kernel without the module must not cost the cluster a server."""
     is_given = bool(options.default_storage)
     if default_storage.is_pending(settings.default_storage, layout):
@@ -191,7 +191,8 @@ def _install(request: StartRequest, *, chooses_storage: bool) -> None:
 
 
 async def _rivals(layout: Layout) -> list[Verdict]:
-    """What has the Ingress' ports in the cluster. If no leader answers, howbe-ingress asks later itself."""
+    """Return what has the Ingress' ports in the cluster. If no leader answers, howbe-ingress asks later
+    itself."""
     if (config := load_client_config(client_configs(layout))) is None:
         return []
     async with open_client(config, clock=SystemClock(), name="h9s") as client:

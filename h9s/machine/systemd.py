@@ -130,7 +130,8 @@ def is_installed(directory: Path = UNIT_DIRECTORY) -> bool:
 
 
 def service_state() -> str:
-    """The state of the service: active, failed, or another one of systemd's; "" if there is no unit."""
+    """Return the state of the service: active, failed, or another one of systemd's; "" if there is no
+    unit."""
     if not is_installed():
         return ""
     return systemctl("show", "--property=ActiveState", "--value", SERVICE).strip()

@@ -154,7 +154,8 @@ class Uninstallation:
         return Client(config, clock=self._clock, rng=system_random(), retry=retry, name="h9s")
 
     async def _needed_copies(self, node: str, *, seconds: float = 0.0) -> list[volume_copies.Obstacle]:
-        """What speaks against removing this machine's copies, after waiting so long for switchovers."""
+        """Return what speaks against removing this machine's copies, after waiting so long for
+        switchovers."""
         notes = volume_copies.read_notes(self._layout)
         if not notes or (config := load_client_config(client_configs(self._layout))) is None:
             return list(volume_copies.obstacles(notes, (), node, ()))

@@ -30,12 +30,12 @@ class Obstacle(NamedTuple):
 
 
 def read_notes(layout: Layout) -> Notes:
-    """The copies on this machine's disk. Blocks."""
+    """Return the copies on this machine's disk. Blocks."""
     return CopyFiles(layout.data(HOWBELET)).notes()
 
 
 def name_of(folder: Path, note: CopyNote | None) -> str:
-    """The claim of a copy, if it is known."""
+    """Return the claim of a copy, if it is known."""
     return str(folder) if note is None else claims_of([note.record])
 
 

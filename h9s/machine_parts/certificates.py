@@ -60,8 +60,8 @@ def write_client(file: ClientFile, machine: MachineSpec, ca: pki.Credential, *, 
 
 
 def needs_writing(file: ClientFile) -> bool:
-    """Whether a client configuration is missing, or has an administrator's certificate that it should not
-    have. Earlier versions gave one to the notifier. Raises UsageError."""
+    """Return whether a client configuration is missing, or has an administrator's certificate that it should
+    not have. Earlier versions gave one to the notifier. Raises UsageError."""
     if not file.path.exists():
         return True
     role = pki.Identity.of_certificate(ClientConfig.load(file.path).certificate).role

@@ -97,7 +97,7 @@ class MachineSpec:
     def alone(
         cls, settings: MachineSettings, layout: Layout, address: str, *, is_server: bool
     ) -> MachineSpec:
-        """The machine of `h9s server` or `h9s agent`."""
+        """Return the machine of `h9s server` or `h9s agent`."""
         return cls(settings, layout, address, kinds_of(settings, is_server=is_server))
 
     @property
@@ -134,7 +134,7 @@ class MachineSpec:
         return tuple(dict.fromkeys(replica.api_address for replica in replicas))
 
     def certificate_name(self, kind: str) -> str:
-        """The apiservers see by the end of this name what a component may do."""
+        """Return the apiservers see by the end of this name what a component may do."""
         end = "" if kind == HOWBELET else f".{kind}"
         if kind == BACKUPS:
             # A restore creates objects that are older than a rule of validation. Apiservers of all versions

@@ -107,7 +107,8 @@ class Layout:
         return self.pki / "replica.crt", self.pki / "replica.key"
 
     def reference(self, path: Path) -> str:
-        """How the apiserver's configuration names a file: relative to itself, so the folder may be moved."""
+        """Return how the apiserver's configuration names a file: relative to itself, so the folder may be
+        moved."""
         return str(path.relative_to(self.server))
 
     @property
@@ -146,13 +147,13 @@ class Layout:
         return self.state / "default-storage"
 
     def client_config(self, component: str) -> Path:
-        """The client configuration of a component. Proxy and ingress share the howbelet's."""
+        """Return the client configuration of a component. Proxy and ingress share the howbelet's."""
         if component in (HOWBELET, PROXY, INGRESS):
             return self.data(HOWBELET) / "howbelet.yaml"
         return self.state / "clients" / f"{component}.yaml"
 
     def data(self, component: str) -> Path:
-        """The data directory of howbelet, proxy or ingress: their own default for root."""
+        """Return the data directory of howbelet, proxy or ingress: their own default for root."""
         return self.state / component
 
     @property
@@ -213,7 +214,7 @@ class Ports:
         return self.base + 60
 
     def metrics(self, component: str) -> int:
-        """The port of a component's metrics."""
+        """Return the port of a component's metrics."""
         offsets = {
             APISERVER: 2,
             GATEWAY: GATEWAY_OFFSET + 1,

@@ -73,17 +73,17 @@ class CertificateInfo:
         )
 
     def is_due(self, now: float) -> bool:
-        """Whether the certificate must be renewed."""
+        """Return whether the certificate must be renewed."""
         return self.not_after - now < min(_LAST_PART * (self.not_after - self.not_before), _LAST_SECONDS)
 
 
 def split(pem: bytes) -> list[bytes]:
-    """The single certificates of a PEM bundle, each as PEM. Raises InvalidError."""
+    """Return the single certificates of a PEM bundle, each as PEM. Raises InvalidError."""
     return [certificate.public_bytes(serialization.Encoding.PEM) for certificate in _parse(pem)]
 
 
 def merge(bundles: Iterable[bytes]) -> bytes:
-    """All certificates of several PEM bundles as one, in order and without duplicates."""
+    """Return all certificates of several PEM bundles as one, in order and without duplicates."""
     return b"".join(dict.fromkeys(one for pem in bundles for one in split(pem)))
 
 
@@ -93,7 +93,7 @@ def infos(pem: bytes) -> list[CertificateInfo]:
 
 
 def problem_of(credential: Credential, authorities_pem: bytes, *, now: float) -> str:
-    """Why peers that trust these CAs reject this certificate and key; "" if they accept it."""
+    """Return why peers that trust these CAs reject this certificate and key; "" if they accept it."""
     try:
         if not is_pair(credential.certificate, credential.key):
             return "its private key belongs to another certificate"
@@ -110,7 +110,7 @@ def problem_of(credential: Credential, authorities_pem: bytes, *, now: float) ->
 
 
 def is_signed_by(certificate_pem: bytes, authorities: Sequence[bytes]) -> bool:
-    """Whether one of these CAs (PEM) has signed the certificate."""
+    """Return whether one of these CAs (PEM) has signed the certificate."""
     certificate = _parse(certificate_pem)[0]
     for authority in authorities:
         try:

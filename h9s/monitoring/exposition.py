@@ -24,11 +24,11 @@ class Exposition:
         return Samples(self._families, label_text(labels), self._end)
 
     def families(self) -> list[bytearray]:
-        """The text, in one piece for each metric."""
+        """Return the text, in one piece for each metric."""
         return list(self._families.values())
 
     def text(self) -> str:
-        """The whole text."""
+        """Return the whole text."""
         return b"".join(self._families.values()).decode()
 
 
@@ -41,7 +41,7 @@ class Samples:
         self._labels = labels
 
     def of(self, **labels: str) -> Samples:
-        """The same with more labels."""
+        """Return the same with more labels."""
         return Samples(self._families, self._labels + label_text(labels), self._end)
 
     def add(self, name: str, description: str, value: float | None, /, **labels: str) -> None:

@@ -159,7 +159,7 @@ class _Handler(_SilentHandler):
 
 
 def is_local(client: str, server: str) -> bool:
-    """Whether a connection between these addresses comes from this machine's own network namespace."""
+    """Return whether a connection between these addresses comes from this machine's own network namespace."""
     return client == server or ip_address(client.removeprefix("::ffff:")).is_loopback
 
 
@@ -240,7 +240,7 @@ def _with_more(plain: _Wsgi, loop: asyncio.AbstractEventLoop, more: More) -> _Ws
 
 
 def _problem(loop: asyncio.AbstractEventLoop, check: Check) -> str:
-    """What is wrong, "" where nothing is. Called on a thread of the server's."""
+    """Return what is wrong, "" where nothing is. Called on a thread of the server's."""
 
     async def run() -> None:
         await check()

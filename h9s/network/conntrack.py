@@ -52,7 +52,7 @@ class Conntrack:
     def flows(
         self, protocol: int, port: int = 0, destination: str = "", *, only_unanswered: bool = False
     ) -> list[Flow]:
-        """The flows to a port, 0: to any; `destination`: to an address, "": to any. Raises OSError."""
+        """Return the flows to a port, 0: to any; `destination`: to an address, "": to any. Raises OSError."""
         flags = _BY_PROTOCOL
         proto = attribute(_PROTO_NUMBER, bytes([protocol]))
         if port:
@@ -71,7 +71,7 @@ class Conntrack:
         return [flow for flow in found if not (only_unanswered and flow.is_answered)]
 
     def is_unchanged(self, flow: Flow) -> bool:
-        """Whether the kernel still has the flow as it was listed. Raises OSError."""
+        """Return whether the kernel still has the flow as it was listed. Raises OSError."""
         return flow in map(_flow, self._about(flow, _GET) or ())
 
     def delete(self, flow: Flow) -> bool:
@@ -83,7 +83,7 @@ class Conntrack:
         self._socket.close()
 
     def _about(self, flow: Flow, kind: int) -> list[Message] | None:
-        """The answers to a request about one flow; None if it is gone."""
+        """Return the answers to a request about one flow; None if it is gone."""
         ip = _address(_IP_SOURCE, flow.source) + _address(_IP_DESTINATION, flow.destination)
         proto = (
             attribute(_PROTO_NUMBER, bytes([flow.protocol]))

@@ -25,8 +25,8 @@ class ForwardingError(H9sError):
 
 
 def corrections(listing: str, *, networks: tuple[IPv4Network, ...], comment: str) -> list[list[str]]:
-    """The `iptables` arguments that are still needed to forward packets from and to the networks, and to
-    remove our rules elsewhere. `listing`: the output of `iptables -S`. Pure."""
+    """Return the `iptables` arguments that are still needed to forward packets from and to the networks, and
+    to remove our rules elsewhere. `listing`: the output of `iptables -S`. Pure."""
     lines = _lines(listing)
     chain = [line[2:] for line in lines if line[:2] == ["-A", "FORWARD"]]
     jumps = [number for number, rule in enumerate(chain, 1) if rule == ["-j", "DOCKER-USER"]]
@@ -45,7 +45,7 @@ def corrections(listing: str, *, networks: tuple[IPv4Network, ...], comment: str
 
 
 def present(listing: str, *, comment: str) -> list[list[str]]:
-    """The arguments that remove all rules with the comment. Pure."""
+    """Return the arguments that remove all rules with the comment. Pure."""
     lines = _lines(listing)
     return [
         ["-D", *line[1:]] for line in lines if line[:1] == ["-A"] and ["--comment", comment] in _pairs(line)
@@ -68,7 +68,7 @@ def withdraw(*, comment: str) -> None:
 
 
 def _program() -> str | None:
-    """The path of `iptables`; None: it is not installed, so there are no rules."""
+    """Return the path of `iptables`; None: it is not installed, so there are no rules."""
     return shutil.which("iptables", path=f"{os.environ.get('PATH', '')}:{_SYSTEM_PATH}")
 
 
@@ -77,7 +77,7 @@ def _run(program: str, *arguments: str) -> str:
 
 
 def _lines(listing: str) -> list[list[str]]:
-    """The words of each line; a line that cannot be parsed is ignored: it is not ours."""
+    """Return the words of each line; a line that cannot be parsed is ignored: it is not ours."""
     found = []
     for line in listing.splitlines():
         try:

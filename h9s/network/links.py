@@ -96,13 +96,13 @@ class Links:
     # -- links
 
     def links(self, *, master: int = 0) -> list[Link]:
-        """All devices, or those of one bridge."""
+        """Return all devices, or those of one bridge."""
         with _step("list links"):
             wanted = {"master": master} if master else {}
             return [_link(message) for message in self._route.get_links(**wanted)]
 
     def link(self, name: str) -> Link | None:
-        """The device of that name."""
+        """Return the device of that name."""
         try:
             with _step(f"look at {name}"):
                 return next((_link(message) for message in self._route.link("get", ifname=name)), None)
@@ -179,7 +179,8 @@ class Links:
             veth.set_hairpin(index)
 
     def running_veth_index(self, name: str) -> int | None:
-        """The index of a veth device once both ends are up; None until then, 0 if there is no such device."""
+        """Return the index of a veth device once both ends are up; None until then, 0 if there is no such
+        device."""
         try:
             with _step(f"look at {name}"):
                 return veth.running_index(name)
@@ -191,7 +192,7 @@ class Links:
     # -- addresses and routes
 
     def addresses(self) -> list[tuple[int, IPv4Interface]]:
-        """All addresses of the host, with the index of their device."""
+        """Return all addresses of the host, with the index of their device."""
         with _step("list addresses"):
             messages = list(self._route.get_addr(family=socket.AF_INET))
         return [
@@ -210,14 +211,14 @@ class Links:
             self._route.addr("del", index=index, address=str(address.ip), prefixlen=address.network.prefixlen)
 
     def routes(self, *, protocol: int) -> list[KernelRoute]:
-        """The routes of the main table with this protocol number."""
+        """Return the routes of the main table with this protocol number."""
         with _step("list routes"):
             messages = list(self._route.get_routes(family=socket.AF_INET, table=_MAIN_TABLE, proto=protocol))
         # Older kernels give more than was asked for.
         return [_route(message) for message in messages if message["proto"] == protocol]
 
     def routes_through(self, index: int) -> set[KernelRoute]:
-        """The routes of all tables that lead to a device."""
+        """Return the routes of all tables that lead to a device."""
         with _step("list routes"):
             return {_route(message) for message in self._route.get_routes(family=socket.AF_INET, oif=index)}
 
@@ -246,7 +247,7 @@ class Links:
             self._route.rule("del", table=table, priority=table, fwmark=mark, fwmask=mark)
 
     def rules(self, priority: int) -> set[MarkRule]:
-        """The routing rules of this priority."""
+        """Return the routing rules of this priority."""
         found = set()
         with _step("list routing rules", errno.EOPNOTSUPP, errno.EAFNOSUPPORT):
             for rule in self._route.get_rules(family=socket.AF_INET):
@@ -279,7 +280,7 @@ class Links:
             self.set_neighbour(index, address, hardware_address)
 
     def neighbours(self, index: int) -> set[tuple[IPv4Address, str]]:
-        """The permanent neighbour entries of a device: address and hardware address."""
+        """Return the permanent neighbour entries of a device: address and hardware address."""
         with _step("list neighbours"):
             messages = list(self._route.get_neighbours(socket.AF_INET, ifindex=index))
         return {
@@ -302,7 +303,7 @@ class Links:
             self._route.neigh("del", dst=str(address), lladdr=hardware_address, ifindex=index)
 
     def machines(self, index: int) -> set[tuple[str, IPv4Address]]:
-        """The forwarding entries of an overlay: hardware address, and the host behind it."""
+        """Return the forwarding entries of an overlay: hardware address, and the host behind it."""
         with _step("list the overlay's forwarding entries"):
             messages = list(self._route.fdb("dump", ifindex=index))
         return {

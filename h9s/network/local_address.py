@@ -19,7 +19,7 @@ _RTN_LOCAL = 2
 
 
 def is_local(address: str) -> bool:
-    """Whether the host has the address."""
+    """Return whether the host has the address."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with socket.socket(family, socket.SOCK_DGRAM) as probe:
         try:

@@ -15,7 +15,7 @@ _CLONE_NEWNET = 0x40000000
 
 
 def namespace_of(process_id: int) -> Path:
-    """The file of a process's network namespace."""
+    """Return the file of a process's network namespace."""
     return Path(f"/proc/{process_id}/ns/net")
 
 

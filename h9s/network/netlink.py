@@ -42,7 +42,7 @@ def attribute(number: int, value: bytes) -> bytes:
 
 
 def attributes(payload: bytes) -> dict[int, bytes]:
-    """The attributes in a payload by number; the last one if a number is repeated."""
+    """Return the attributes in a payload by number; the last one if a number is repeated."""
     found: dict[int, bytes] = {}
     offset = 0
     while offset + _ATTRIBUTE.size <= len(payload):
@@ -55,8 +55,8 @@ def attributes(payload: bytes) -> dict[int, bytes]:
 
 
 def messages(data: bytes) -> Iterator[Message]:
-    """The messages in a datagram. An error raises OSError with the kernel's errno. The end of a list and
-    an acknowledgement are messages of type 3."""
+    """Yield the messages in a datagram. An error raises OSError with the kernel's errno. The end of a list
+    and an acknowledgement are messages of type 3."""
     offset = 0
     while offset + _HEADER.size <= len(data):
         length, kind, _, sequence, port_id = _HEADER.unpack_from(data, offset)
@@ -146,7 +146,8 @@ _NETLINK_GENERIC, _CONTROLLER, _GET_FAMILY, _FAMILY_NAME = 16, 0x10, 3, 2
 
 
 def has_generic_family(name: str) -> bool:
-    """Whether the kernel has this family of generic netlink. It loads the family's module if there is one."""
+    """Return whether the kernel has this family of generic netlink. It loads the family's module if there is
+    one."""
     body = bytes([_GET_FAMILY, 1, 0, 0]) + attribute(_FAMILY_NAME, name.encode() + b"\0")
     try:
         exchange([Request(_CONTROLLER, 0, body)], protocol=_NETLINK_GENERIC)

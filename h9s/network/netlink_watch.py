@@ -43,7 +43,7 @@ class WatchFilter:
 
 
 def matters(message_type: int, payload: bytes, watch_filter: WatchFilter) -> bool:
-    """Whether a message reports a relevant change. Pure."""
+    """Return whether a message reports a relevant change. Pure."""
     if message_type == _NEW_ADDRESS:
         # The lifetimes of virtual addresses are extended every second.
         _, prefix_length, flags = struct.unpack_from("=BBB", payload)

@@ -54,7 +54,7 @@ class Nftables:
                 self._library.nft_ctx_set_dry_run(self._handle, False)
 
     def list_json(self, command: str, *, terse: bool = False) -> list[dict[str, Any]]:
-        """What a `list` command finds, as nft's JSON objects (`{"map": {...}}`). `terse`: without the
+        """Return what a `list` command finds, as nft's JSON objects (`{"map": {...}}`). `terse`: without the
         elements of sets and maps. Raises NftablesError."""
         with _LOCK:
             self._library.nft_ctx_output_set_flags(

@@ -181,7 +181,8 @@ class BatchSocket:
 
 
 def key_bytes(key: str) -> bytes:
-    """The kernel's encoding of a key: parts of a concatenation are padded to multiples of four bytes."""
+    """Return the kernel's encoding of a key: parts of a concatenation are padded to multiples of four
+    bytes."""
     parts = [_part(part) for part in key.split(" . ")]
     if len(parts) == 1:
         return parts[0]

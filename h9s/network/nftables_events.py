@@ -55,7 +55,7 @@ class TableEvents:
         return self._socket.fileno()
 
     def take(self) -> TableChanges:
-        """The new changes. Does not block."""
+        """Return the new changes. Does not block."""
         seen = TableChanges()
         while True:
             try:

@@ -26,7 +26,7 @@ def announce(pod_ip: str, file: Path | None) -> None:
 
 
 def servers_of(pod_ip: str) -> tuple[str, ...]:
-    """The addresses of the pod's own servers; for most pods, none."""
+    """Return the addresses of the pod's own servers; for most pods, none."""
     try:
         return tuple(_link(pod_ip).read_text(encoding="ascii").split())
     except FileNotFoundError:

@@ -17,7 +17,7 @@ class MainRoute:
 
 
 def main_routes() -> list[MainRoute]:
-    """All routes, the most specific ones first. Raises OSError."""
+    """Return all routes, the most specific ones first. Raises OSError."""
     lines = Path("/proc/thread-self/net/route").read_text(encoding="utf-8", errors="replace").splitlines()
     routes = [
         MainRoute(IPv4Network((_address(words[1]), int(words[7], 16).bit_count())), words[0])

@@ -6,7 +6,8 @@ import socket
 
 
 def source_towards(host: str, port: int) -> str:
-    """The address from which this machine would send there. Sends nothing. Raises OSError without a route."""
+    """Return the address from which this machine would send there. Sends nothing. Raises OSError without a
+    route."""
     family, kind, _, _, target = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM)[0]
     with socket.socket(family, kind) as probe:
         probe.connect(target)

@@ -40,7 +40,7 @@ def replace_table(nftables: Nftables, table: str, definition: str) -> None:
 
 
 def _contents(nftables: Nftables, table: str) -> dict[str, list[Mapping[str, Any]]]:
-    """The table's maps, sets and chains by their kind, without elements and rules."""
+    """Return the table's maps, sets and chains by their kind, without elements and rules."""
     return {
         kind: [
             each[kind]

@@ -66,7 +66,8 @@ class WireGuardDevice(Protocol):
 
 
 def unavailable_reason() -> str:
-    """Why this machine cannot use WireGuard, and what to do; "" if it can. Loads the kernel's module."""
+    """Return why this machine cannot use WireGuard, and what to do; "" if it can. Loads the kernel's
+    module."""
     if netlink.has_generic_family("wireguard") or _program() is not None:
         return ""
     return f"the kernel has no WireGuard: install the package {_PROGRAM}"
@@ -83,7 +84,7 @@ def create(links: Links, name: str) -> None:
 
 
 def device(link: Link) -> WireGuardDevice:
-    """The configuration of a device that `create` has made."""
+    """Return the configuration of a device that `create` has made."""
     return _KernelDevice(link.name) if link.kind == "wireguard" else _ProgramDevice(link.name)
 
 

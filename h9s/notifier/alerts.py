@@ -22,7 +22,7 @@ class Observation:
     kinds: Set[str]
 
     def has(self, subject: Subject) -> bool:
-        """Whether the subject exists. For NAME/TOPIC, the object NAME counts."""
+        """Return whether the subject exists. For NAME/TOPIC, the object NAME counts."""
         return subject in self.existing or subject._replace(name=subject.name.split("/")[0]) in self.existing
 
 
@@ -49,7 +49,7 @@ class AlertTracker:
         self._well_since: dict[Subject, float] = {}
 
     def due(self, seen: Observation, *, firing: Set[Subject], now: float) -> list[Alert]:
-        """The alerts to send. `firing`: the subjects whose problem is already reported."""
+        """Return the alerts to send. `firing`: the subjects whose problem is already reported."""
         kept = {subject: at for subject, at in self._unwell_since.items() if subject.kind not in seen.kinds}
         self._unwell_since = kept | {
             subject: self._since(subject, problem, now) for subject, problem in seen.problems.items()

@@ -23,7 +23,7 @@ class KeptLists:
         self._revision = 0
 
     async def current(self) -> dict[Query, Sequence[ApiObject]]:
-        """The lists that are still right. The caller adds those that it reads. Raises H9sError."""
+        """Return the lists that are still right. The caller adds those that it reads. Raises H9sError."""
         request = RevisionsRequest(
             after_revision=self._revision,
             filter=HistoryFilter(skipped_kinds=[key_of(Lease)]),

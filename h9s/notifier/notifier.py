@@ -163,8 +163,8 @@ class Notifier:
         return self._now() - self._other_sender[1] < _TAKE_OVER_SECONDS
 
     async def _older_runs(self) -> bool:
-        """Whether a server's notifier has older rules. It would resolve what only this one finds, and the
-        two would contradict each other for as long as both run."""
+        """Return whether a server's notifier has older rules. It would resolve what only this one finds, and
+        the two would contradict each other for as long as both run."""
         leases = await self._client.list(Lease, NAMESPACE, label_selector=f"{COMPONENT_LABEL}={NOTIFIER}")
         return any(
             each.metadata.labels.get("rules", "1") in map(str, range(RULES))
@@ -188,7 +188,7 @@ def notifier_for(
     warn: Callable[[str], None],
     on_server: bool = False,
 ) -> Notifier:
-    """Those with the same URL and namespace share their ConfigMap. Raises UsageError for a bad URL."""
+    """Return those with the same URL and namespace share their ConfigMap. Raises UsageError for a bad URL."""
     webhook = Webhook(setting.url)
     digest = hashlib.sha256(f"{namespace} {setting.url}".encode()).hexdigest()[:12]
     metadata = meta_pb2.ObjectMeta(name=STATE_PREFIX + digest, namespace=namespace or NAMESPACE)

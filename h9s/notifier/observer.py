@@ -58,7 +58,8 @@ class Observer:
         self._warn_once = cache(warn)
 
     async def observe(self) -> Observation:
-        """The present problems. Raises what a list of workloads raises; other kinds may be forbidden."""
+        """Return the present problems. Raises what a list of workloads raises; other kinds may be
+        forbidden."""
         client, now = self._client, self._client.clock.wall()
         reader = Reader(client, asks_scheduler=not self._namespace)
         if self._kept:
@@ -155,7 +156,7 @@ def _backup_problems(target: BackupTarget, now: float) -> dict[Subject, Verdict]
 
 
 def certificate_problems(certificates: Certificates, *, now: float) -> dict[Subject, Verdict]:
-    """The cluster's own certificates that somebody must renew."""
+    """Return the cluster's own certificates that somebody must renew."""
     return {
         Subject(CERTIFICATE, "", each.holder): warning(each.warning(now), "")._replace(is_final=True)
         for each in certificates.ending(now)

@@ -59,7 +59,7 @@ def _quoted(text: str, quote: str) -> str:
 
 
 def message(alerts: Sequence[Alert], *, cluster: str) -> dict[str, Any]:
-    """The JSON of a message: `text` for chats, `alerts` for programs."""
+    """Return the JSON of a message: `text` for chats, `alerts` for programs."""
     # Names and causes are the text of users. As code, with &, < and > escaped, it mentions and links nobody.
     sender = _name(cluster, "`")
     lines = [html.escape(f"[{sender}] {sentence(alert, quote='`')}", quote=False) for alert in alerts]

@@ -55,18 +55,18 @@ class Cluster:
         self._pods: dict[str, dict[Key, ObservedPod]] = {}
 
     def node(self, name: str) -> ObservedNode:
-        """The node with its pods."""
+        """Return the node with its pods."""
         if (node := self._nodes.get(name)) is None:
             held = (pod.requirements for pod in self.pods_on(name).values())
             node = self._nodes[name] = self.empty_nodes[name].with_pods(held)
         return node
 
     def pods_on(self, name: str) -> Mapping[Key, ObservedPod]:
-        """The pods of a node."""
+        """Return the pods of a node."""
         return self._pods.get(name, {})
 
     def changed_since(self, revision: int) -> Iterator[str]:
-        """The nodes whose pods have changed."""
+        """Yield the nodes whose pods have changed."""
         for name in reversed(self.revisions):
             if self.revisions[name] <= revision:
                 return

@@ -208,22 +208,22 @@ FILTERS: tuple[Filter, ...] = (*STATIC_FILTERS, *CAPACITY_FILTERS)
 
 
 def rejections(requirements: PodRequirements, node: ObservedNode) -> tuple[Reason, ...]:
-    """All reasons why the node cannot take the pod, in the order of `FILTERS`; empty if it can."""
+    """Return all reasons why the node cannot take the pod, in the order of `FILTERS`; empty if it can."""
     return tuple(reason for check in FILTERS for reason in check(requirements, node))
 
 
 def passes_static_filters(requirements: PodRequirements, node: ObservedNode) -> bool:
-    """Whether the node could take the pod if it had no other pods."""
+    """Return whether the node could take the pod if it had no other pods."""
     return not any(check(requirements, node) for check in STATIC_FILTERS)
 
 
 def matches_node_affinity(requirements: PodRequirements, node: ObservedNode) -> bool:
-    """Whether the pod's node selector and required node affinity allow the node."""
+    """Return whether the pod's node selector and required node affinity allow the node."""
     return not _node_selector(requirements, node) and not _node_affinity(requirements, node)
 
 
 def tolerates_taints(requirements: PodRequirements, node: ObservedNode) -> bool:
-    """Whether the pod may be on the node as far as its readiness and its taints are concerned."""
+    """Return whether the pod may be on the node as far as its readiness and its taints are concerned."""
     return (
         not _schedulable(requirements, node)
         and not _ready(requirements, node)
@@ -232,7 +232,7 @@ def tolerates_taints(requirements: PodRequirements, node: ObservedNode) -> bool:
 
 
 def has_capacity(requirements: PodRequirements, node: ObservedNode) -> bool:
-    """Whether the node has enough free resources and ports for the pod, and may have one more pod.
+    """Return whether the node has enough free resources and ports for the pod, and may have one more pod.
 
     This is the most frequent call of all, so cpu and memory are compared here without building reasons."""
     if node.pod_count >= node.max_pods:
@@ -248,6 +248,6 @@ def has_capacity(requirements: PodRequirements, node: ObservedNode) -> bool:
 
 
 def _similar_resource(name: str, offered: Iterable[str]) -> str:
-    """The offered resource whose name is about the same, whatever the domain; "" if there is none."""
+    """Return the offered resource whose name is about the same, whatever the domain; "" if there is none."""
     by_word = {each.rpartition("/")[2]: each for each in offered}
     return by_word.get(nearest(name.rpartition("/")[2], by_word), "")

@@ -36,7 +36,8 @@ class ImageLocality:
                 self._standbys.setdefault(key, {})[new.metadata.name] = is_present, each.recent_nodes[:]
 
     def nodes_for(self, pod: Pod) -> tuple[list[str], list[str]]:
-        """The nodes that keep the pod's images, and those that have had them and may have them still."""
+        """Return the nodes that keep the pod's images, and those that have had them and may have them
+        still."""
         key = image_pins.pin_key(pod) if self._standbys else None
         found = self._standbys.get(key, {}) if key else {}
         recent = {name for _, names in found.values() for name in names}

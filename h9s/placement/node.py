@@ -64,11 +64,11 @@ class ObservedNode:
         return self.allocatable.minus(self.requested)
 
     def with_pod(self, requirements: PodRequirements) -> ObservedNode:
-        """The node with one more pod on it, whether or not it fits."""
+        """Return the node with one more pod on it, whether or not it fits."""
         return self.with_pods((requirements,))
 
     def with_pods(self, pods: Iterable[PodRequirements]) -> ObservedNode:
-        """The node with these pods on it as well, whether or not they fit."""
+        """Return the node with these pods on it as well, whether or not they fit."""
         requested, nonzero_requested = self.requested, self.nonzero_requested
         count, host_ports, extended = self.pod_count, self.host_ports, self.extended_requested
         for pod in pods:
@@ -89,8 +89,8 @@ class ObservedNode:
 
 
 def observed_node(node: core_pb2.Node, pods: Iterable[PodRequirements] = ()) -> ObservedNode:
-    """The node with these pods. Resources that its status does not name it does not have, except for the
-    number of pods. A node whose status is not valid cannot take pods."""
+    """Return the node with these pods. Resources that its status does not name it does not have, except for
+    the number of pods. A node whose status is not valid cannot take pods."""
     try:
         return _observe(node).with_pods(pods)
     except InvalidError as error:
@@ -125,7 +125,8 @@ def _observe(node: core_pb2.Node) -> ObservedNode:
 
 
 def _not_ready(node: core_pb2.Node) -> tuple[str, tuple[Taint, ...]]:
-    """Why it cannot take pods, and the taints that a pod must tolerate to be scheduled to it nevertheless."""
+    """Return why it cannot take pods, and the taints that a pod must tolerate to be scheduled to it
+    nevertheless."""
     if node.metadata.HasField("deletion_timestamp"):
         return "it is being deleted", ()
     ready = conditions.get(node.status.conditions, "Ready")

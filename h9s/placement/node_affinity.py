@@ -24,9 +24,9 @@ class Requirement(NamedTuple):
     values: tuple[str, ...] = ()
 
     def is_met_by(self, found: str | None) -> bool:
-        """Whether the label's value (None: there is no such label) meets the requirement. As in Kubernetes,
-        a missing label meets NotIn, Gt and Lt only accept whole numbers, and nothing meets an unknown
-        operator."""
+        """Return whether the label's value (None: there is no such label) meets the requirement. As in
+        Kubernetes, a missing label meets NotIn, Gt and Lt only accept whole numbers, and nothing meets an
+        unknown operator."""
         match self.operator:
             case "In":
                 return found is not None and found in self.values
@@ -61,7 +61,7 @@ class Term(NamedTuple):
     fields: tuple[Requirement, ...] = ()
 
     def matches(self, name: str, labels: Mapping[str, str]) -> bool:
-        """Whether a node with this name and these labels meets all requirements."""
+        """Return whether a node with this name and these labels meets all requirements."""
         if not self.labels and not self.fields:
             return False
         return all(each.is_met_by(labels.get(each.key)) for each in self.labels) and all(
@@ -77,7 +77,7 @@ Terms: TypeAlias = tuple[Term, ...]
 
 
 def read_terms(selector: placement_pb2.NodeSelector) -> Terms:
-    """The terms of a node selector."""
+    """Return the terms of a node selector."""
     return tuple(map(read_term, selector.node_selector_terms))
 
 
@@ -87,7 +87,7 @@ def read_term(term: placement_pb2.NodeSelectorTerm) -> Term:
 
 
 def required_terms(spec: core_pb2.PodSpec) -> Terms | None:
-    """The terms of the pod's required node affinity; None if it has none."""
+    """Return the terms of the pod's required node affinity; None if it has none."""
     affinity = spec.affinity.node_affinity
     if not affinity.HasField("required_during_scheduling_ignored_during_execution"):
         return None
@@ -95,12 +95,12 @@ def required_terms(spec: core_pb2.PodSpec) -> Terms | None:
 
 
 def matches_any(terms: Terms, name: str, labels: Mapping[str, str]) -> bool:
-    """Whether one of the terms matches a node with this name and these labels."""
+    """Return whether one of the terms matches a node with this name and these labels."""
     return any(term.matches(name, labels) for term in terms)
 
 
 def named_nodes(terms: Terms | None) -> Iterable[str] | None:
-    """The only nodes that can match, if the terms name them as those of a DaemonSet's pod do."""
+    """Return the only nodes that can match, if the terms name them as those of a DaemonSet's pod do."""
     match terms:
         case (Term(fields=(Requirement(key, "In", names),)),) if key == NAME_FIELD:
             return names
@@ -108,7 +108,7 @@ def named_nodes(terms: Terms | None) -> Iterable[str] | None:
 
 
 def matches(spec: core_pb2.PodSpec, node: core_pb2.Node) -> bool:
-    """Whether the node matches the pod's nodeSelector and required node affinity."""
+    """Return whether the node matches the pod's nodeSelector and required node affinity."""
     labels = node.metadata.labels
     if any(labels.get(key) != value for key, value in spec.node_selector.items()):
         return False

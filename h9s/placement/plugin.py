@@ -25,7 +25,7 @@ class CycleState(Protocol):
         ...
 
     def allows(self, node: ObservedNode) -> bool:
-        """Whether the node can take the pod."""
+        """Return whether the node can take the pod."""
         ...
 
     def reasons(self, node: ObservedNode) -> Sequence[Reason]:
@@ -33,6 +33,6 @@ class CycleState(Protocol):
         ...
 
     def score(self, nodes: Sequence[ObservedNode]) -> Sequence[float]:
-        """What to add to the cost of each of these nodes, all of which passed the filters. Lower is
+        """Return what to add to the cost of each of these nodes, all of which passed the filters. Lower is
         better."""
         ...

@@ -45,7 +45,7 @@ class DomainCounts:
         self.least = 0
 
     def at(self, node: ObservedNode) -> int:
-        """The number in the node's domain; 0 if it is in none."""
+        """Return the number in the node's domain; 0 if it is in none."""
         return self._counts.get(node.labels.get(self.topology.key), 0)
 
     def signature(self, node_name: str) -> Hashable:
@@ -140,24 +140,24 @@ class PodCounts:
             self._index(self._replicas.pop(id(info)), -1)
 
     def counts_with(self, info: PodInfo) -> Sequence[DomainCounts]:
-        """Those that count a pod which was added."""
+        """Return those that count a pod which was added."""
         return self._replicas[id(info)].counts
 
     def selected(self, namespace: str, selector: Selector) -> Iterator[Key]:
-        """The pods of the namespace that match."""
+        """Yield the pods of the namespace that match."""
         for replicas in self._replicas_by_label.find(_required_label(selector)):
             if replicas.info.namespace == namespace and selector.matches(replicas.info.labels):
                 yield from replicas.nodes
 
     def terms_about(self, pod: PodInfo) -> Iterable[tuple[int | None, PodAffinityTerm]]:
-        """Those `terms_for_others` of the added pods that select this one."""
+        """Return those `terms_for_others` of the added pods that select this one."""
         found = self._terms.find(None, *pod.labels.items())
         return [each for each in found if each[1].matches(pod, self.namespaces)]
 
     def topology(
         self, key: str, name: Hashable = None, includes: Callable[[ObservedNode], bool] | None = None
     ) -> Topology:
-        """The domains of a node label. `name` stands for what `includes` does."""
+        """Return the domains of a node label. `name` stands for what `includes` does."""
         if (topology := self._topologies.get((key, name))) is None:
             nodes = filter(includes, self._nodes.values())
             domain_of = {node.name: node.labels[key] for node in nodes if key in node.labels}

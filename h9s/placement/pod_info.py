@@ -30,7 +30,7 @@ class PodAffinityTerm(NamedTuple):
     topology_key: str
 
     def matches(self, pod: PodInfo, namespaces: NamespaceLabels) -> bool:
-        """Whether the term selects the pod."""
+        """Return whether the term selects the pod."""
         if self.selector is None or not self.selector.matches(pod.labels):
             return False
         if pod.namespace in self.namespaces:
@@ -91,7 +91,7 @@ class PodInfo(NamedTuple):
 
 
 def read_pod_info(pod: core_pb2.Pod) -> PodInfo:
-    """The pod as plain values, which replicas share. Never fails: a selector that is not valid matches
+    """Return the pod as plain values, which replicas share. Never fails: a selector that is not valid matches
     nothing."""
     metadata, spec, terms = pod.metadata, pod.spec, b""
     if spec.HasField("affinity") or spec.topology_spread_constraints:
@@ -171,7 +171,8 @@ def _selector(
     match_label_keys: Sequence[str] = (),
     mismatch_label_keys: Sequence[str] = (),
 ) -> Selector | None:
-    """The selector, restricted by the pod's own labels under those of the keys that it has not got yet.
+    """Return the selector, restricted by the pod's own labels under those of the keys that it has not got
+    yet.
 
     None for a selector that is not valid: one such pod must not keep the others from being scheduled.
     """

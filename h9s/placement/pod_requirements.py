@@ -43,7 +43,7 @@ class HostPort(NamedTuple):
     address: str = ""
 
     def conflicts(self, other: HostPort) -> bool:
-        """Whether one node cannot have both."""
+        """Return whether one node cannot have both."""
         if (self.protocol, self.port) != (other.protocol, other.port):
             return False
         return self.address == other.address or not self.address or not other.address
@@ -91,8 +91,8 @@ class PodRequirements:
 
 
 def requirements_of(pod: core_pb2.Pod) -> PodRequirements:
-    """What the pod requires. Never fails: validation accepts only valid pods, but one that an older version
-    accepted must not keep the others from being scheduled."""
+    """Return what the pod requires. Never fails: validation accepts only valid pods, but one that an older
+    version accepted must not keep the others from being scheduled."""
     # Replicas have equal specs: a lookup is quicker than reading each of them.
     spec = core_pb2.PodSpec()
     spec.CopyFrom(pod.spec)
@@ -101,7 +101,7 @@ def requirements_of(pod: core_pb2.Pod) -> PodRequirements:
 
 
 def held_by(pod: core_pb2.Pod) -> PodRequirements:
-    """What a pod takes of the node that it has: during a resize, the larger of before and after. Never
+    """Return what a pod takes of the node that it has: during a resize, the larger of before and after. Never
     fails."""
     if not (pod.status.container_statuses or pod.status.init_container_statuses):
         return requirements_of(pod)

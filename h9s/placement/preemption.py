@@ -103,7 +103,7 @@ class Preemption:
     def nominate(
         self, pod: ObservedPod, states: Sequence[CycleState], node_names: Iterable[str]
     ) -> Nomination | None:
-        """The best of these nodes, which pass the static filters; None if no victims would help."""
+        """Return the best of these nodes, which pass the static filters; None if no victims would help."""
         nodes = [self._cluster.node(name) for name in node_names]
         self.work += len(nodes)
         # Nobody would end the victims on a lost node.
@@ -129,14 +129,14 @@ class Preemption:
         return None if best is None else best[1]._replace(staying=self._staying(best[1].victims))
 
     def spared(self, pod: core_pb2.Pod, node_name: str) -> int:
-        """How many pods of the node are no victims of this one, although their priority is lower."""
+        """Return how many pods of the node are no victims of this one, although their priority is lower."""
         others = (self._assigned.get(key) for key in self._cluster.pods_on(node_name) if may_preempt(pod))
         return sum(
             each.spec.priority < pod.spec.priority and not _can_be_victim(each) for each in others if each
         )
 
     def _least_harm(self, pod: ObservedPod, node: ObservedNode) -> _Harm | None:
-        """A quick lower bound, with which most nodes need no trial."""
+        """Return a quick lower bound, with which most nodes need no trial."""
         leaving, preemptible, lowest, largest = self._occupants_of(node.name, pod.priority)
         replicas = self._cluster.pods_per_owner.get(pod.owner, _NO_PODS).get(node.name, 0)
         if leaving:
@@ -201,7 +201,7 @@ class Preemption:
             trial.end()
 
     def _broken_budgets(self, keys: Iterable[Key], allowed: _Allowances) -> dict[Key, str]:
-        """Those of the pods that a budget has no disruption left for, if they go in this order."""
+        """Return those of the pods that a budget has no disruption left for, if they go in this order."""
         broken, spent = {}, Counter[Key]()
         for key in keys:
             for name in self._charged_budgets(key):
@@ -211,7 +211,7 @@ class Preemption:
         return broken
 
     def _charged_budgets(self, key: Key) -> Sequence[str]:
-        """The names of the budgets that lose a healthy pod if this one goes."""
+        """Return the names of the budgets that lose a healthy pod if this one goes."""
         if key[0] not in self._budgets or not self._is_healthy(key):
             return ()
         labels = self._cluster.pods_on(self._cluster.node_of[key])[key].info.labels

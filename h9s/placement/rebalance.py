@@ -73,8 +73,8 @@ class Rebalancer:
             self._replicas["" if owner is None else owner.uid].append(obj)
 
     def search(self) -> Iterator[Move | None]:
-        """The possible next moves, the most crowded pods first. Yields None for each pod that it has looked
-        at in vain, so that a caller can let other work run."""
+        """Yield the possible next moves, the most crowded pods first. Yields None for each pod that it has
+        looked at in vain, so that a caller can let other work run."""
         on_node = Counter(pod.spec.node_name for replicas in self._replicas.values() for pod in replicas)
         candidates = []
         for uid, replicas in self._replicas.items():
@@ -105,7 +105,7 @@ class Rebalancer:
         self.add(moved)
 
     def left_alone(self) -> Counter[str]:
-        """The number of pods that may not move, by the reason."""
+        """Return the number of pods that may not move, by the reason."""
         found = Counter[str]()
         for uid, replicas in self._replicas.items():
             if why := self._obstacle(uid):
@@ -113,7 +113,7 @@ class Rebalancer:
         return +found
 
     def _obstacle(self, uid: str) -> str:
-        """Why the pods of a controller may not move; "" if they may."""
+        """Return why the pods of a controller may not move; "" if they may."""
         replicas, workload = self._replicas[uid], self._workloads.get(uid)
         if workload is None or replicas[0].spec.scheduler_name not in state.SCHEDULER_NAMES:
             return "of no Deployment or ReplicaSet, or of another scheduler"
@@ -142,7 +142,7 @@ class Rebalancer:
         return claim is not None and _SHARED_MODES.isdisjoint(claim.spec.access_modes)
 
     def _has_budget(self, pod: core_pb2.Pod) -> bool:
-        """Whether it can be evicted once there is one healthy pod more."""
+        """Return whether it can be evicted once there is one healthy pod more."""
         found = [
             each.status
             for (namespace, _), each in self._objects[policy_pb2.PodDisruptionBudget].items()
@@ -152,7 +152,7 @@ class Rebalancer:
         return len(found) <= 1 and all(each.current_healthy >= each.desired_healthy for each in found)
 
     def _target(self, pod: core_pb2.Pod, replicas: list[core_pb2.Pod]) -> str:
-        """The node that one more replica would get; "" if there is none, or none may move there."""
+        """Return the node that one more replica would get; "" if there is none, or none may move there."""
         name = self._state.try_pod(_replacement(pod))
         if not isinstance(name, str) or (since := self._ready_since(name)) == math.inf:
             return ""
@@ -197,7 +197,7 @@ class Rebalancer:
 
 
 def _arrival(pod: core_pb2.Pod) -> tuple[int, str]:
-    """When a move brought the pod, 0 if none did; and its name."""
+    """Return when a move brought the pod, 0 if none did; and its name."""
     metadata = pod.metadata
     return metadata.creation_timestamp.seconds if MOVED_FROM in metadata.annotations else 0, metadata.name
 

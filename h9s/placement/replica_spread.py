@@ -14,7 +14,7 @@ _MAX_COST = 1.0
 
 
 def spread_owner_of(pod: core_pb2.Pod) -> str:
-    """The uid of the controller whose pods this one is spread with; "" if it has no controller, or has
+    """Return the uid of the controller whose pods this one is spread with; "" if it has no controller, or has
     topology spread constraints."""
     if pod.spec.topology_spread_constraints:
         return ""
@@ -23,6 +23,6 @@ def spread_owner_of(pod: core_pb2.Pod) -> str:
 
 
 def spread_cost(count: int) -> float:
-    """The cost of a node with so many pods of the controller. It grows ever more slowly, so that with many
-    pods the load of the nodes decides."""
+    """Return the cost of a node with so many pods of the controller. It grows ever more slowly, so that with
+    many pods the load of the nodes decides."""
     return _MAX_COST * count / (count + 1)

@@ -66,7 +66,7 @@ class Unschedulable:
             yield from (each for each in reasons[1:] if each.filter == reasons[0].filter == "resources")
 
     def explanation(self, *, limit: int = 5) -> str:
-        """The summary, and the details of up to `limit` nodes."""
+        """Return the summary, and the details of up to `limit` nodes."""
         if self.cause:
             return self.summary()
         shown = "; ".join(Unschedulable(self.rejections[:limit]).details())
@@ -131,7 +131,7 @@ class NodeChooser:
         return [state for state in (volumes, affinity, spread) if state is not None]
 
     def suitable(self, requirements: PodRequirements) -> Collection[str]:
-        """The nodes that pass the static filters."""
+        """Return the nodes that pass the static filters."""
         if self._generation != self._cluster.generation:
             self._generation = self._cluster.generation
             self._suitable.clear()
@@ -147,7 +147,7 @@ class NodeChooser:
         return found
 
     def best(self, pod: ObservedPod, states: Sequence[CycleState]) -> str | None:
-        """The node for the pod; None if it fits nowhere."""
+        """Return the node for the pod; None if it fits nowhere."""
         if any(state.counts is None for state in states):
             scores = self.scores(pod, states, self.suitable(pod.requirements))
         else:
@@ -178,7 +178,7 @@ class NodeChooser:
         return Unschedulable(tuple(found))
 
     def _candidates(self, pod: ObservedPod, states: Sequence[CycleState]) -> Iterator[Score]:
-        """A few nodes with room, among which is the best, and one of every group."""
+        """Yield a few nodes with room, among which is the best, and one of every group."""
         suitable = self.suitable(pod.requirements)
         replicas = self._cluster.pods_per_owner.get(pod.owner, _NO_PODS)
         owner = pod.owner if len(replicas) > _FEW_NODES else ""
@@ -201,7 +201,7 @@ class NodeChooser:
     def _with_plugins(
         self, pod: ObservedPod, states: Sequence[CycleState], scores: Iterable[Score]
     ) -> list[Score]:
-        """Those that the plugins allow, with their costs and that of the pod's replicas."""
+        """Return those that the plugins allow, with their costs and that of the pod's replicas."""
         allowed, node = list(scores), self._cluster.node
         for state in states:
             allowed = [each for each in allowed if state.allows(node(each.name))]

@@ -29,9 +29,9 @@ class Score(NamedTuple):
 
 
 def score(requirements: PodRequirements, node: ObservedNode) -> Score:
-    """The load that the node would have with the pod, which is the mean of the requested fractions of its
-    cpu and memory, plus the cost of preferences that it does not meet. Among equals the node
-    with fewer pods is better."""
+    """Return the load that the node would have with the pod, which is the mean of the requested fractions of
+    its cpu and memory, plus the cost of preferences that it does not meet. Among equals the node with fewer
+    pods is better."""
     held, own = node.nonzero_requested, requirements.nonzero_requests
     cpu = _fraction(held.cpu_millis + own.cpu_millis, node.allocatable.cpu_millis)
     memory = _fraction(held.memory_bytes + own.memory_bytes, node.allocatable.memory_bytes)
@@ -58,5 +58,5 @@ def _preference_cost(requirements: PodRequirements, node: ObservedNode) -> float
 
 
 def _fraction(used: int, allocatable: int) -> float:
-    """A node that has none of the resource counts as full."""
+    """Return a node that has none of the resource counts as full."""
     return used / allocatable if allocatable > 0 else 1.0

@@ -273,13 +273,14 @@ class SchedulingState:
     # -- questions
 
     def try_pod(self, pod: core_pb2.Pod) -> str | Unschedulable:
-        """The node that a pod without one would get now, without preemption, or why none. Changes nothing."""
+        """Return the node that a pod without one would get now, without preemption, or why none. Changes
+        nothing."""
         observed, states = self._ask(pod)
         return self._best(pod, observed, states) or self._chooser.explain(observed, states)
 
     def costs(self, pod: core_pb2.Pod) -> dict[str, float]:
-        """The cost of each node that a pod without one fits now. Lower is better; 1 is what a full node costs
-        more than an empty one. Changes nothing."""
+        """Return the cost of each node that a pod without one fits now. Lower is better; 1 is what a full
+        node costs more than an empty one. Changes nothing."""
         observed, states = self._ask(pod)
         scores = self._chooser.scores(observed, states, self._chooser.suitable(observed.requirements))
         return {each.name: each.cost for each in sorted(scores)}
@@ -327,7 +328,7 @@ class SchedulingState:
         return self._best(pending.pod, pod, states)
 
     def _best(self, pod: core_pb2.Pod, observed: ObservedPod, states: Sequence[CycleState]) -> str | None:
-        """The cheapest node, unless that would have to pull images which another one has."""
+        """Return the cheapest node, unless that would have to pull images which another one has."""
         best = self._chooser.best(observed, states)
         keeping, recent = self._images.nodes_for(pod)
         if (

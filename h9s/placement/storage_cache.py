@@ -70,12 +70,12 @@ class StorageCache:
                 del self._pods[claim]
 
     def nodes_using(self, claim: ClaimKey) -> Iterable[str]:
-        """The nodes of the pods that use the claim."""
+        """Return the nodes of the pods that use the claim."""
         return self._pods.get(claim, {}).values()
 
 
 def is_relevant(obj: Any, claims: PodClaims) -> bool:
-    """Whether a change of the object may make a pod with these claims fit."""
+    """Return whether a change of the object may make a pod with these claims fit."""
     if isinstance(obj, volumes_pb2.PersistentVolumeClaim):
         return (obj.metadata.namespace, obj.metadata.name) in claims.claims
     if isinstance(obj, volumes_pb2.PersistentVolume):

@@ -65,18 +65,18 @@ T = TypeVar("T", bound=TaintLike)
 
 
 def read_taint(taint: placement_pb2.Taint) -> Taint:
-    """The tuple of a message."""
+    """Return the tuple of a message."""
     return Taint(taint.key, taint.value, taint.effect)
 
 
 def read_toleration(toleration: placement_pb2.Toleration) -> Toleration:
-    """The tuple of a message."""
+    """Return the tuple of a message."""
     return Toleration(toleration.key, toleration.operator, toleration.value, toleration.effect)
 
 
 def tolerates(toleration: TolerationLike, taint: TaintLike) -> bool:
-    """Whether the toleration matches the taint. An empty effect matches every effect, an empty key with
-    operator Exists every key."""
+    """Return whether the toleration matches the taint. An empty effect matches every effect, an empty key
+    with operator Exists every key."""
     if toleration.effect and toleration.effect != taint.effect:
         return False
     if toleration.key and toleration.key != taint.key:
@@ -89,7 +89,7 @@ def tolerates(toleration: TolerationLike, taint: TaintLike) -> bool:
 def untolerated(
     tolerations: Sequence[TolerationLike], taints: Iterable[T], *, effects: Collection[str] = HARD_EFFECTS
 ) -> T | None:
-    """The first taint with one of the effects that is not tolerated; None if all are."""
+    """Return the first taint with one of the effects that is not tolerated; None if all are."""
     for taint in taints:
         if taint.effect in effects and not any(tolerates(each, taint) for each in tolerations):
             return taint
@@ -99,8 +99,9 @@ def untolerated(
 def seconds_tolerated(
     tolerations: Sequence[placement_pb2.Toleration], taints: Iterable[TaintLike]
 ) -> float | None:
-    """How long a pod may stay on a node with these NoExecute taints (others are ignored): 0.0 if it may not
-    stay, None if there is no limit. Of several tolerations that match a taint, the shortest time counts."""
+    """Return how long a pod may stay on a node with these NoExecute taints (others are ignored): 0.0 if it
+    may not stay, None if there is no limit. Of several tolerations that match a taint, the shortest time
+    counts."""
     shortest: float | None = None
     for taint in taints:
         if taint.effect != NO_EXECUTE:

@@ -59,14 +59,14 @@ class ConstraintState(NamedTuple):
     selects_itself: bool
 
     def allows(self, node: ObservedNode) -> bool:
-        """Whether the node can take the pod."""
+        """Return whether the node can take the pod."""
         constraint = self.constraint
         return not constraint.is_required or (
             constraint.topology_key in node.labels and self._skew(node) <= constraint.max_skew
         )
 
     def reason(self, node: ObservedNode) -> Reason:
-        """Why it cannot."""
+        """Return why it cannot."""
         constraint, counts, _ = self
         if constraint.topology_key not in node.labels:
             detail = f"{_UNMET}: there is no label {constraint.topology_key}"

@@ -57,7 +57,7 @@ class StorageObjects:
     volumes_by_claim: Mapping[ClaimKey, Mapping[str, Volume]]
 
     def volumes_for(self, claim: Claim) -> list[Volume]:
-        """The volumes that the claim can be bound to, the best first."""
+        """Return the volumes that the claim can be bound to, the best first."""
         key = (claim.metadata.namespace, claim.metadata.name)
         found = (
             *self.volumes_by_claim.get(key, {}).values(),
@@ -67,14 +67,14 @@ class StorageObjects:
 
 
 def claim_ref_of(volume: Volume) -> ClaimKey:
-    """The claim in the volume's claimRef, or `UNCLAIMED`."""
+    """Return the claim in the volume's claimRef, or `UNCLAIMED`."""
     if not volume.spec.HasField("claim_ref"):
         return UNCLAIMED
     return volume.spec.claim_ref.namespace, volume.spec.claim_ref.name
 
 
 def claims_of_pod(pod: core_pb2.Pod) -> PodClaims | None:
-    """The claims that the pod's volumes refer to; None if there are none."""
+    """Return the claims that the pod's volumes refer to; None if there are none."""
     if not (names := dict.fromkeys(storage.claim_names(pod))):
         return None
     namespace = pod.metadata.namespace
@@ -112,7 +112,7 @@ class VolumeBinding(Generic[K]):
             self._assume(node_name, binding)
 
     def claim_bindings(self, pod: K) -> tuple[ClaimBinding, ...]:
-        """What was decided for the claims of a pod that has been reserved."""
+        """Return what was decided for the claims of a pod that has been reserved."""
         return self._claim_bindings.get(pod, ())
 
     def pre_filter(self, pod: K) -> _VolumeBindingState | None:
@@ -151,7 +151,7 @@ class VolumeBinding(Generic[K]):
             self._provisioning_nodes[key] = node_name
 
     def _claim_state(self, key: ClaimKey, pod_claims: PodClaims) -> _ClaimState | str:
-        """The claim with what it can be bound to, or why no node will do."""
+        """Return the claim with what it can be bound to, or why no node will do."""
         name = key[1]
         claim = self._objects.claims.get(key)
         if claim is None:
@@ -232,7 +232,7 @@ class _VolumeBindingState:
         return [_SWITCHOVER_COST * any(each != node.name for each in primaries) for node in nodes]
 
     def bind(self, node: ObservedNode) -> tuple[tuple[ClaimBinding, ...], list[Reason]]:
-        """What the claims would be bound to on the node, and why some cannot be bound there."""
+        """Return what the claims would be bound to on the node, and why some cannot be bound there."""
         bindings: list[ClaimBinding] = []
         reasons = []
         taken: set[str] = set()

@@ -13,7 +13,7 @@ from h9s.syntax import quantity
 
 
 def satisfies(volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.PersistentVolumeClaim) -> bool:
-    """Whether the volume meets the claim's size, modes and attributes class. Class and labels are not
+    """Return whether the volume meets the claim's size, modes and attributes class. Class and labels are not
     checked."""
     wanted, requested = claim.spec, _bytes(claim.spec.resources.requests)
     return (
@@ -26,7 +26,7 @@ def satisfies(volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.Persisten
 
 
 def is_candidate(volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.PersistentVolumeClaim) -> bool:
-    """Whether the volume is free and the claim can be bound to it."""
+    """Return whether the volume is free and the claim can be bound to it."""
     return (
         not volume.spec.HasField("claim_ref")
         and host_folders.FOLDER not in claim.metadata.annotations
@@ -38,8 +38,8 @@ def is_candidate(volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.Persis
 
 
 def is_reserved_for(volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.PersistentVolumeClaim) -> bool:
-    """Whether the volume's claimRef has the claim's uid, or only its name, and then the volume satisfies
-    it."""
+    """Return whether the volume's claimRef has the claim's uid, or only its name, and then the volume
+    satisfies it."""
     if not storage.refers_to(volume, claim):
         return False
     return bool(volume.spec.claim_ref.uid) or (
@@ -50,7 +50,8 @@ def is_reserved_for(volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.Per
 def volumes_for_claim(
     volumes: Iterable[volumes_pb2.PersistentVolume], claim: volumes_pb2.PersistentVolumeClaim
 ) -> list[volumes_pb2.PersistentVolume]:
-    """The volumes that the claim can be bound to: first those reserved for it, then the free ones by size."""
+    """Return the volumes that the claim can be bound to: first those reserved for it, then the free ones by
+    size."""
     return sorted(
         (each for each in volumes if is_reserved_for(each, claim) or is_candidate(each, claim)),
         key=lambda each: (not is_reserved_for(each, claim), capacity(each), each.metadata.name),
@@ -58,7 +59,7 @@ def volumes_for_claim(
 
 
 def is_only_on(volume: volumes_pb2.PersistentVolume, node: str, nodes: Iterable[core_pb2.Node]) -> bool:
-    """Whether no other node than this one can use the volume."""
+    """Return whether no other node than this one can use the volume."""
     terms = node_affinity_terms(volume)
     return terms is not None and [node] == [
         one.metadata.name for one in nodes if matches_any(terms, one.metadata.name, one.metadata.labels)
@@ -66,14 +67,14 @@ def is_only_on(volume: volumes_pb2.PersistentVolume, node: str, nodes: Iterable[
 
 
 def node_affinity_terms(volume: volumes_pb2.PersistentVolume) -> Terms | None:
-    """The terms for nodes that can use the volume; None: all can."""
+    """Return the terms for nodes that can use the volume; None: all can."""
     if not volume.spec.node_affinity.HasField("required"):
         return None
     return read_terms(volume.spec.node_affinity.required)
 
 
 def allows_node(storage_class: volumes_pb2.StorageClass, name: str, labels: Mapping[str, str]) -> bool:
-    """Whether the class's allowedTopologies let a volume be provisioned on a node with this name and
+    """Return whether the class's allowedTopologies let a volume be provisioned on a node with this name and
     labels."""
     if not storage_class.allowed_topologies:
         return True
@@ -93,7 +94,7 @@ def capacity(volume: volumes_pb2.PersistentVolume) -> int:
 
 
 def requested_bytes(claim: volumes_pb2.PersistentVolumeClaim) -> int:
-    """The size that the claim requests; 0 if the quantity is not valid."""
+    """Return the size that the claim requests; 0 if the quantity is not valid."""
     return _bytes(claim.spec.resources.requests) or 0
 
 

@@ -174,7 +174,7 @@ class ClusterCopy:
         return KeyspaceView(self._groups, revision=self._revision)
 
     def read(self, cls: ClassOrKind[M], namespace: str = "") -> list[Any]:
-        """The objects of a kind, also of one that the controllers do not cache."""
+        """Return the objects of a kind, also of one that the controllers do not cache."""
         kind = kind_of(cls)
         found = self.view.scan(collection_prefix(kind, namespace))
         return [decode(kind, each.value, each.mod_revision) for each in found]
@@ -185,11 +185,11 @@ class ClusterCopy:
         self._write((each.key, each.value if each.HasField("value") else None) for each in written)
 
     def try_out(self, operations: Sequence[api_pb2.Operation]) -> Iterable[log_pb2.Mutation]:
-        """What a commit would write. Raises H9sError."""
+        """Return what a commit would write. Raises H9sError."""
         return self._admit(operations, self.view, now_timestamp(self.clock))
 
     def admitted(self, pod: Pod) -> Pod:
-        """The pod as it would be created. Raises H9sError."""
+        """Return the pod as it would be created. Raises H9sError."""
         written = self.try_out([create(pod)])
         return Pod.FromString(
             next(each.value for each in written if each.key.startswith(kind_of(Pod).key_prefix))
@@ -376,7 +376,8 @@ class ClusterCopy:
 
 
 def _controllers(cluster: Cluster, secrets: Informer[Secret]) -> Sequence[Controller[Any]]:
-    """Those that decide which pods there are, and where they can run. Each waits for those before it."""
+    """Return those that decide which pods there are, and where they can run. Each waits for those before
+    it."""
     return (
         NodeLifecycleController(cluster, eviction_timeout_seconds=EVICTION_SECONDS),
         ReplicatedVolumeController(cluster),
@@ -398,7 +399,8 @@ def _controllers(cluster: Cluster, secrets: Informer[Secret]) -> Sequence[Contro
 
 
 def _pauses_after_failure(obj: ApiObject | None) -> bool:
-    """Whether it is a Job that will replace a pod. Its other waits are for its deadline and its deletion."""
+    """Return whether it is a Job that will replace a pod. Its other waits are for its deadline and its
+    deletion."""
     if not isinstance(obj, batch_pb2.Job) or obj.status.conditions:
         return False
     return obj.status.failed > 0 and obj.status.active < obj.spec.parallelism

@@ -60,7 +60,8 @@ def _report(cluster: Cluster, node: str, pin: ImagePin, entry: PinnedImage | Non
 
 
 def _is_there(cluster: Cluster, pod: Pod, container: Container, entry: PinnedImage | None) -> bool:
-    """Whether the image is loaded, or a pod of the node has run it. Pods of the plan have no image ids."""
+    """Return whether the image is loaded, or a pod of the node has run it. Pods of the plan have no image
+    ids."""
     is_loaded = cluster.cache.of(LoadedImage).get("", loaded_images.object_name(container.image)) is not None
     if is_loaded and (entry is None or entry.loaded):
         return True

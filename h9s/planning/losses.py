@@ -51,15 +51,15 @@ class Machines:
         )
 
     def voters_left(self, lost: Collection[str]) -> int:
-        """How many servers with a vote work without these machines."""
+        """Return how many servers with a vote work without these machines."""
         return sum(works and name not in lost for name, works in self.voters)
 
     def has_majority(self, lost: Collection[str]) -> bool:
-        """Whether those can decide."""
+        """Return whether those can decide."""
         return 2 * self.voters_left(lost) > len(self.voters)
 
     def findings(self, lost: Collection[str]) -> Iterator[PlanFinding]:
-        """What would be missing without these machines."""
+        """Yield what would be missing without these machines."""
         if not self.has_majority(lost):
             away = " and ".join(name for name, works in self.voters if not works and name not in lost)
             more = f"Run {2 * len(lost) + 1} servers, each on its own machine: see `h9s join-command`."
@@ -191,7 +191,7 @@ class Machines:
 
 
 def is_local(replica: cluster_pb2.Replica) -> bool:
-    """Whether only servers on its own machine can reach it."""
+    """Return whether only servers on its own machine can reach it."""
     return replica.peer_address.startswith(("127.", "localhost:", "[::1]"))
 
 

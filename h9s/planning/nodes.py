@@ -77,7 +77,7 @@ class Nodes:
             self._copy.work()
 
     def obstacle(self, pod: core_pb2.Pod) -> tuple[str, str]:
-        """Why the pod cannot start on its node, and what to change; both "" if it can."""
+        """Return why the pod cannot start on its node, and what to change; both "" if it can."""
         view, namespace = self._copy.view, pod.metadata.namespace
         for cls, name in _required(pod):
             if view.get(object_key(kind_of(cls), namespace, name)) is None:
@@ -188,14 +188,15 @@ def _is_starting(pod: core_pb2.Pod, now: float) -> bool:
 
 
 def _required(pod: core_pb2.Pod) -> Iterator[tuple[type[Any], str]]:
-    """The ConfigMaps and Secrets without which the pod does not start. Each namespace gets that of the CA."""
+    """Yield the ConfigMaps and Secrets without which the pod does not start. Each namespace gets that of the
+    CA."""
     found = pods.references_in(pods.all_containers(pod), _mounted(pod), optional=False)
     yield from ((config_pb2.ConfigMap, name) for name in sorted(found.config_maps - {ROOT_CA_CONFIG_MAP}))
     yield from ((config_pb2.Secret, name) for name in sorted(found.secrets))
 
 
 def _required_keys(pod: core_pb2.Pod) -> Iterator[tuple[str, str]]:
-    """The same for keys of ConfigMaps, each after the name."""
+    """Yield the same for keys of ConfigMaps, each after the name."""
     for container in pods.all_containers(pod):
         references = (each.value_from.config_map_key_ref for each in container.env if not each.value)
         yield from ((each.name, each.key) for each in references if each.name and not each.optional)

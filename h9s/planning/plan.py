@@ -175,7 +175,7 @@ class Planner:
         return not isinstance(refusal, str) and any(each.shortage for each in refusal.counted())
 
     def _unasked(self) -> Iterator[str]:
-        """A note if the cluster has admission that could change or refuse new pods."""
+        """Yield a note if the cluster has admission that could change or refuse new pods."""
         of = self._copy.cluster.cache.of
         hooks: tuple[type[Any], ...] = (
             webhooks_pb2.MutatingWebhookConfiguration,

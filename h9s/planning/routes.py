@@ -51,7 +51,7 @@ class Routes:
         self._known = set(self._ingress_problems())
 
     def findings(self) -> Iterator[PlanFinding]:
-        """A Service whose workload only lacks pods is left to the finding of that workload."""
+        """Yield a Service whose workload only lacks pods is left to the finding of that workload."""
         for service, now in self._backings():
             before = self._before.get(key_of(service), _Backing(now.selector, serves=False, exists=True))
             is_diverted = before.serves and not now.serves and before.selector != now.selector
@@ -79,7 +79,7 @@ class Routes:
                 yield service, _Backing(selector, any(found), bool(found))
 
     def _labelled(self) -> Iterator[tuple[str, _Labels, bool]]:
-        """The namespace and labels of each pod and template, and whether it is a ready pod."""
+        """Yield the namespace and labels of each pod and template, and whether it is a ready pod."""
         cluster = self._cluster
         for namespace in self._namespaces:
             for pod in filter(pods.is_active, cluster.pods_by_namespace.get(namespace)):

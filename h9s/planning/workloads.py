@@ -91,7 +91,7 @@ class Workloads:
     def outcome(
         self, *, written: Sequence[ApiObject] = (), lost: Collection[str] = (), has_majority: bool = True
     ) -> PlanOutcome:
-        """A workload that was unwell before counts only if it was `written`, or is worse off now."""
+        """Return a workload that was unwell before counts only if it was `written`, or is worse off now."""
         nodes = (each for each in written if isinstance(each, core_pb2.Node))
         self._given_up = {*lost, *(each.metadata.name for each in nodes if each.spec.unschedulable)}
         asked = {
@@ -120,12 +120,12 @@ class Workloads:
         return outcome
 
     def new_pods(self) -> Iterator[tuple[Workload, core_pb2.Pod]]:
-        """Those that have been created since `begin`, and still exist."""
+        """Yield those that have been created since `begin`, and still exist."""
         for workload, before in sorted(self._before.items()):
             yield from ((workload, pod) for uid, pod in self._pods[workload].items() if uid not in before)
 
     def of(self, obj: ApiObject) -> Workload:
-        """The workload that an object is, or is a part of."""
+        """Return the workload that an object is, or is a part of."""
         owner, namespace = controller_of(obj), obj.metadata.namespace
         if owner is None or not isinstance(obj, core_pb2.Pod | apps_pb2.ReplicaSet):
             return Workload(namespace, kind_of(obj).kind, obj.metadata.name, kind_of(obj).group)
@@ -269,7 +269,7 @@ class Workloads:
         return Verdict("idle", "Pauses", message)
 
     def _cause(self, workload: Workload, members: Sequence[core_pb2.Pod]) -> Verdict | None:
-        """Why some of these pods do not start, or others are not created."""
+        """Return why some of these pods do not start, or others are not created."""
         for obj, details in self._copy.refusals.values():
             if self.of(obj) == workload:
                 advice = "Increase the quota." if details.fault == Fault.QUOTA_EXCEEDED else ""
@@ -294,7 +294,7 @@ class Workloads:
         return None
 
     def _waits(self, workload: Workload, members: Sequence[core_pb2.Pod]) -> Verdict | None:
-        """Which of its own pods keep a workload from having all."""
+        """Return which of its own pods keep a workload from having all."""
         obj = self._object(workload)
         for pod in members:
             if pods.is_active(pod) and not pods.is_ready(pod) and pod.spec.node_name in self._nodes.ready:
@@ -310,7 +310,7 @@ class Workloads:
         return None
 
     def misfit(self, pod: core_pb2.Pod) -> Verdict:
-        """Why no node takes a pod that fits nowhere."""
+        """Return why no node takes a pod that fits nowhere."""
         refusal = self._copy.scheduling.try_pod(pod)
         assert isinstance(refusal, Unschedulable), "the scheduler has come to rest"
         if not self._shows_nodes:
@@ -327,7 +327,7 @@ class Workloads:
         return _hindrance("DoesNotFit", refusal.cause or f"a pod does not fit on any node. {why}", advice)
 
     def _held_back(self, workload: Workload, there: Sequence[core_pb2.Pod]) -> Verdict | None:
-        """Why pods on a lost node cannot run elsewhere."""
+        """Return why pods on a lost node cannot run elsewhere."""
         cluster = self._cluster
         for pod in there if workload.kind not in ("Pod", "DaemonSet") else ():
             node = pod.spec.node_name
@@ -391,14 +391,14 @@ def _not_ready(workload: Workload) -> Verdict:
 
 
 def _updated(obj: Any) -> int:
-    """How many pods a workload has of its present template."""
+    """Return how many pods a workload has of its present template."""
     if isinstance(obj, apps_pb2.DaemonSet):
         return obj.status.updated_number_scheduled
     return int(getattr(obj.status, "updated_replicas", obj.spec.replicas))
 
 
 def _why_no_rollout(obj: Any) -> str:
-    """What in a workload's spec keeps old pods; "" if nothing does."""
+    """Return what in a workload's spec keeps old pods; "" if nothing does."""
     if isinstance(obj, apps_pb2.Deployment):
         return "it is paused" if obj.spec.paused else ""
     if obj.spec.update_strategy.type == "OnDelete":
@@ -407,7 +407,7 @@ def _why_no_rollout(obj: Any) -> str:
 
 
 def _wanted(obj: Any, otherwise: int) -> int:
-    """How many pods that serve a workload should have."""
+    """Return how many pods that serve a workload should have."""
     if obj is not None and kind_of(obj).scalable:
         return int(obj.spec.replicas) - len(stack_labels.ended_pods(obj.status.conditions))
     return otherwise

@@ -20,7 +20,7 @@ def ages(target: BackupTarget, now: float) -> str:
 
 
 def lines(targets: Sequence[BackupTarget], now: float) -> list[str]:
-    """The warnings and the ages of each target."""
+    """Return the warnings and the ages of each target."""
     found = []
     for target in targets:
         about = f"backups to {target.metadata.name}"
@@ -30,7 +30,7 @@ def lines(targets: Sequence[BackupTarget], now: float) -> list[str]:
 
 
 def document(target: BackupTarget, now: float) -> dict[str, Any]:
-    """The same for programs. What has never happened is None."""
+    """Return the same for programs. What has never happened is None."""
     status = target.status
     found: dict[str, Any] = {"name": target.metadata.name}
     for key, time in (("lastComplete", status.last_complete_time), ("lastProven", status.last_proven_time)):

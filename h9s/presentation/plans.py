@@ -21,12 +21,12 @@ _MOST_NAMES = 8
 
 
 def problems(*outcomes: PlanOutcome) -> list[PlanFinding]:
-    """The findings that say that something would not fit or would stop."""
+    """Return the findings that say that something would not fit or would stop."""
     return [each for outcome in outcomes for each in outcome.findings if each.severity != NOTICE]
 
 
 def severity_of(*outcomes: PlanOutcome) -> str:
-    """The worst of their findings'."""
+    """Return the worst of their findings'."""
     return min((each.severity for each in problems(*outcomes)), key=SEVERITIES.index, default=NOTICE)
 
 
@@ -60,7 +60,7 @@ def sentence(finding: PlanFinding) -> str:
 
 
 def headline(loss: PlanOutcome) -> str:
-    """What becomes of the servers and of the pods as a whole."""
+    """Return what becomes of the servers and of the pods as a whole."""
     fates = Counter(each.fate for each in loss.pods)
     pods = ", ".join(f"{fates[fate]} {_FATE_WORDS[fate]}" for fate in FATES if fates[fate]) or "none lost"
     majority = "a majority" if 2 * loss.voters_left > loss.voters else "no majority"

@@ -18,7 +18,7 @@ def claim_of(record: ReplicatedVolume) -> str:
 
 
 def home_of(volume: PersistentVolume) -> str:
-    """The node that has a local volume; "" if the volume does not name exactly one."""
+    """Return the node that has a local volume; "" if the volume does not name exactly one."""
     names = {
         name
         for term in volume.spec.node_affinity.required.node_selector_terms
@@ -30,7 +30,7 @@ def home_of(volume: PersistentVolume) -> str:
 
 
 def resync_of(record: ReplicatedVolume) -> CopyReport | None:
-    """The report of the copy that catches up. It counts only if a primary that works says the same."""
+    """Return the report of the copy that catches up. It counts only if a primary that works says the same."""
     reports = {each.report.connection: each.report for each in record.status.copies}
     is_confirmed = record.status.phase == replication.DEGRADED and "SyncSource" in reports
     return reports.get("SyncTarget") if is_confirmed else None

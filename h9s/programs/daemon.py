@@ -157,7 +157,7 @@ def run_daemon(main: Callable[[], Coroutine[Any, Any, None]], *, name: str, leve
 
 
 def _run(main: Callable[[], Coroutine[Any, Any, None]], name: str) -> int:
-    """The exit code."""
+    """Return the exit code."""
     try:
         asyncio.Runner(loop_factory=uvloop.new_event_loop).run(_supervise(main, name))
     except _StoppedError:
@@ -237,7 +237,7 @@ async def _supervise(main: Callable[[], Coroutine[Any, Any, None]], name: str) -
 
 
 def _is_ours(error: BaseException) -> bool:
-    """Whether h9s's code was running when it was raised. A library's loose end (a destructor, a
+    """Return whether h9s's code was running when it was raised. A library's loose end (a destructor, a
     poller's spurious wake-up) is logged and must not take a replica down."""
     frames = traceback.walk_tb(error.__traceback__)
     return any(str(frame.f_globals.get("__name__", "")).startswith("h9s.") for frame, _ in frames)
@@ -256,7 +256,7 @@ def _report(error: BaseException) -> int:
 
 
 def _innermost(error: BaseException) -> BaseException:
-    """The one error in a group of groups of one; else the error itself."""
+    """Return the one error in a group of groups of one; else the error itself."""
     while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
         error = error.exceptions[0]
     return error

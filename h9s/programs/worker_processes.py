@@ -71,7 +71,7 @@ class WorkerProcesses:
     async def run(
         self, function: Callable[[*Arguments], R], *arguments: *Arguments, seconds: float, queue: str = ""
     ) -> R:
-        """The result of `function(*arguments)`, or its H9sError.
+        """Return the result of `function(*arguments)`, or its H9sError.
 
         `queue` names the origin of the job. Jobs of one queue run one after the other, and queues take turns.
         Raises WorkerLimitError after `seconds` of processor time or beyond MEMORY_BYTES, and OverloadedError

@@ -19,7 +19,7 @@ from h9s.proxy.service_rules import AddressKind, ClientPaths, EndpointAddress, E
 
 
 def paths_of(own_names: Collection[str], nodes: Iterable[Node], transport: str) -> ClientPaths:
-    """The paths of the machine that runs the nodes with these names."""
+    """Return the paths of the machine that runs the nodes with these names."""
     nodes = sorted(nodes, key=lambda node: node.metadata.name)
     others = [node for node in nodes if node.metadata.name not in own_names]
     older = [node for node in others if hides_clients(node)]
@@ -46,7 +46,7 @@ def paths_of(own_names: Collection[str], nodes: Iterable[Node], transport: str) 
 
 
 def _sources(nodes: Iterable[Node]) -> frozenset[str]:
-    """All addresses from which these nodes send."""
+    """Return all addresses from which these nodes send."""
     found: set[str] = set()
     for node in nodes:
         found.update(each.address for each in node.status.addresses)
@@ -57,7 +57,7 @@ def _sources(nodes: Iterable[Node]) -> frozenset[str]:
 
 
 def keeping_addresses(rules: ServiceRules, paths: ClientPaths, local: Collection[str]) -> ServiceRules:
-    """The rules of a Service that keeps clients' addresses. `local`: its endpoints on this machine."""
+    """Return the rules of a Service that keeps clients' addresses. `local`: its endpoints on this machine."""
 
     def is_reached(target: EndpointAddress) -> bool:
         address = IPv4Address(target.address)
@@ -86,7 +86,7 @@ def keeping_addresses(rules: ServiceRules, paths: ClientPaths, local: Collection
 
 
 def closed_to_older(paths: ClientPaths, services: Iterable[ServiceRules]) -> ClientPaths:
-    """The paths with the endpoints of these Services, if there are older nodes to keep from them."""
+    """Return the paths with the endpoints of these Services, if there are older nodes to keep from them."""
     endpoints = (
         (each.key.protocol, target)
         for rules in services

@@ -32,8 +32,8 @@ class Candidate:
 def candidates(
     slices: Iterable[services_pb2.EndpointSlice], port_name: str, protocol: str, nodes: frozenset[str]
 ) -> list[Candidate]:
-    """The endpoints of a port, each target once; `nodes`: those on this machine. If two slices have the same
-    target with different conditions, "ready" has priority, then "serving"."""
+    """Return the endpoints of a port, each target once; `nodes`: those on this machine. If two slices have
+    the same target with different conditions, "ready" has priority, then "serving"."""
     found: dict[EndpointAddress, Candidate] = {}
     for endpoint_slice in slices:
         if endpoint_slice.address_type not in ("IPv4", ""):
@@ -51,7 +51,7 @@ def candidates(
 
 
 def choose(known: Sequence[Candidate]) -> tuple[EndpointAddress, ...]:
-    """The targets that get traffic, sorted."""
+    """Return the targets that get traffic, sorted."""
     chosen = [each for each in known if each.ready]
     if not chosen:
         chosen = [each for each in known if each.serving and each.terminating]
@@ -59,12 +59,12 @@ def choose(known: Sequence[Candidate]) -> tuple[EndpointAddress, ...]:
 
 
 def choose_local(known: Sequence[Candidate]) -> tuple[EndpointAddress, ...]:
-    """The targets on this machine that get traffic, sorted."""
+    """Return the targets on this machine that get traffic, sorted."""
     return choose([each for each in known if each.local])
 
 
 def is_ipv4(address: str) -> bool:
-    """Whether this is an IPv4 address; the proxy supports no others."""
+    """Return whether this is an IPv4 address; the proxy supports no others."""
     try:
         ipaddress.IPv4Address(address)
     except ValueError:

@@ -42,7 +42,7 @@ _CHECK_SECONDS = 2.0
 
 
 def is_port_in_use(key: FrontendKey) -> bool:
-    """Whether a program of this machine listens at the address and port."""
+    """Return whether a program of this machine listens at the address and port."""
     kind = _SOCKET_TYPES.get(key.protocol)
     if kind is None:
         return False
@@ -58,7 +58,8 @@ def is_port_in_use(key: FrontendKey) -> bool:
 
 
 def _is_listening(key: FrontendKey) -> bool:
-    """Whether there is a listener, and not only an outgoing connection with this port as its source."""
+    """Return whether there is a listener, and not only an outgoing connection with this port as its
+    source."""
     protocol = key.protocol.lower()
     for name in (protocol, f"{protocol}6"):
         try:
@@ -72,8 +73,8 @@ def _is_listening(key: FrontendKey) -> bool:
 
 
 def has_listener(lines: Iterable[str], key: FrontendKey) -> bool:
-    """Whether one of the kernel's socket lists has a listener at this address and port. Reads no more than
-    needed: with many connections the kernel takes long to produce the rest."""
+    """Return whether one of the kernel's socket lists has a listener at this address and port. Reads no more
+    than needed: with many connections the kernel takes long to produce the rest."""
     address = f"{int.from_bytes(socket.inet_aton(key.address), sys.byteorder):08X}"
     for line in islice(lines, 1, None):
         _, own, _, state, _ = line.split(maxsplit=4)

@@ -144,8 +144,8 @@ class Proxy:
         metrics.SYNC_SECONDS.observe(self._clock.monotonic() - started)
 
     def _revision(self) -> int:
-        """The revision up to which the state has all changes of EndpointSlices; 0 while it comes from the
-        checkpoint, which does not know of pods that stop now."""
+        """Return the revision up to which the state has all changes of EndpointSlices; 0 while it comes from
+        the checkpoint, which does not know of pods that stop now."""
         return self.informers.of(services_pb2.EndpointSlice).revision if self.informers.has_synced else 0
 
     def _report(self, revision: int) -> None:

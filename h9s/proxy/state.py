@@ -47,8 +47,8 @@ def rules_of(
     nodes: frozenset[str],
     paths: ClientPaths | None = None,
 ) -> ServiceRules:
-    """A Service's rules on the machine with these nodes, if no other Service claims the same address and
-    port. `paths`: only for a Service that keeps clients' addresses."""
+    """Return a Service's rules on the machine with these nodes, if no other Service claims the same address
+    and port. `paths`: only for a Service that keeps clients' addresses."""
     spec = service.spec
     if spec.type == "ExternalName" or spec.cluster_ip == "None":
         return NO_RULES
@@ -125,7 +125,8 @@ def _frontends(
 
 
 def _ranges(given: Iterable[str]) -> tuple[str, ...]:
-    """The given source ranges, merged where possible. An invalid one becomes a range that no client is in."""
+    """Return the given source ranges, merged where possible. An invalid one becomes a range that no client is
+    in."""
     networks = []
     for text in given:
         try:
@@ -222,7 +223,7 @@ class ProxyState:
         }
 
     def take_changes(self) -> Changes:
-        """The rules that have changed since the last call."""
+        """Return the rules that have changed since the last call."""
         self._update_paths()
         affected = self._dirty | self._recompute()
         self._dirty = set()
@@ -282,8 +283,8 @@ class ProxyState:
         return rivals
 
     def _without_dns(self, rules: ServiceRules) -> ServiceRules:
-        """The rules without the cluster's DNS address, where this proxy's DNS server listens; unless the
-        Service has endpoints."""
+        """Return the rules without the cluster's DNS address, where this proxy's DNS server listens; unless
+        the Service has endpoints."""
         address = self._network.spec.dns_address
         kept = tuple(each for each in rules.frontends if each.internal.targets or each.key.address != address)
         return rules if len(kept) == len(rules.frontends) else replace(rules, frontends=kept)
@@ -310,7 +311,7 @@ class ProxyState:
 def machine_of(
     names: frozenset[str], nodes: Iterable[core_pb2.Node], network: network_pb2.ClusterNetworkSpec
 ) -> Machine:
-    """The addresses of the machine that runs the nodes with these names."""
+    """Return the addresses of the machine that runs the nodes with these names."""
     own: set[str] = set()
     internal: set[str] = set()
     others: set[str] = set()

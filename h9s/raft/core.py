@@ -232,11 +232,11 @@ class RaftCore:
         return None if index is None else int(index)
 
     def match_index(self, name: str) -> int:
-        """The last entry that the leader knows to be on that replica's disk."""
+        """Return the last entry that the leader knows to be on that replica's disk."""
         return int(self._object._SyncObj__raftMatchIndex.get(library_node(name), 0))
 
     def next_index(self, name: str) -> int:
-        """The next entry that the leader will send to that replica."""
+        """Return the next entry that the leader will send to that replica."""
         return int(self._object._SyncObj__raftNextIndex.get(library_node(name), 0))
 
     def set_next_index(self, name: str, index: int) -> None:
@@ -303,7 +303,7 @@ class RaftCore:
             self._send(name, [])
 
     def _next_entries(self, name: str) -> list[Entry]:
-        """The next entries for the follower; at least one if nothing is in flight."""
+        """Return the next entries for the follower; at least one if nothing is in flight."""
         first = self.journal[0].index
         start = self.next_index(name)
         if start > self.last_index:
@@ -325,8 +325,8 @@ class RaftCore:
         return entries
 
     def _first_in_flight(self, name: str) -> int:
-        """The first entry that may be in flight. A new leader has no acknowledgements yet, but it has sent
-        entries that are older than its term only to followers that said that they lack them."""
+        """Return the first entry that may be in flight. A new leader has no acknowledgements yet, but it has
+        sent entries that are older than its term only to followers that said that they lack them."""
         term, restart = self._resent_from.get(name, (0, 0))
         if term != self.term:
             restart = self.term_start_index or 0

@@ -76,8 +76,8 @@ class _BatchWait:
         self._since: float | None = None
 
     def should_continue(self, pending: int, now: float) -> bool:
-        """Whether to wait for another turn of the event loop. Called once a turn with the number of waiting
-        transactions."""
+        """Return whether to wait for another turn of the event loop. Called once a turn with the number of
+        waiting transactions."""
         if not self._last_was_shared or pending >= _FULL_GROUP:
             return False
         if self._since is None:

@@ -51,7 +51,7 @@ class RecentLatency:
         self.observe(self._clock.monotonic() - started)
 
     def samples(self, seconds: int) -> list[cluster_pb2.LatencySample]:
-        """Those of the last `seconds` in which something ended, the oldest first."""
+        """Return those of the last `seconds` in which something ended, the oldest first."""
         now = int(self._clock.wall())
         with self._lock:
             return [

@@ -73,7 +73,7 @@ class Maintenance:
                 self._full_disk_transfer.consider()
 
     def usage(self) -> cluster_pb2.Usage:
-        """How much is used of everything that is limited. Costs a few system calls."""
+        """Return how much is used of everything that is limited. Costs a few system calls."""
         disk, machine = self.disk, self._machine
         if disk is not None:
             disk.look()

@@ -63,11 +63,11 @@ class NodeHost(Protocol):
         ...
 
     def agreed_level(self) -> int:
-        """The feature level that the applied log records."""
+        """Return the feature level that the applied log records."""
         ...
 
     def refusal(self) -> NotLeaderError | None:
-        """Why this replica accepts no proposals now; None if it does."""
+        """Return why this replica accepts no proposals now; None if it does."""
         ...
 
     def begin_transfer(self) -> None:
@@ -216,7 +216,7 @@ class RaftNode:
         return self.peers.hellos.keys()
 
     def is_connected(self, replica_id: str) -> bool:
-        """Whether there is a connection to that replica."""
+        """Return whether there is a connection to that replica."""
         return replica_id in self.peers.hellos
 
     def _members_changed(self) -> None:
@@ -251,7 +251,7 @@ class RaftNode:
             ) from None
 
     def cluster_level(self) -> int:
-        """The feature level that every member understands."""
+        """Return the feature level that every member understands."""
         return self.feature_levels.common(member.id for member in self.membership.effective.members)
 
     # --- connections -------------------------------------------------------------------------------
@@ -328,7 +328,7 @@ class RaftNode:
             self.installer.receive_part(replica_id, message.install_snapshot)
 
     def _is_settled(self) -> bool:
-        """Whether a tick before the next deadline would find nothing to do."""
+        """Return whether a tick before the next deadline would find nothing to do."""
         core, role = self.core, self.role
         return (
             core.applied_index >= core.commit_index

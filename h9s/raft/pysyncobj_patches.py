@@ -68,7 +68,7 @@ class LibraryNode(Node):  # type: ignore[misc]
 
 @cache
 def library_node(name: str) -> LibraryNode:
-    """The replica `name`, member or not."""
+    """Return the replica `name`, member or not."""
     return LibraryNode(name)
 
 
@@ -96,7 +96,7 @@ def patched_class(
     is_committed: Callable[[int], bool],
     broadcast: Callable[[], None],
 ) -> type[Any]:
-    """The module's `SyncObj` with the methods replaced that this module's docstring names."""
+    """Return the module's `SyncObj` with the methods replaced that this module's docstring names."""
     base: Any = module.SyncObj
 
     class PatchedSyncObj(base):  # type: ignore[misc]
@@ -127,7 +127,7 @@ def patched_class(
 
 
 def patched_module(*, monotonic: Callable[[], float], rng: random.Random, journal: Journal) -> ModuleType:
-    """A copy of `pysyncobj.syncobj` for one replica.
+    """Return a copy of `pysyncobj.syncobj` for one replica.
 
     Raises PySyncObjChangedError if it is another version, or lacks something that is to be replaced.
     """

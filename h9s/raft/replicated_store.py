@@ -236,7 +236,7 @@ class ReplicatedStore:
             raise refusal
 
     def refusal(self) -> NotLeaderError | None:
-        """Why this replica accepts no proposals now; None if it does."""
+        """Return why this replica accepts no proposals now; None if it does."""
         if self._is_transferring:
             return NotLeaderError(f"replica {self.replica_id} is transferring its leadership")
         if self.node.role.ready:
@@ -308,7 +308,7 @@ class ReplicatedStore:
     # --- what it tells of itself ---------------------------------------------------------------
 
     def usage(self) -> cluster_pb2.Usage:
-        """How much is used of everything that is limited."""
+        """Return how much is used of everything that is limited."""
         return self._maintenance.usage()
 
     def status(self) -> cluster_pb2.ClusterStatusResponse:

@@ -50,8 +50,9 @@ from collections.abc import Collection
 
 
 def may_commit(index: int, *, entry_term: int | None, leader_term: int, on_disk: Collection[int]) -> bool:
-    """The commit rule: the leader commits an entry of its own term once a majority of the voters has it on
-    disk. All entries before it are committed with it; one of an earlier term never is by its copies alone.
+    """Return the commit rule: the leader commits an entry of its own term once a majority of the voters has
+    it on disk. All entries before it are committed with it; one of an earlier term never is by its copies
+    alone.
 
     `on_disk`: for each voter, the leader included, the last entry that it is known to have synced.
     """
@@ -59,10 +60,10 @@ def may_commit(index: int, *, entry_term: int | None, leader_term: int, on_disk:
 
 
 def majority_has(index: int, on_disk: Collection[int]) -> bool:
-    """Whether more than half of the voters have the entry at `index`; see `may_commit`."""
+    """Return whether more than half of the voters have the entry at `index`; see `may_commit`."""
     return is_majority(sum(last >= index for last in on_disk), of=len(on_disk))
 
 
 def is_majority(count: int, *, of: int) -> bool:
-    """Whether so many voters are more than half."""
+    """Return whether so many voters are more than half."""
     return 2 * count > of

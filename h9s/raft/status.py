@@ -11,7 +11,7 @@ from h9s.store.state_machine import StateMachine
 def status_of(
     identity: ReplicaIdentity, node: RaftNode, machine: StateMachine, usage: cluster_pb2.Usage
 ) -> cluster_pb2.ClusterStatusResponse:
-    """What this replica knows now. It asks no other replica."""
+    """Return what this replica knows now. It asks no other replica."""
     core, role = node.core, node.role
     response = cluster_pb2.ClusterStatusResponse(
         cluster_id=identity.cluster_id,

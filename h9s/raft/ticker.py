@@ -133,8 +133,8 @@ class Ticker:
             self.start()
 
     def _has_work_left(self) -> bool:
-        """Whether there is more to apply, or an entry can be committed because it is on this disk now. In the
-        second case no message from another replica will cause the tick."""
+        """Return whether there is more to apply, or an entry can be committed because it is on this disk now.
+        In the second case no message from another replica will cause the tick."""
         core, synced = self._core, self._core.journal.synced_index
         if core.applied_index < core.commit_index:
             return True

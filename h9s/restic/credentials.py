@@ -52,7 +52,7 @@ def credential_options(command: F) -> F:
 
 
 def read_files(options: dict[str, Any]) -> dict[str, bytes]:
-    """The Secret's data from the files that are given. Takes their options out. Raises H9sError."""
+    """Return the Secret's data from the files that are given. Takes their options out. Raises H9sError."""
     paths = {name: path for name in _OPTIONS if (path := options.pop(name)) is not None}
     found = _variables(paths.pop("env_file")) if "env_file" in paths else {}
     if (path := paths.pop("password_file", None)) is not None:
@@ -98,7 +98,7 @@ def access_to(spec: BackupTargetSpec, data: Mapping[str, bytes], name: str = CLU
 
 
 def read_key_file(path: str) -> str:
-    """The text of a small file, with Unix line ends. Raises H9sError."""
+    """Return the text of a small file, with Unix line ends. Raises H9sError."""
     with usage_error_from_os(f"cannot read {path}"), Path(path).open("rb") as file:
         content = file.read(_LARGEST_FILE_BYTES + 1)
     if len(content) > _LARGEST_FILE_BYTES:

@@ -88,7 +88,7 @@ _LONGEST = 300
 
 
 def complaint_of(line: bytes) -> tuple[str, str]:
-    """The text of a line, which may be JSON, and the file that it is about, if it names one."""
+    """Return the text of a line, which may be JSON, and the file that it is about, if it names one."""
     text, item = line.decode(errors="replace").strip(), ""
     if text.startswith('{"message_type"') and text.endswith("}"):
         fields = json.loads(text)
@@ -99,13 +99,13 @@ def complaint_of(line: bytes) -> tuple[str, str]:
 
 
 def retried_operation(complaint: str) -> str:
-    """What restic says it will try again, such as `Save(<data/4d15f29e6f>)`; else ""."""
+    """Return what restic says it will try again, such as `Save(<data/4d15f29e6f>)`; else ""."""
     found = _RETRY.match(complaint)
     return found[1] if found else ""
 
 
 def known_cause(complaints: Sequence[str]) -> H9sError | None:
-    """The error for a cause that waiting would not remove."""
+    """Return the error for a cause that waiting would not remove."""
     for pattern, error, cause, details in _CAUSES:
         for complaint in complaints:
             if re.search(pattern, complaint, re.IGNORECASE):
@@ -114,18 +114,18 @@ def known_cause(complaints: Sequence[str]) -> H9sError | None:
 
 
 def failure(complaints: Sequence[str], otherwise: str, details: Details = NO_DETAILS) -> H9sError:
-    """The error for a restic that has failed."""
+    """Return the error for a restic that has failed."""
     detail = f" ({_short(complaints[0])})" if complaints else ""
     return known_cause(complaints) or details.on(RefusedError(otherwise + detail))
 
 
 def unreadable(complaint: str) -> H9sError:
-    """The error for a backup that lacks a file."""
+    """Return the error for a backup that lacks a file."""
     return RefusedError(f"restic has left out files ({_short(complaint)})")
 
 
 def is_targets_fault(error: H9sError) -> bool:
-    """Whether any other upload from that machine would fail too."""
+    """Return whether any other upload from that machine would fail too."""
     return Details.of_error(error).fault == Fault.TARGET_UNUSABLE
 
 

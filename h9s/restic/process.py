@@ -31,7 +31,7 @@ _LONGEST_LINE_BYTES = 2**26
 
 
 def require_program(name: str = "restic", package: str = "restic") -> str:
-    """The program's path. Raises UnsupportedError."""
+    """Return the program's path. Raises UnsupportedError."""
     if (path := shutil.which(name)) is None:
         raise UnsupportedError(
             f"{name} is not installed on {socket.gethostname()}: apt-get install {package}"
@@ -160,7 +160,8 @@ class Run:
 
 
 def _usage(pid: int) -> tuple[int, int, float]:
-    """The bytes that a process has read and written, also on sockets, and its seconds of processor time."""
+    """Return the bytes that a process has read and written, also on sockets, and its seconds of processor
+    time."""
     try:
         ticks = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[11:13]
         counts = Path(f"/proc/{pid}/io").read_bytes().split()

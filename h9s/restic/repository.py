@@ -35,7 +35,7 @@ class Snapshot(NamedTuple):
     time: float
 
     def tag(self, prefix: str) -> str:
-        """The rest of the tag that begins so; "" if there is none."""
+        """Return the rest of the tag that begins so; "" if there is none."""
         return next((each.removeprefix(prefix) for each in self.tags if each.startswith(prefix)), "")
 
 
@@ -62,11 +62,11 @@ class Repository:
         await self._run("init")
 
     async def master_key(self) -> str:
-        """The key that all of its passwords open."""
+        """Return the key that all of its passwords open."""
         return str(json.loads(await self._read("cat", "masterkey"))["encrypt"])
 
     async def key_id(self) -> str:
-        """The key file that the password opens. Without it, restic tries each, for half a second."""
+        """Return the key file that the password opens. Without it, restic tries each, for half a second."""
         keys = json.loads(await self._read("key", "list"))
         return next(str(key["id"]) for key in keys if key["current"])
 
@@ -76,7 +76,7 @@ class Repository:
             await self._run("key", "add", "--user=h9s", f"--new-password-file={path}", locks=True)
 
     async def snapshots(self, *, all_or_none: bool = False) -> list[Snapshot]:
-        """Those that can be read."""
+        """Return those that can be read."""
         lines: list[bytes] = []
         run = await self._run("snapshots", "--no-lock", on_line=lines.append)
         if all_or_none and any("snapshot" in each or "Ignoring" in each for each in run.complaints):
@@ -152,7 +152,7 @@ class Repository:
         await self._run("restore", "--no-lock", *options, "--", snapshot, nice=nice, on_written=on_progress)
 
     async def read_file(self, snapshot: str, path: str) -> bytes:
-        """A small file."""
+        """Return a small file."""
         return await self._read("dump", "--", snapshot, path)
 
     async def dump(self, snapshot: str, path: str, output: IO[bytes]) -> None:

@@ -79,7 +79,7 @@ class Binder:
 
 
 def batches(bindings: Iterable[Binding]) -> Iterator[Sequence[Binding]]:
-    """The bindings that share a commit: those of one namespace, if they bind no claims. One that binds
+    """Yield the bindings that share a commit: those of one namespace, if they bind no claims. One that binds
     claims has its own commit, since it depends on more objects and is more likely to conflict."""
     by_namespace: defaultdict[str, list[Binding]] = defaultdict(list)
     for binding in bindings:
@@ -95,8 +95,8 @@ def batches(bindings: Iterable[Binding]) -> Iterator[Sequence[Binding]]:
 def bind_pod(
     pod: core_pb2.Pod, node: core_pb2.Node, claim_bindings: Iterable[ClaimBinding] = ()
 ) -> tuple[api_pb2.Operation, ...]:
-    """The commit that sets the pod's node and binds its claims. It fails if any of the objects has changed,
-    so a claim that is being deleted never gets a user."""
+    """Return the commit that sets the pod's node and binds its claims. It fails if any of the objects has
+    changed, so a claim that is being deleted never gets a user."""
     claim_changes = (
         operation for binding in claim_bindings for operation in _bind_claim(binding, node.metadata.name)
     )
@@ -104,7 +104,7 @@ def bind_pod(
 
 
 def bind_pods(bindings: Sequence[Binding]) -> tuple[api_pb2.Operation, ...]:
-    """The commit that sets the nodes of pods without claims. It fails if any of the nodes or pods has
+    """Return the commit that sets the nodes of pods without claims. It fails if any of the nodes or pods has
     changed."""
     nodes = {node.metadata.name: node for _, node, _ in bindings}
     updates = (operations.update(_with_node(pod, node)) for pod, node, _ in bindings)

@@ -31,7 +31,7 @@ class Clocks(NamedTuple):
     time_ms: int = 0
 
     def after(self, time_ms: int, *, feature_level: int) -> Clocks:
-        """The clocks after an entry whose proposer's clock showed `time_ms`."""
+        """Return the clocks after an entry whose proposer's clock showed `time_ms`."""
         if feature_level < TWO_CLOCKS_LEVEL:
             return Clocks(max(self.ids_ms, time_ms))
         time_ms = max(time_ms, 1)

@@ -48,13 +48,14 @@ class History:
         )
 
     def after(self, revision: int, *, limit: int = 0) -> list[RevisionRecord]:
-        """The revisions above `revision`, ascending, at most `limit` (0: all). Errors as of `require`."""
+        """Return the revisions above `revision`, ascending, at most `limit` (0: all). Errors as of
+        `require`."""
         self.require(revision)
         start = revision - self.oldest_recent_revision
         return self._records[start : start + limit if limit else None]
 
     def newest_first_above(self, revision: int) -> Iterator[RevisionRecord]:
-        """The revisions above `revision`, newest first. Errors as of `require`."""
+        """Yield the revisions above `revision`, newest first. Errors as of `require`."""
         self.require(revision)
         for position in range(len(self._records) - 1, revision - self.oldest_recent_revision - 1, -1):
             yield self._records[position]
@@ -106,7 +107,7 @@ def size_of(record: RevisionRecord) -> int:
 
 
 def revisions_until(records: Sequence[RevisionRecord], time_ms: int) -> int:
-    """How many of the ascending records there are up to the last one that is not later than `time_ms`.
+    """Return how many of the ascending records there are up to the last one that is not later than `time_ms`.
 
     A clock that was ahead is set back. A time that is later than that of a following record is ignored.
     """
@@ -117,10 +118,10 @@ def revisions_until(records: Sequence[RevisionRecord], time_ms: int) -> int:
 
 
 def compacted_error(revision: int, floor: int) -> CompactedError:
-    """The error for a `revision` below the floor of the history."""
+    """Return the error for a `revision` below the floor of the history."""
     return CompactedError(f"revision {revision} has been compacted: the history starts at {floor}")
 
 
 def future_revision_error(revision: int, latest: int) -> FutureRevisionError:
-    """The error for a `revision` above the latest."""
+    """Return the error for a `revision` above the latest."""
     return FutureRevisionError(f"revision {revision} does not exist yet: the latest is {latest}")

@@ -39,20 +39,20 @@ class ArchiveReader(Protocol):
         ...
 
     def values_before(self, keys: KeyRange, *, after: int, up_to: int) -> dict[str, KeyValue | None]:
-        """The values at revision `after` of those `keys` that changed in `after < r <= up_to`."""
+        """Return the values at revision `after` of those `keys` that changed in `after < r <= up_to`."""
         ...
 
     def records(
         self, keys: KeyRange, *, after: int, up_to: int, limit: int = 0, newest_first: bool = False
     ) -> list[RevisionRecord]:
-        """The revisions in `after < r <= up_to` that changed some of `keys`, with only these changes.
+        """Return the revisions in `after < r <= up_to` that changed some of `keys`, with only these changes.
 
         Ascending or newest first, at most `limit` (0: all).
         """
         ...
 
     def revision_at(self, time_ms: int) -> int:
-        """The last revision that is not later than `time_ms`; `first_revision` if all are later."""
+        """Return the last revision that is not later than `time_ms`; `first_revision` if all are later."""
         ...
 
 
@@ -164,8 +164,8 @@ class HistoryView:
     def records(
         self, keys: KeyRange, *, after: int, up_to: int = 0, limit: int = 0, newest_first: bool = False
     ) -> list[RevisionRecord]:
-        """The revisions in `after < r <= up_to` (0: the latest) that changed some of `keys`, with only these
-        changes. Ascending or newest first, at most `limit` (0: all). Errors as of `view`."""
+        """Return the revisions in `after < r <= up_to` (0: the latest) that changed some of `keys`, with only
+        these changes. Ascending or newest first, at most `limit` (0: all). Errors as of `view`."""
         self.require(after)
         up_to = min(up_to or self.revision, self.revision)
         sources = [self._old_records, self._recent_records]
@@ -177,8 +177,8 @@ class HistoryView:
         return found
 
     def differences(self, keys: KeyRange, *, after: int, up_to: int = 0) -> dict[str, Difference]:
-        """The keys whose values differ between the revisions `after` and `up_to` (0: the latest), sorted.
-        Errors as of `view`."""
+        """Return the keys whose values differ between the revisions `after` and `up_to` (0: the latest),
+        sorted. Errors as of `view`."""
         up_to = min(up_to or self.revision, self.revision)
         old, new = self.view(after, keys), self.view(up_to, keys)
         changed = [key for key in old.changed if _value(old.get(key)) != _value(new.get(key))]
@@ -191,7 +191,7 @@ class HistoryView:
         return found
 
     def _deletions(self, keys: set[str], after: int, up_to: int) -> dict[str, int]:
-        """The revisions that deleted these keys, which existed at `after` and not at `up_to`."""
+        """Return the revisions that deleted these keys, which existed at `after` and not at `up_to`."""
         found: dict[str, int] = {}
         for record in self._recent_after(after):
             if record.revision > up_to:
@@ -208,7 +208,7 @@ class HistoryView:
         return found
 
     def revision_at(self, time_ms: int) -> int:
-        """The last revision that existed at `time_ms` (milliseconds since 1970).
+        """Return the last revision that existed at `time_ms` (milliseconds since 1970).
 
         Raises CompactedError or HistoryNotHeldError if the history begins later.
         """
@@ -287,7 +287,7 @@ def require_held(after: int, up_to: int, *, first: int, last: int) -> None:
 
 
 def covered(changes: tuple[Change, ...], keys: KeyRange) -> tuple[Change, ...]:
-    """The changes of `keys`."""
+    """Return the changes of `keys`."""
     if all(keys.covers(change.key) for change in changes):
         return changes
     return tuple(change for change in changes if keys.covers(change.key))

@@ -33,7 +33,7 @@ class PlainMapMutation(Generic[K, V]):
         self._own: set[int] = set()
 
     def get(self, key: K, default: D | None = None) -> V | D | None:
-        """The key's value, changes so far included."""
+        """Return the key's value, changes so far included."""
         return self._parts[hash(key) & (len(self._parts) - 1)].get(key, default)
 
     def __getitem__(self, key: K) -> V:
@@ -52,12 +52,12 @@ class PlainMapMutation(Generic[K, V]):
         self._count -= 1
 
     def finish(self) -> PlainMap[K, V]:
-        """The new version."""
+        """Return the new version."""
         self._own = set()
         return PlainMap._of(self._parts, self._count)
 
     def _part(self, key: K) -> dict[K, V]:
-        """The key's dictionary, which may be changed."""
+        """Return the key's dictionary, which may be changed."""
         place = hash(key) & (len(self._parts) - 1)
         if place not in self._own:
             self._own.add(place)
@@ -90,7 +90,7 @@ class PlainMap(Mapping[K, V]):
         return self._parts[hash(key) & (len(self._parts) - 1)][key]
 
     def get(self, key: K, default: D | None = None) -> V | D | None:  # type: ignore[override]
-        """The key's value, or `default`."""
+        """Return the key's value, or `default`."""
         return self._parts[hash(key) & (len(self._parts) - 1)].get(key, default)
 
     def __contains__(self, key: object) -> bool:
@@ -103,21 +103,21 @@ class PlainMap(Mapping[K, V]):
         return self._count
 
     def values(self) -> Iterator[V]:  # type: ignore[override]
-        """All values, in no order."""
+        """Return all values, in no order."""
         return chain.from_iterable(part.values() for part in self._parts)
 
     def items(self) -> Iterator[tuple[K, V]]:  # type: ignore[override]
-        """All keys with their values, in no order."""
+        """Return all keys with their values, in no order."""
         return chain.from_iterable(part.items() for part in self._parts)
 
     def set(self, key: K, value: V) -> PlainMap[K, V]:
-        """A version in which the key has this value."""
+        """Return a version in which the key has this value."""
         mutation = self.mutate()
         mutation[key] = value
         return mutation.finish()
 
     def delete(self, key: K) -> PlainMap[K, V]:
-        """A version without the key. Raises KeyError."""
+        """Return a version without the key. Raises KeyError."""
         mutation = self.mutate()
         del mutation[key]
         return mutation.finish()

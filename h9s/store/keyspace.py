@@ -27,7 +27,7 @@ class KeyspaceEditor:
         self._touched: dict[str, MapMutation[str, KeyValue]] = {}
 
     def get(self, key: str) -> KeyValue | None:
-        """The key's value after the changes so far."""
+        """Return the key's value after the changes so far."""
         name = key[: key.rfind("/") + 1]
         touched = self._touched.get(name)
         if touched is not None:
@@ -44,7 +44,7 @@ class KeyspaceEditor:
         del self._touch(key)[key]
 
     def finish(self) -> Groups:
-        """The new version. Do not use the editor afterwards."""
+        """Return the new version. Do not use the editor afterwards."""
         groups = self._groups
         for name, mutation in self._touched.items():
             group: Group = mutation.finish()
@@ -63,7 +63,7 @@ class KeyspaceEditor:
 
 
 def undo(groups: Groups, changes: Iterable[Change]) -> Groups:
-    """The keys as they were before `changes`, given newest first."""
+    """Return the keys as they were before `changes`, given newest first."""
     editor = KeyspaceEditor(groups)
     for change in changes:
         if change.previous is None:

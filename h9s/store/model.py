@@ -53,7 +53,7 @@ class KeyRange(NamedTuple):
 
     @classmethod
     def under(cls, prefix: str) -> KeyRange:
-        """The keys that begin with `prefix`, which must not be empty."""
+        """Return the keys that begin with `prefix`, which must not be empty."""
         return cls(prefix, prefix[:-1] + chr(ord(prefix[-1]) + 1))
 
     @property
@@ -62,7 +62,7 @@ class KeyRange(NamedTuple):
         return self.end == self.first + "\0"
 
     def covers(self, key: str) -> bool:
-        """Whether the key is in the range."""
+        """Return whether the key is in the range."""
         return self.first <= key < self.end
 
 

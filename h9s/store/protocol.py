@@ -26,16 +26,17 @@ class View(Protocol):
         ...
 
     def get(self, key: str) -> KeyValue | None:
-        """The key's value, or None."""
+        """Return the key's value, or None."""
         ...
 
     def scan(self, prefix: str, *, after: str = "", limit: int = 0) -> list[KeyValue]:
-        """The keys that begin with `prefix` and sort after the key `after`, sorted; at most `limit` (0:
-        all)."""
+        """Return the keys that begin with `prefix` and sort after the key `after`, sorted; at most `limit`
+        (0: all)."""
         ...
 
     def siblings(self, prefix: str) -> Iterable[KeyValue]:
-        """The keys directly under `prefix`, which ends in `/`, in no order. Cheap if there are none."""
+        """Return the keys directly under `prefix`, which ends in `/`, in no order. Cheap if there are
+        none."""
         ...
 
     def group(self, prefix: str) -> Mapping[str, KeyValue]:
@@ -80,7 +81,7 @@ class Store(Protocol):
         ...
 
     def view(self, revision: int = 0) -> View:
-        """The state at `revision` (0: the latest applied here), which must be a recent one.
+        """Return the state at `revision` (0: the latest applied here), which must be a recent one.
 
         Takes some microseconds for each later revision. Raises CompactedError below `oldest_recent_revision`,
         FutureRevisionError above the latest.
@@ -88,7 +89,8 @@ class Store(Protocol):
         ...
 
     def view_for_thread(self) -> View:
-        """The latest state, for one other thread. Those of `view` share their sorted keys with the store."""
+        """Return the latest state, for one other thread. Those of `view` share their sorted keys with the
+        store."""
         ...
 
     async def read_history(self, work: Callable[[HistoryView], T]) -> T:
@@ -96,14 +98,14 @@ class Store(Protocol):
         ...
 
     def changes(self, after_revision: int, *, limit: int = 1000) -> list[tuple[int, tuple[Change, ...]]]:
-        """The revisions after `after_revision`, ascending, complete and without gaps; at most `limit`.
+        """Return the revisions after `after_revision`, ascending, complete and without gaps; at most `limit`.
 
         Raises CompactedError if some of them are not in memory any more.
         """
         ...
 
     def capture(self) -> StateSnapshot:
-        """The whole state, for a state snapshot."""
+        """Return the whole state, for a state snapshot."""
         ...
 
     def require_current(self) -> None:
@@ -131,11 +133,11 @@ class Store(Protocol):
         ...
 
     def cluster_level(self) -> int:
-        """The feature level that every replica is known to have."""
+        """Return the feature level that every replica is known to have."""
         ...
 
     def leadership(self) -> Leadership:
-        """Who leads now."""
+        """Return who leads now."""
         ...
 
     def on_leadership_change(self, callback: Callable[[Leadership], None]) -> None:
@@ -143,9 +145,9 @@ class Store(Protocol):
         ...
 
     def status(self) -> cluster_pb2.ClusterStatusResponse:
-        """The state of this replica, for `howbectl cluster status`."""
+        """Return the state of this replica, for `howbectl cluster status`."""
         ...
 
     def recent_activity(self, seconds: int) -> cluster_pb2.RecentActivity:
-        """The latencies of the last `seconds`, and the last failovers that this replica has seen."""
+        """Return the latencies of the last `seconds`, and the last failovers that this replica has seen."""
         ...

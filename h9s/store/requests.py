@@ -52,13 +52,13 @@ class RequestTable:
         return map(self._by_nonce.__getitem__, self._order)
 
     def recall(self, nonce: bytes, issued_at_ms: int) -> Outcome | None:
-        """The first outcome of this id, or None if it is not remembered."""
+        """Return the first outcome of this id, or None if it is not remembered."""
         known = self._by_nonce.get(nonce)
         return known.outcome if known is not None and known.issued_at_ms == issued_at_ms else None
 
     def refusal(self, issued_at_ms: int, *, now_ms: int) -> str:
-        """Why an unknown id must not be executed; empty if it may be. An id that is too old stays so. An id
-        that is ahead of the clock may be executed later."""
+        """Return why an unknown id must not be executed; empty if it may be. An id that is too old stays so.
+        An id that is ahead of the clock may be executed later."""
         oldest = max(self.floor_ms, now_ms - self._max_age_ms)
         if issued_at_ms <= oldest:
             age_ms, remembered_ms = now_ms - issued_at_ms, now_ms - oldest

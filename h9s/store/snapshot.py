@@ -43,7 +43,7 @@ class StateSnapshot(NamedTuple):
 
 
 def encode(snapshot: StateSnapshot) -> Iterator[bytes]:
-    """The parts. Each is made without a noticeable pause."""
+    """Yield the parts. Each is made without a noticeable pause."""
     header = log_pb2.SnapshotHeader(
         format_version=FORMAT_VERSION,
         revision=snapshot.revision,
@@ -80,7 +80,7 @@ def encode(snapshot: StateSnapshot) -> Iterator[bytes]:
 
 
 def _in_order(groups: Groups) -> Iterator[KeyValue]:
-    """All keys, sorted."""
+    """Yield all keys, sorted."""
     for name in sorted(groups):
         group = groups[name]
         for key in sorted_in_runs(group):
@@ -88,7 +88,7 @@ def _in_order(groups: Groups) -> Iterator[KeyValue]:
 
 
 def decode(parts: Iterable[bytes]) -> StateSnapshot:
-    """The captured state. Raises InvalidError for an unknown format or missing parts."""
+    """Return the captured state. Raises InvalidError for an unknown format or missing parts."""
     messages = map(log_pb2.SnapshotPart.FromString, parts)
     header = read_header(next(messages, log_pb2.SnapshotPart()))
     editor = KeyspaceEditor(EMPTY)
@@ -120,7 +120,7 @@ def decode(parts: Iterable[bytes]) -> StateSnapshot:
 
 
 def read_header(first: log_pb2.SnapshotPart) -> log_pb2.SnapshotHeader:
-    """The header in the first part of a snapshot. Raises InvalidError for an unknown format."""
+    """Return the header in the first part of a snapshot. Raises InvalidError for an unknown format."""
     header = first.header
     if header.format_version != FORMAT_VERSION:
         raise InvalidError(

@@ -26,8 +26,8 @@ _RUN = 4096
 
 
 def sorted_in_runs(keys: Iterable[str]) -> Iterator[str]:
-    """The keys in order, for use in another thread. One long sort would hold the interpreter's lock, and so
-    stop the event loop."""
+    """Return the keys in order, for use in another thread. One long sort would hold the interpreter's lock,
+    and so stop the event loop."""
     unsorted = list(keys)
     runs = [sorted(unsorted[start : start + _RUN]) for start in range(0, len(unsorted), _RUN)]
     return heapq.merge(*runs) if len(runs) > 1 else iter(runs[0] if runs else [])
@@ -57,7 +57,7 @@ class _Followed:
             _move(change.key, self.created, self.deleted)
 
     def catch_up(self) -> list[str]:
-        """The sorted keys of the latest version. Lists that were returned before do not change."""
+        """Return the sorted keys of the latest version. Lists that were returned before do not change."""
         if self.created or self.deleted:
             self.keys = _merged(self.keys, self.created, self.deleted)
             self.created, self.deleted = set(), set()
@@ -74,7 +74,7 @@ class SortedKeys:
         self._latest: Groups = Map()
 
     def of(self, name: str, group: Group) -> list[str]:
-        """The sorted keys of this version of the group `name`."""
+        """Return the sorted keys of this version of the group `name`."""
         known = self._known.get(id(group))
         if known is not None and known[0] is group:
             self._known.move_to_end(id(group))

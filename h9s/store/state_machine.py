@@ -60,11 +60,12 @@ class StateMachine:
         return self.clocks.time_ms or self.clocks.ids_ms
 
     def __len__(self) -> int:
-        """The number of keys."""
+        """Return the number of keys."""
         return self._objects
 
     def view(self, revision: int = 0) -> KeyspaceView:
-        """The keys at `revision` (0: the latest), which must be a recent one: every later change takes time.
+        """Return the keys at `revision` (0: the latest), which must be a recent one: every later change takes
+        time.
 
         Raises CompactedError, FutureRevisionError. For older ones see `store.history_view`.
         """
@@ -78,7 +79,7 @@ class StateMachine:
         return KeyspaceView(groups, revision=revision, orders=self._orders)
 
     def view_for_thread(self) -> KeyspaceView:
-        """The latest keys, in a view that sorts them by itself."""
+        """Return the latest keys, in a view that sorts them by itself."""
         return KeyspaceView(self._groups, revision=self.revision)
 
     def apply(self, entry: log_pb2.LogEntry) -> list[Outcome]:
@@ -98,7 +99,7 @@ class StateMachine:
         return outcomes
 
     def capture(self) -> StateSnapshot:
-        """The whole state at this moment. Copies only references."""
+        """Return the whole state at this moment. Copies only references."""
         return StateSnapshot(
             groups=self._groups,
             objects=self._objects,
@@ -129,7 +130,7 @@ class StateMachine:
         self.requests.replace(snapshot.requests, floor_ms=snapshot.request_floor_ms)
 
     def state_hash(self) -> bytes:
-        """A hash of the whole replicated state. Reads every key."""
+        """Return a hash of the whole replicated state. Reads every key."""
         digest = hashlib.blake2b(digest_size=16)
         digest.update(_HEADER.pack(self.revision, self.history.compact_revision))
         for key, value, create_revision, mod_revision in self.view():
@@ -230,7 +231,7 @@ def _malformed(mutations: Sequence[log_pb2.Mutation]) -> Failure | None:
 
 
 def _chain(previous: bytes, records: Iterable[RevisionRecord]) -> bytes:
-    """The hash of all changes including `records`, from the hash of all before them."""
+    """Return the hash of all changes including `records`, from the hash of all before them."""
     pieces = [previous]
     for record in records:
         for change in record.changes:

@@ -34,7 +34,7 @@ def values_to_restore(revision: int, past: HistoryView) -> dict[str, KeyValue | 
 def state_at_revision(
     snapshot: StateSnapshot, before: Mapping[str, KeyValue | None], *, revision: int
 ) -> StateSnapshot:
-    """The state at an earlier revision. `before` is what `values_to_restore` returns for it.
+    """Return the state at an earlier revision. `before` is what `values_to_restore` returns for it.
 
     Of the remembered requests, it has those that were done by then.
     """
@@ -56,7 +56,7 @@ def state_at_revision(
 
 
 def encode(snapshot: StateSnapshot, header: backup_pb2.BackupHeader) -> Iterator[bytes]:
-    """The records of a snapshot. Each is made without a noticeable pause."""
+    """Yield the records of a snapshot. Each is made without a noticeable pause."""
     digest = hashlib.sha256()
     requests = len(snapshot.requests)
     trailer = backup_pb2.BackupTrailer(items=snapshot.objects, requests=requests)
@@ -79,7 +79,7 @@ def _records(snapshot: StateSnapshot, header: backup_pb2.BackupHeader) -> Iterat
 
 
 def decode(records: Iterable[backup_pb2.BackupRecord]) -> StateSnapshot:
-    """The state with which a new cluster begins. The same records give the same state.
+    """Yield the state with which a new cluster begins. The same records give the same state.
 
     Raises DamagedError, InvalidError if the records are not a complete snapshot.
     """
@@ -100,8 +100,8 @@ def decode(records: Iterable[backup_pb2.BackupRecord]) -> StateSnapshot:
 
 
 def with_revision_gap(snapshot: StateSnapshot, *, seed: bytes) -> StateSnapshot:
-    """The same keys at a revision that nobody has seen, without history. `seed` begins the new history's
-    hash: at least 16 bytes, the same on all replicas."""
+    """Return the same keys at a revision that nobody has seen, without history. `seed` begins the new
+    history's hash: at least 16 bytes, the same on all replicas."""
     revision = snapshot.revision + REVISION_GAP
     return snapshot._replace(
         revision=revision,

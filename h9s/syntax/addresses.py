@@ -6,7 +6,7 @@ import ipaddress
 
 
 def is_ip(text: str) -> bool:
-    """Whether it is an IP address, of version 4 or 6."""
+    """Return whether it is an IP address, of version 4 or 6."""
     try:
         ipaddress.ip_address(text)
     except ValueError:
@@ -20,5 +20,5 @@ def format_address(host: str, port: int | str) -> str:
 
 
 def host_of(address: str) -> str:
-    """The host in "host:port" or "[v6]:port"."""
+    """Return the host in "host:port" or "[v6]:port"."""
     return address.rpartition(":")[0].strip("[]")

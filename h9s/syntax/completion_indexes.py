@@ -58,7 +58,7 @@ class Indexes:
         return self & Indexes(tuple(other.gaps(limit)))
 
     def gaps(self, limit: int) -> Iterator[tuple[int, int]]:
-        """The runs of indexes below `limit` that are not in it."""
+        """Yield the runs of indexes below `limit` that are not in it."""
         start = 0
         for first, last in (*self.ranges, (limit, limit)):
             if start < min(first, limit):
@@ -66,7 +66,7 @@ class Indexes:
             start = last + 1
 
     def missing(self, limit: int) -> Iterator[int]:
-        """The indexes below `limit` that are not in it, ascending."""
+        """Yield the indexes below `limit` that are not in it, ascending."""
         for first, last in self.gaps(limit):
             yield from range(first, last + 1)
 
@@ -75,7 +75,7 @@ class Indexes:
 
 
 def parse(text: str, *, limit: int) -> Indexes:
-    """The indexes below `limit`. Raises InvalidError if the text is not a list of indexes."""
+    """Return the indexes below `limit`. Raises InvalidError if the text is not a list of indexes."""
     runs = []
     for part in text.split(",") if text else ():
         match = _PART.fullmatch(part)
@@ -91,7 +91,7 @@ def parse(text: str, *, limit: int) -> Indexes:
 
 
 def merged_runs(runs: Iterable[tuple[int, int]]) -> tuple[tuple[int, int], ...]:
-    """The runs (first, last) sorted, with adjacent ones merged."""
+    """Return the runs (first, last) sorted, with adjacent ones merged."""
     merged: list[tuple[int, int]] = []
     for first, last in sorted(runs):
         if merged and first <= merged[-1][1] + 1:

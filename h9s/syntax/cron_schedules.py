@@ -80,7 +80,7 @@ class Schedule:
         return max(due, next((found for found in backwards if found <= until), due))
 
     def count(self, *, after: float, until: float, limit: int) -> int:
-        """How often it is due after `after` and not after `until`; at most `limit`."""
+        """Return how often it is due after `after` and not after `until`; at most `limit`."""
         after, until = max(after, _EARLIEST), min(until, _LATEST)
         if after >= until:
             return 0
@@ -93,7 +93,7 @@ class Schedule:
 
 @bounded_cache(1024)
 def parse(text: str, time_zone: str = "") -> Schedule:
-    """The schedule, on UTC's clock unless a zone of the IANA's is named. Raises InvalidError."""
+    """Return the schedule, on UTC's clock unless a zone of the IANA's is named. Raises InvalidError."""
     zone = zone_of(time_zone)
     words = text.strip()
     if words.startswith(("TZ=", "CRON_TZ=")):
@@ -116,7 +116,7 @@ def parse(text: str, time_zone: str = "") -> Schedule:
 
 
 def zone_of(name: str) -> tzinfo:
-    """The time zone of that name; UTC for "". Raises InvalidError."""
+    """Return the time zone of that name; UTC for "". Raises InvalidError."""
     if not name:
         return UTC
     if zone := find_zone(name):
@@ -151,7 +151,7 @@ _SPECIAL_DAY = re.compile(r"LW?|[0-7]L|(?:[0-7]|[A-Z]{3})#[1-5]")
 
 
 def translated(fields: str) -> str:
-    """The fields as cronsim is to have them. Raises InvalidError with what is wrong."""
+    """Return the fields as cronsim is to have them. Raises InvalidError with what is wrong."""
     texts = fields.upper().replace("?", "*").split()
     if len(texts) != len(_FIELDS):
         raise InvalidError("expected five fields such as '*/5 * * * *', or @daily")

@@ -18,8 +18,8 @@ _REFERENCE = re.compile(
 
 
 def is_reference(image: str) -> bool:
-    """Whether it is a valid image name. Others must not be sent: the engine would read them as part of a
-    path."""
+    """Return whether it is a valid image name. Others must not be sent: the engine would read them as part of
+    a path."""
     return len(image) <= MAX_NAME_LENGTH and _REFERENCE.fullmatch(image) is not None
 
 
@@ -35,8 +35,8 @@ def parse_reference(image: str) -> tuple[str, str, str]:
 
 
 def short_name(image: str) -> str:
-    """The one form of all names that mean the same, as `docker images` shows it: `nginx:latest` for `nginx`
-    and `docker.io/library/nginx`. A name with a digest stays as it is."""
+    """Return the one form of all names that mean the same, as `docker images` shows it: `nginx:latest` for
+    `nginx` and `docker.io/library/nginx`. A name with a digest stays as it is."""
     if "@" in image:
         return image
     registry, repository, tag = parse_reference(image)

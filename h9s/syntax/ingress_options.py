@@ -14,7 +14,7 @@ _MIN_HEADER_BYTES, _MAX_HEADER_BYTES = 16 << 10, 512 << 10
 
 
 def parse_size(text: str) -> int:
-    """The bytes of a size as nginx writes it. Raises ValueError."""
+    """Return the bytes of a size as nginx writes it. Raises ValueError."""
     found = re.fullmatch(r"([0-9]{1,18})([kmg]?)", text.lower())
     if found is None:
         raise ValueError("expected a size such as 512k, 8m or 1g")
@@ -22,7 +22,7 @@ def parse_size(text: str) -> int:
 
 
 def parse_header_size(text: str) -> int:
-    """The bytes of a limit for headers. Raises ValueError."""
+    """Return the bytes of a limit for headers. Raises ValueError."""
     try:
         size = parse_size(text)
     except ValueError:
@@ -33,7 +33,7 @@ def parse_header_size(text: str) -> int:
 
 
 def parse_ranges(text: str) -> tuple[str, ...]:
-    """The networks in a list of addresses and ranges. Raises ValueError."""
+    """Return the networks in a list of addresses and ranges. Raises ValueError."""
     parts = text.replace(",", " ").split()
     if not 0 < len(parts) <= _MAX_RANGES:
         raise ValueError(f"expected 1 to {_MAX_RANGES} addresses or ranges")

@@ -11,7 +11,7 @@ _PERCENTAGE = re.compile(r"([0-9]{1,9})%")
 
 
 def of(value: int | str) -> meta_pb2.IntOrString:
-    """The message of a bare number or a bare string."""
+    """Return the message of a bare number or a bare string."""
     if isinstance(value, str):
         return meta_pb2.IntOrString(string_value=value)
     return meta_pb2.IntOrString(int_value=value)
@@ -24,8 +24,8 @@ def percentage(text: str) -> int | None:
 
 
 def resolve(value: meta_pb2.IntOrString, total: int, *, round_up: bool) -> int:
-    """The number itself, or the percentage of `total`, rounded as `round_up` says. An unset value is 0.
-    Raises InvalidError if the string is not a percentage."""
+    """Return the number itself, or the percentage of `total`, rounded as `round_up` says. An unset value is
+    0. Raises InvalidError if the string is not a percentage."""
     if value.WhichOneof("value") != "string_value":
         return value.int_value
     percent = percentage(value.string_value)

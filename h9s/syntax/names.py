@@ -32,7 +32,7 @@ LONGEST_STEM = LONGEST_PREFIX - 1
 
 
 def random_suffix(rng: random.Random, length: int = _SUFFIX_LENGTH) -> str:
-    """The suffix of a generated name."""
+    """Return the suffix of a generated name."""
     return "".join(rng.choices(_SUFFIX_ALPHABET, k=length))
 
 
@@ -43,8 +43,8 @@ def joined(stem: str, ending: str, *, limit: int = MAX_LABEL) -> str:
 
 
 def generated_name_prefix(stem: str) -> str:
-    """The generateName for objects that belong to the one named `stem`. With the random suffix it is a DNS
-    label, if the stem is one."""
+    """Return the generateName for objects that belong to the one named `stem`. With the random suffix it is a
+    DNS label, if the stem is one."""
     return joined(stem, "", limit=LONGEST_PREFIX)
 
 
@@ -129,14 +129,14 @@ def port_name_problem(text: str) -> str:
 
 
 def env_name_problem(text: str) -> str:
-    """The name of an environment variable, also `Logging:Level`."""
+    """Return the name of an environment variable, also `Logging:Level`."""
     if _ENV_NAME.fullmatch(text):
         return ""
     return f"{text!r} is not a valid environment variable name: printable ASCII characters other than '='"
 
 
 def user_name_problem(name: str) -> str:
-    """Why no User can have this name; "" if one can. Names with a colon are left to the system."""
+    """Return why no User can have this name; "" if one can. Names with a colon are left to the system."""
     # A certificate's common name has at most 64 characters.
     if re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9@._+-]{0,63}", name):
         return ""

@@ -44,28 +44,28 @@ class _Format(Enum):
 
 
 def parse(text: str) -> Fraction:
-    """The exact value. Raises InvalidError if the text is not a quantity or is out of range."""
+    """Return the exact value. Raises InvalidError if the text is not a quantity or is out of range."""
     return _parse(text)[0]
 
 
 def cpu_millis(text: str) -> int:
-    """An amount of cpu in thousandths of a core, rounded up. Raises InvalidError."""
+    """Return an amount of cpu in thousandths of a core, rounded up. Raises InvalidError."""
     return _ceiling(parse(text) * 1000)
 
 
 def byte_count(text: str) -> int:
-    """An amount of memory in bytes, rounded up. Raises InvalidError."""
+    """Return an amount of memory in bytes, rounded up. Raises InvalidError."""
     return _ceiling(parse(text))
 
 
 def parse_resource_list(quantities: Mapping[str, str]) -> ResourceList:
-    """The exact amounts. Raises InvalidError if one of the texts is not a quantity."""
+    """Return the exact amounts. Raises InvalidError if one of the texts is not a quantity."""
     return {name: parse(text) for name, text in quantities.items()}
 
 
 @lru_cache(maxsize=4096)
 def canonical(text: str) -> str:
-    """The one way to write this value in this format: whole, with the largest suffix that keeps it so
+    """Return the one way to write this value in this format: whole, with the largest suffix that keeps it so
     (`0.5` is `500m`, `1024Mi` is `1Gi`, `1000k` is `1M`); finer than a billionth is rounded up.
     Raises InvalidError."""
     value, form = _parse(text)
@@ -89,7 +89,7 @@ def make_canonical(quantities: ScalarMap[str, str]) -> None:
 
 
 def format_bytes(count: int) -> str:
-    """A number of bytes as a quantity with the largest binary suffix that is exact: 1Gi, 1536Mi."""
+    """Return a number of bytes as a quantity with the largest binary suffix that is exact: 1Gi, 1536Mi."""
     return _binary(count)
 
 
@@ -99,7 +99,8 @@ def format_millis(millis: int) -> str:
 
 
 def format_amount(resource: str, amount: Fraction) -> str:
-    """An amount of a resource as it is usually written: bytes with a binary suffix, the rest decimal."""
+    """Return an amount of a resource as it is usually written: bytes with a binary suffix, the rest
+    decimal."""
     if amount.denominator == 1 and ("memory" in resource or "storage" in resource or "pages" in resource):
         return _binary(amount.numerator)
     return _decimal(amount, _Format.DECIMAL)

@@ -12,16 +12,16 @@ def suggestion(name: str, candidates: Iterable[str]) -> str:
 
 
 def nearest(name: str, candidates: Iterable[str]) -> str:
-    """The candidate that takes the fewest typing mistakes to become `name`, whatever the case: one in a short
-    word, up to three in a long one. "" if there is none."""
+    """Return the candidate that takes the fewest typing mistakes to become `name`, whatever the case: one in
+    a short word, up to three in a long one. "" if there is none."""
     allowed = 1 if len(name) < 6 else 2 if len(name) < 12 else 3
     distances = [(typing_mistakes(name.lower(), one.lower(), allowed), one) for one in candidates]
     return min((found for found in distances if found[0] <= allowed), default=(0, ""))[1]
 
 
 def typing_mistakes(a: str, b: str, limit: int) -> int:
-    """How many letters were left out, added, replaced or swapped with their neighbour between two words (the
-    optimal string alignment distance); any number above `limit` where there are more than that."""
+    """Return how many letters were left out, added, replaced or swapped with their neighbour between two
+    words (the optimal string alignment distance); any number above `limit` where there are more than that."""
     if abs(len(a) - len(b)) > limit:
         return limit + 1
     # Only beginnings of nearly the same length are compared, so the time grows in proportion to the words.

@@ -10,7 +10,7 @@ _ZONE_NAME = re.compile(r"(?:[A-Za-z][A-Za-z_]{0,30}/){0,3}[A-Za-z][A-Za-z0-9_+-
 
 
 def find_zone(name: str) -> tzinfo | None:
-    """The zone of a name such as `Europe/Berlin`; None if there is none."""
+    """Return the zone of a name such as `Europe/Berlin`; None if there is none."""
     from zoneinfo import ZoneInfo
 
     # ZoneInfo takes other names for modules of the package tzdata, and tries to import them.

@@ -38,7 +38,7 @@ class FakeObjects:
     outcomes: dict[bytes, api_pb2.CommitResponse | H9sError] = field(default_factory=dict)
 
     def get(self, request: api_pb2.GetRequest) -> api_pb2.GetResponse:
-        """The RPC, without support for old revisions."""
+        """Return the RPC, without support for old revisions."""
         key = request.key
         stored = self.objects.get((key.group, key.kind, key.namespace, key.name))
         if stored is None:
@@ -46,8 +46,8 @@ class FakeObjects:
         return api_pb2.GetResponse(object=stored, revision=self.revision)
 
     def list(self, request: api_pb2.ListRequest) -> api_pb2.ListResponse:
-        """The RPC, including `continue_token`; but later pages have the current objects, not those of the
-        first page."""
+        """Return the RPC, including `continue_token`; but later pages have the current objects, not those of
+        the first page."""
         found = [
             stored
             for _, stored in sorted(self.objects.items(), key=lambda item: item[0])
@@ -62,7 +62,7 @@ class FakeObjects:
         )
 
     def changes(self, request: api_pb2.WatchRequest, after_revision: int) -> Iterable[api_pb2.WatchResponse]:
-        """The responses of a watch after a revision, one for each revision with a selected object."""
+        """Yield the responses of a watch after a revision, one for each revision with a selected object."""
         if after_revision < self.compact_revision:
             raise CompactedError(f"revision {after_revision} is compacted")
         if after_revision > self.revision:
@@ -73,7 +73,7 @@ class FakeObjects:
                 yield api_pb2.WatchResponse(revision=response.revision, events=events)
 
     def commit(self, request: api_pb2.CommitRequest) -> api_pb2.CommitResponse:
-        """The RPC: atomic, and executed once for each request id."""
+        """Return the RPC: atomic, and executed once for each request id."""
         nonce = request.request_id.nonce
         outcome = self.outcomes.get(nonce)
         if outcome is None:
@@ -132,7 +132,7 @@ class FakeObjects:
         )
 
     def _dry_run_result(self, after: ApiObject) -> api_pb2.Object:
-        """The result of a dry run; its revision is the store's, as with an apiserver."""
+        """Return the result of a dry run; its revision is the store's, as with an apiserver."""
         return api_pb2.Object(value=to_any(after), create_revision=self.revision, mod_revision=self.revision)
 
     def _decide(self, operation: api_pb2.Operation) -> tuple[Key, api_pb2.Object | None, ApiObject | None]:

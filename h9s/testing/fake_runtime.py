@@ -277,7 +277,7 @@ class FakeRuntime:
         raise RuntimeFailureError(f"cannot join {container_id}: it has no processes")
 
     async def connect(self, sandbox_id: str, port: int) -> socket.socket:
-        """The other end of the connection goes to the function in `listeners`."""
+        """Return the other end of the connection goes to the function in `listeners`."""
         self._begin("connect")
         if sandbox_id not in self._sandboxes:
             raise GoneError(f"there is no sandbox {sandbox_id}")
@@ -316,7 +316,7 @@ class FakeRuntime:
         self._output.setdefault(container_id, []).append(line)
 
     def running(self) -> list[ObservedContainer]:
-        """All running containers."""
+        """Return all running containers."""
         return [one for _, one in self._containers.values() if one.state is State.RUNNING]
 
     def everything(self, pod_uid: str) -> ObservedPod:

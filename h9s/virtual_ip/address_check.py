@@ -14,8 +14,8 @@ _WHOLE_ADDRESS = 32
 
 
 def interface_of(address: str) -> str:
-    """The name of the network interface with this address of the machine. Raises UsageError if none has
-    it."""
+    """Return the name of the network interface with this address of the machine. Raises UsageError if none
+    has it."""
     with Links() as links:
         names = {link.index: link.name for link in links.links()}
         for index, found in links.addresses():
@@ -25,7 +25,7 @@ def interface_of(address: str) -> str:
 
 
 def virtual_ip_error(address: str, *, interface: str, is_new: bool, clock: Clock | None = None) -> str:
-    """Why the machine cannot hold the virtual address on this interface; "" if it can.
+    """Return why the machine cannot hold the virtual address on this interface; "" if it can.
 
     `is_new`: the machine founds a cluster, so nobody may use the address yet; otherwise another server may
     hold it. Needs root then, and blocks for 0.3 s. Raises OSError.
@@ -45,7 +45,7 @@ def virtual_ip_error(address: str, *, interface: str, is_new: bool, clock: Clock
 
 
 def subnet_error(address: str, own: Collection[IPv4Interface], *, interface: str) -> str:
-    """Why the address does not fit an interface with these addresses; "" if it does. Pure."""
+    """Return why the address does not fit an interface with these addresses; "" if it does. Pure."""
     try:
         wanted = IPv4Address(address)
     except ValueError:

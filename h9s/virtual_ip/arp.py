@@ -22,7 +22,7 @@ _PROBES, _PROBE_SECONDS = 2, 0.15
 
 
 def probe(own: bytes, address: IPv4Address) -> bytes:
-    """The question who has the address, without claiming it."""
+    """Return the question who has the address, without claiming it."""
     return _frame(own, _REQUEST, _NOBODY, address, _UNKNOWN)
 
 
@@ -36,7 +36,8 @@ def announcements(own: bytes, address: IPv4Address) -> list[bytes]:
 
 
 def claim_in(frame: bytes) -> tuple[IPv4Address, str] | None:
-    """The address that the sender of an ARP packet has, and its hardware address; None for other packets."""
+    """Return the address that the sender of an ARP packet has, and its hardware address; None for other
+    packets."""
     if len(frame) < _FRAME.size:
         return None
     _, _, kind, hardware, protocol, *_, sender, address, _, _ = _FRAME.unpack_from(frame)
@@ -57,7 +58,7 @@ def announce(interface: str, addresses: Iterable[IPv4Address]) -> None:
 
 
 def find_users(interface: str, addresses: Collection[IPv4Address], *, clock: Clock) -> dict[IPv4Address, str]:
-    """Which of the addresses other machines use, with their hardware addresses. Blocks for 0.3 s.
+    """Return which of the addresses other machines use, with their hardware addresses. Blocks for 0.3 s.
     Raises OSError."""
     found: dict[IPv4Address, str] = {}
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETHERTYPE_ARP)) as link:

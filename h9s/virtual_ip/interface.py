@@ -33,11 +33,11 @@ class AddressInterface(Protocol):
     """A network interface that takes virtual addresses. All methods raise OSError."""
 
     def is_connected(self) -> bool:
-        """Whether the interface is up and has a carrier."""
+        """Return whether the interface is up and has a carrier."""
         ...
 
     def own_address(self) -> IPv4Interface | None:
-        """The first address of the interface, with its subnet."""
+        """Return the first address of the interface, with its subnet."""
         ...
 
     def hold(self, addresses: Collection[IPv4Address], *, seconds: int) -> None:
@@ -53,7 +53,7 @@ class AddressInterface(Protocol):
         ...
 
     async def find_users(self, addresses: Collection[IPv4Address]) -> dict[IPv4Address, str]:
-        """Which of them other machines use, with their hardware addresses. Takes 0.3 s."""
+        """Return which of them other machines use, with their hardware addresses. Takes 0.3 s."""
         ...
 
 

@@ -67,11 +67,11 @@ class AddressLeases:
     # -- what follows from it
 
     def is_mine(self, address: str) -> bool:
-        """Whether the Leases name this machine as the holder, and it has not lost its own Lease."""
+        """Return whether the Leases name this machine as the holder, and it has not lost its own Lease."""
         return self._holder(address_lease(address)) == self._machine == self._holder(self._own)
 
     def assigned(self) -> set[str]:
-        """The addresses whose Leases name this machine, whether or not it still holds them."""
+        """Return the addresses whose Leases name this machine, whether or not it still holds them."""
         return {address for address, record in self._addresses().items() if record.holder == self._machine}
 
     def free_at(self, address: str) -> float:
@@ -92,12 +92,13 @@ class AddressLeases:
         return holder.seen_at + EXPIRY_SECONDS
 
     def former_holder(self, address: str) -> str:
-        """The machine that has left a free address behind; "" if it gave the address up, or is this one."""
+        """Return the machine that has left a free address behind; "" if it gave the address up, or is this
+        one."""
         holder = self._holder(address_lease(address))
         return "" if holder == self._machine else holder
 
     def counts(self) -> Counter[str]:
-        """The number of addresses that each machine holds."""
+        """Return the number of addresses that each machine holds."""
         return Counter(
             record.holder
             for record in self._addresses().values()

@@ -20,7 +20,8 @@ from h9s.client.informer import Informer, Key, key_of
 
 
 def possible_holders(nodes: Iterable[core_pb2.Node], subnet: IPv4Network, *, own_name: str) -> set[str]:
-    """The nodes that may hold addresses of Services in this subnet: ready ones that have a howbe-proxy.
+    """Return the nodes that may hold addresses of Services in this subnet: ready ones that have a
+    howbe-proxy.
 
     Where the subnet is not that of the node `own_name`, the machines have one network for the cluster and one
     for its users; then the nodes' addresses do not tell which of them are in the subnet.
@@ -31,7 +32,7 @@ def possible_holders(nodes: Iterable[core_pb2.Node], subnet: IPv4Network, *, own
 
 
 def nodes_with_endpoints(slices: Iterable[services_pb2.EndpointSlice]) -> set[str]:
-    """The nodes that have a ready endpoint."""
+    """Return the nodes that have a ready endpoint."""
     return {
         endpoint.node_name
         for each in slices
@@ -41,9 +42,9 @@ def nodes_with_endpoints(slices: Iterable[services_pb2.EndpointSlice]) -> set[st
 
 
 def turns(candidates: Mapping[str, Collection[str]], counts: Counter[str], node: str) -> dict[str, int]:
-    """How many other nodes come before this one, for each free address that it may hold. Nodes with fewer
-    addresses come first. `candidates`: by address; `counts`: of addresses, by node. All nodes get the same
-    result from the same data."""
+    """Return how many other nodes come before this one, for each free address that it may hold. Nodes with
+    fewer addresses come first. `candidates`: by address; `counts`: of addresses, by node. All nodes get the
+    same result from the same data."""
     counts = counts.copy()
     found: dict[str, int] = {}
     for address in sorted(candidates):
@@ -113,7 +114,7 @@ class LoadBalancers:
             await self._nodes.synced.wait()
 
     def services(self, subnet: IPv4Network) -> dict[str, services_pb2.Service]:
-        """The Services with an address of the pools in this subnet, by address."""
+        """Return the Services with an address of the pools in this subnet, by address."""
         network = self._networks.get("", cluster_network.NAME)
         if network is None or not self._nodes.has_synced:
             return {}
@@ -123,7 +124,7 @@ class LoadBalancers:
         }
 
     def candidates(self, service: services_pb2.Service, subnet: IPv4Network) -> set[str]:
-        """The nodes that may hold the address of the Service."""
+        """Return the nodes that may hold the address of the Service."""
         nodes = possible_holders(self._nodes.items(), subnet, own_name=self._node_name)
         followed = self._slices.get(key_of(service))
         if followed is None or not followed[0].has_synced:

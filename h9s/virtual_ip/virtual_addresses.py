@@ -197,7 +197,7 @@ class VirtualAddresses:
     # -- which addresses
 
     async def _due(self) -> dict[str, float]:
-        """The addresses that this machine may hold, and from when on (monotonic)."""
+        """Return the addresses that this machine may hold, and from when on (monotonic)."""
         # A virtual address is the first one only if the machine has lost its own, and would then stay so.
         own = self._interface.own_address()
         self._is_connected = (
@@ -213,7 +213,7 @@ class VirtualAddresses:
         return {address: max(at, self._in_use.get(address, 0.0)) for address, at in due.items()}
 
     def _due_of_services(self) -> dict[str, float]:
-        """The same for LoadBalancer Services. Free addresses are spread over the nodes."""
+        """Return the same for LoadBalancer Services. Free addresses are spread over the nodes."""
         own = self._interface.own_address()
         if own is None:
             return {}
@@ -235,8 +235,8 @@ class VirtualAddresses:
         return {address: at for address, at in due.items() if self._node_name in candidates[address]}
 
     async def _why_not_vip(self) -> str:
-        """Why this server may not hold the control plane's address, or "". Asks its apiserver only when that
-        matters."""
+        """Return why this server may not hold the control plane's address, or "". Asks its apiserver only
+        when that matters."""
         preference, now = self._why_prefer_others(), self._clock.monotonic()
         if preference != self._preference:
             self._preference, self._preference_since = preference, now
@@ -337,7 +337,7 @@ class VirtualAddresses:
             logger.error("cannot remove an address, the kernel will do it in %g s: %s", HOLD_SECONDS, error)
 
     def _pause(self, due: Mapping[str, float]) -> float | None:
-        """The seconds until the next step; None: it follows the next change."""
+        """Return the seconds until the next step; None: it follows the next change."""
         now = self._clock.monotonic()
         times = [at for address, at in due.items() if address not in self._held]
         if self._held:

@@ -24,12 +24,12 @@ _CLIENT_USAGES = ("client auth", "digital signature", "key encipherment")
 
 
 def is_ours(request: CertificateSigningRequest) -> bool:
-    """Whether h9s has to answer it: no other program may use the names of Kubernetes' signers."""
+    """Return whether h9s has to answer it: no other program may use the names of Kubernetes' signers."""
     return request.spec.signer_name.startswith("kubernetes.io/")
 
 
 def requested_user(request: CertificateSigningRequest) -> User:
-    """The User whose certificate a valid request asks for. Raises InvalidError if it can get none."""
+    """Return the User whose certificate a valid request asks for. Raises InvalidError if it can get none."""
     spec = request.spec
     if spec.signer_name != CLIENT_SIGNER:
         raise InvalidError(f"h9s signs only for {CLIENT_SIGNER}")
@@ -55,7 +55,7 @@ def requested_user(request: CertificateSigningRequest) -> User:
 
 
 def asks_for_other_names(request: CertificateSigningRequest) -> bool:
-    """Whether a valid request has subject alternative names."""
+    """Return whether a valid request has subject alternative names."""
     extensions = pki.read_csr(request.spec.request).extensions
     return any(isinstance(each.value, x509.SubjectAlternativeName) for each in extensions)
 

@@ -52,7 +52,7 @@ def prefix_problem(prefix: str) -> str:
 
 
 def is_https(url: object) -> bool:
-    """Whether it is an https:// URL with a host, and without a user, spaces or control characters."""
+    """Return whether it is an https:// URL with a host, and without a user, spaces or control characters."""
     if not isinstance(url, str) or not re.fullmatch(r"https://[!-~]{1,2048}", url):
         return False
     try:

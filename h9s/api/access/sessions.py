@@ -15,7 +15,7 @@ CA_NOTE = "your browser will warn that it does not know the cluster's own certif
 
 
 def page_url(address: str) -> str:
-    """The web page of the gateway at "host:port"."""
+    """Return the web page of the gateway at "host:port"."""
     return f"https://{address}{PAGE_PATH}"
 
 

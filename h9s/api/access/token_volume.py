@@ -41,12 +41,12 @@ _MOUNT = volumes_pb2.VolumeMount(name=NAME, read_only=True, mount_path=PATH)
 
 
 def is_automatic(volume: volumes_pb2.Volume) -> bool:
-    """Whether admission has added the volume: the pod did not ask for it, and must run without it."""
+    """Return whether admission has added the volume: the pod did not ask for it, and must run without it."""
     return volume.name == NAME and volume.HasField("projected")
 
 
 def is_unchanged(volume: volumes_pb2.Volume) -> bool:
-    """Whether it is the volume exactly as admission adds it: valid, and with all defaults."""
+    """Return whether it is the volume exactly as admission adds it: valid, and with all defaults."""
     return volume.name == NAME and volume == _VOLUME
 
 

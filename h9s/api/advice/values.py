@@ -24,7 +24,7 @@ _OLD_LABELS = {
 
 
 def repeated(items: Iterable[Hashable]) -> Iterator[tuple[int, int]]:
-    """The position of each item that came before, and that of the first one."""
+    """Yield the position of each item that came before, and that of the first one."""
     first: dict[Hashable, int] = {}
     for index, item in enumerate(items):
         if first.setdefault(item, index) != index:

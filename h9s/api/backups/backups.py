@@ -62,12 +62,12 @@ _PASSWORD = re.compile(r"[a-z0-9]+:(https?:)?//[^/:]*:.*@|s3:.*@")
 
 
 def secret_name(target_name: str) -> str:
-    """The Secret with a target's password and keys."""
+    """Return the Secret with a target's password and keys."""
     return f"backup-target-{target_name}"
 
 
 def url_problem(url: str) -> str:
-    """Why this cannot be the URL of a target; "" if it can. It never repeats the URL."""
+    """Return why this cannot be the URL of a target; "" if it can. It never repeats the URL."""
     if _PASSWORD.match(url):
         return (
             "must not contain a password: put RESTIC_REST_USERNAME and RESTIC_REST_PASSWORD, or the keys for "
@@ -79,7 +79,7 @@ def url_problem(url: str) -> str:
 
 
 def address_block(text: str) -> str:
-    """An IPv4 address or network as a CIDR block; "" if it is neither."""
+    """Return an IPv4 address or network as a CIDR block; "" if it is neither."""
     try:
         return str(ipaddress.IPv4Network(text, strict=False))
     except ValueError:
@@ -87,24 +87,24 @@ def address_block(text: str) -> str:
 
 
 def is_unfinished(backup: ClusterBackup) -> bool:
-    """Whether it is being made, or waits for that."""
+    """Return whether it is being made, or waits for that."""
     return backup.status.phase in (PENDING, RUNNING)
 
 
 def is_proven(backup: ClusterBackup) -> bool:
-    """Whether it is complete, and has passed its last trial restore."""
+    """Return whether it is complete, and has passed its last trial restore."""
     status = backup.status
     return status.phase == COMPLETE and status.HasField("trial") and not status.trial.problem
 
 
 def volumes_repository(target: BackupTarget) -> str:
-    """Where new parts go. restic would reuse damaged data, and version 0.14 cannot repair it."""
+    """Return where new parts go. restic would reuse damaged data, and version 0.14 cannot repair it."""
     count = target.status.damaged_repositories
     return f"volumes-{count + 1}" if count else "volumes"
 
 
 def is_suspect(backup: ClusterBackup, target: BackupTarget) -> bool:
-    """Whether it may share the damaged data of another."""
+    """Return whether it may share the damaged data of another."""
     return backup.status.repository not in ("", volumes_repository(target))
 
 
@@ -116,19 +116,19 @@ def newest_first(backups: Iterable[ClusterBackup]) -> list[ClusterBackup]:
 
 
 def find_part(backup: ClusterBackup, namespace: str, name: str) -> BackupPart | None:
-    """The part, whether it has arrived or not."""
+    """Return the part, whether it has arrived or not."""
     found = (part for part in backup.status.parts if (part.namespace, part.name) == (namespace, name))
     return next(found, None)
 
 
 def has_part(backup: ClusterBackup, namespace: str, name: str) -> bool:
-    """Whether the part can be had from this backup."""
+    """Return whether the part can be had from this backup."""
     part = find_part(backup, namespace, name)
     return backup.status.phase in (COMPLETE, PARTIAL) and part is not None and bool(part.snapshot)
 
 
 def problem_of(backup: ClusterBackup) -> str:
-    """What is wrong with it; "" if nothing is."""
+    """Return what is wrong with it; "" if nothing is."""
     name, status = backup.metadata.name, backup.status
     if state := {PARTIAL: "is PARTIAL. It lacks", FAILED: "has failed:", DAMAGED: "is DAMAGED:"}.get(
         status.phase
@@ -148,14 +148,14 @@ def removal_problem(backup: ClusterBackup, target: BackupTarget) -> str:
 
 
 def part_name(part: BackupPart) -> str:
-    """What messages call it: `claim shop/data`."""
+    """Return what messages call it: `claim shop/data`."""
     if part.type == IMAGE:
         return f"image archive {part.name[7:19]}"
     return f"{'volume' if '/' in part.name else 'claim'} {part.namespace}/{part.name}"
 
 
 def problems(target: BackupTarget, now: float) -> dict[str, str]:
-    """What is overdue or wrong, by topic: complete, proven, target, backup, cleanup."""
+    """Return what is overdue or wrong, by topic: complete, proven, target, backup, cleanup."""
     status, found = target.status, {}
     for topic, last, due in (
         ("complete", status.last_complete_time, status.complete_due_time),

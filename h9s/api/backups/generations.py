@@ -19,24 +19,24 @@ _GENERATION = re.compile(r"h9s(?:-[0-9a-f]{16})?-restored-([0-9]+)")
 
 
 def restored_id(new_id: str, *, former_id: str, now_ms: int) -> str:
-    """The id of a cluster that is restored from a backup of `former_id`. Its generation is the higher one
-    even if the clock is wrong."""
+    """Return the id of a cluster that is restored from a backup of `former_id`. Its generation is the higher
+    one even if the clock is wrong."""
     return f"{new_id}-restored-{max(now_ms, of_cluster(former_id) + 1)}"
 
 
 def of_cluster(cluster_id: str) -> int:
-    """The generation of the cluster with this id."""
+    """Return the generation of the cluster with this id."""
     return int(found[1]) if (found := _GENERATION.fullmatch(cluster_id)) else 0
 
 
 def certificate_names(cluster_id: str) -> list[str]:
-    """The DNS names that this cluster adds to the certificates of its machines."""
+    """Return the DNS names that this cluster adds to the certificates of its machines."""
     return [f"h9s-restored-{generation}"] if (generation := of_cluster(cluster_id)) else []
 
 
 @lru_cache(maxsize=4096)
 def of_certificate(certificate: bytes) -> int:
-    """The last generation that the holder of a certificate (PEM) has been in."""
+    """Return the last generation that the holder of a certificate (PEM) has been in."""
     # Not at the top: commands start faster without.
     from h9s.pki import dns_names_of
 

@@ -48,7 +48,7 @@ def warning(text: str) -> RestoreStep:
 
 
 def destroys(step: RestoreStep) -> bool:
-    """Whether the step replaces the data of a claim, or deletes an object."""
+    """Return whether the step replaces the data of a claim, or deletes an object."""
     return step.type in (REPLACE_DATA, DELETE)
 
 
@@ -99,7 +99,8 @@ def steps_of(status: BackupRestoreStatus) -> list[RestoreStep]:
 
 
 def _is_typed(status: BackupRestoreStatus) -> bool:
-    """An older coordinator that takes a restore over writes new sentences, and leaves `plan` as it was."""
+    """Return an older coordinator that takes a restore over writes new sentences, and leaves `plan` as it
+    was."""
     return [each.text for each in status.plan] == list(status.steps)
 
 
@@ -135,14 +136,15 @@ def _subject(step: RestoreStep) -> tuple[str, str, str]:
 
 
 def is_exposed_copy(restore: BackupRestore) -> bool:
-    """Whether the restore asks for an isolated copy, but its plan does not isolate it."""
+    """Return whether the restore asks for an isolated copy, but its plan does not isolate it."""
     spec = restore.spec
     wants_isolation = bool(spec.copy_to) and not spec.claim_name and backups.REACH_ALL not in spec.reach
     return wants_isolation and not any(each.type == REACH for each in steps_of(restore.status))
 
 
 def may_hide_claims(restore: BackupRestore) -> bool:
-    """Whether the plan may replace claims that it does not list, because an older version has cut it off."""
+    """Return whether the plan may replace claims that it does not list, because an older version has cut it
+    off."""
     if restore.spec.existing != backups.REPLACE or _is_typed(restore.status):
         return False
     return any(each.type == MORE for each in steps_of(restore.status))

@@ -13,12 +13,12 @@ from h9s.api.workloads import pods
 
 
 def claim_place(name: str) -> str:
-    """What `data_of` calls a claim."""
+    """Return what `data_of` calls a claim."""
     return f"claim {name}"
 
 
 def places_of(part: BackupPart) -> Iterator[str]:
-    """What `data_of` calls a part of a backup. A stack's host folder is both a claim and a path."""
+    """Yield what `data_of` calls a part of a backup. A stack's host folder is both a claim and a path."""
     if "/" not in part.name:
         yield claim_place(part.name)
     if part.source.HasField("nfs"):
@@ -28,7 +28,7 @@ def places_of(part: BackupPart) -> Iterator[str]:
 
 
 def data_of(pod: Pod) -> Iterator[str]:
-    """What the pod may write to and what outlives it, as messages name that."""
+    """Yield what the pod may write to and what outlives it, as messages name that."""
     mounts = (mount for each in pods.all_containers(pod) for mount in each.volume_mounts)
     written = {mount.name for mount in mounts if not mount.read_only}
     for volume in () if is_helper(pod) else (each for each in pod.spec.volumes if each.name in written):
@@ -44,7 +44,7 @@ def data_of(pod: Pod) -> Iterator[str]:
 
 
 def beside(namespace_pods: Iterable[Pod], restored: Collection[str]) -> set[str]:
-    """The other data of the pods that write to any of `restored`, or to a folder in one."""
+    """Return the other data of the pods that write to any of `restored`, or to a folder in one."""
     folders = tuple(f"{each.rstrip('/')}/" for each in restored)
     found: set[str] = set()
     for pod in namespace_pods:
@@ -55,5 +55,5 @@ def beside(namespace_pods: Iterable[Pod], restored: Collection[str]) -> set[str]
 
 
 def mixture(kept: Iterable[str]) -> str:
-    """The warning about data that is not restored."""
+    """Return the warning about data that is not restored."""
     return f"this stays as it is, and may not match the restored data: {', '.join(sorted(kept))}"

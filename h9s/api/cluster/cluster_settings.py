@@ -22,8 +22,8 @@ _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END
 def machine_reports(
     settings: ClusterSettings, nodes: Iterable[Node], *, members: Container[str]
 ) -> list[MachineReport]:
-    """The reports of the servers that are still `members`, then those of the workers that run howbe-ingress.
-    Machines of older versions and those of `h9s up` have none."""
+    """Return the reports of the servers that are still `members`, then those of the workers that run
+    howbe-ingress. Machines of older versions and those of `h9s up` have none."""
     servers = [report for report in settings.status.servers if report.name in members]
     workers = (_report_of(node) for node in nodes if node.metadata.name not in members)
     return [*servers, *filter(None, workers)]
@@ -43,8 +43,8 @@ def _report_of(node: Node) -> MachineReport | None:
 
 
 def certificates_in(text: str) -> str:
-    """The certificates of a PEM file, without its keys and comments. Raises ValueError if there are none,
-    too many, or damaged ones."""
+    """Return the certificates of a PEM file, without its keys and comments. Raises ValueError if there are
+    none, too many, or damaged ones."""
     # Imported here, since it takes long and few clusters have an ACME authority of their own.
     from cryptography import x509
 

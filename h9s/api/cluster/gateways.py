@@ -26,7 +26,7 @@ class ApiEndpoint(NamedTuple):
 
 
 def gateways_in(slices: Iterable[services_pb2.EndpointSlice]) -> list[ApiEndpoint]:
-    """The gateways in these slices, sorted."""
+    """Return the gateways in these slices, sorted."""
     return sorted(
         ApiEndpoint(address, port.port, endpoint.conditions.ready)
         for each in slices

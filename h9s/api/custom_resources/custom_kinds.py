@@ -17,7 +17,7 @@ CLEANUP_FINALIZER = "customresourcecleanup.apiextensions.k8s.io"
 
 
 def kind_of_definition(definition: CustomResourceDefinition) -> CustomKind:
-    """The kind that a valid definition defines, in its storage version."""
+    """Return the kind that a valid definition defines, in its storage version."""
     spec, names = definition.spec, definition.spec.names
     return CustomKind(
         group=spec.group,
@@ -34,7 +34,7 @@ def kind_of_definition(definition: CustomResourceDefinition) -> CustomKind:
 def version_of(
     definition: CustomResourceDefinition, api_version: str
 ) -> CustomResourceDefinitionVersion | None:
-    """The version that `example.com/v1` or `v1` names, served or not."""
+    """Return the version that `example.com/v1` or `v1` names, served or not."""
     name = api_version.rpartition("/")[2]
     return next((version for version in definition.spec.versions if version.name == name), None)
 
@@ -51,11 +51,11 @@ class CustomKinds:
         return iter(self._by_name.values())
 
     def by_name(self, group: str, kind: str) -> CustomKind | None:
-        """The kind whose CamelCase name is this."""
+        """Return the kind whose CamelCase name is this."""
         return self._by_name.get((group, kind))
 
     def by_plural(self, group: str, plural: str) -> CustomKind | None:
-        """The kind whose resource is this."""
+        """Return the kind whose resource is this."""
         return self._by_plural.get((group, plural))
 
     def find(self, name: str) -> Kind:
@@ -71,7 +71,7 @@ class CustomKinds:
 
 
 def content_of(obj: CustomObject) -> dict[str, Any]:
-    """All fields but apiVersion, kind and metadata. Raises InvalidError if they are no JSON object."""
+    """Return all fields but apiVersion, kind and metadata. Raises InvalidError if they are no JSON object."""
     try:
         content = orjson.loads(obj.content or b"{}")
     except orjson.JSONDecodeError as error:

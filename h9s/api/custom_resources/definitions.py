@@ -52,7 +52,7 @@ def set_status(definition: CustomResourceDefinition, now: Timestamp) -> None:
 def name_conflicts(
     definition: CustomResourceDefinition, others: Iterable[CustomResourceDefinition]
 ) -> list[FieldError]:
-    """The names that another definition of the same group has already."""
+    """Return the names that another definition of the same group has already."""
     resources, kinds = _resource_names(definition.spec.names), _kind_names(definition.spec.names)
     return [
         FieldError(f"spec.names.{own[name]}", f"{name!r} is already in use by {other.metadata.name}")
@@ -68,7 +68,7 @@ def name_conflicts(
 
 
 def schemas_changed(new: CustomResourceDefinition, old: CustomResourceDefinition | None) -> bool:
-    """Whether something has changed that `schema_errors` looks at."""
+    """Return whether something has changed that `schema_errors` looks at."""
     return old is None or new.spec.versions != old.spec.versions
 
 

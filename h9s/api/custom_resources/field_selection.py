@@ -17,8 +17,8 @@ _METADATA = ("metadata.name", "metadata.namespace")
 
 
 def split_selector(kind: Kind, selector: FieldSelector) -> tuple[FieldSelector, FieldSelector]:
-    """The part for stored objects, and that for objects in the kind's version. Raises InvalidError for a
-    field that this version does not declare as selectable."""
+    """Return the part for stored objects, and that for objects in the kind's version. Raises InvalidError for
+    a field that this version does not declare as selectable."""
     definition, version = kind.definition, kind.declared_version
     if definition is None or version is None:
         return selector, FieldSelector()
@@ -44,7 +44,7 @@ def _is_read_as_stored(definition: CustomResourceDefinition, path: str) -> bool:
 
 
 def _has_default(schema: Schema, path: str) -> bool:
-    """Whether the field, or an object around it, has a default."""
+    """Return whether the field, or an object around it, has a default."""
     for name in field_names(path):
         below = schema.properties.get(name) or schema.values
         if below is None:

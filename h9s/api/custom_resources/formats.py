@@ -25,7 +25,7 @@ _BYTE = r"\s*+(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\s*+"
 
 
 def is_valid(name: str, text: str) -> bool:
-    """Whether a text has a format. As in Kubernetes, unknown formats allow everything."""
+    """Return whether a text has a format. As in Kubernetes, unknown formats allow everything."""
     check = _CHECKS.get(name.replace("-", ""))
     try:
         return check is None or bool(check(text))

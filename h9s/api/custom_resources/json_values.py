@@ -31,7 +31,7 @@ def canonical(value: Any) -> bytes:
 
 
 def same(a: Any, b: Any) -> bool:
-    """Whether two values are equal. Unlike for `==`, true is not 1."""
+    """Return whether two values are equal. Unlike for `==`, true is not 1."""
     return bool(a == b) and canonical(a) == canonical(b)
 
 
@@ -41,7 +41,7 @@ def type_name(value: Any) -> str:
 
 
 def is_deeper(value: Any, limit: int) -> bool:
-    """Whether objects and lists are nested more than `limit` levels deep."""
+    """Return whether objects and lists are nested more than `limit` levels deep."""
     level = [value] if isinstance(value, dict | list) else []
     for _ in range(limit):
         if not level:
@@ -56,12 +56,12 @@ def is_deeper(value: Any, limit: int) -> bool:
 
 
 def field_names(path: str) -> list[str]:
-    """The steps of a path without lists, such as `.spec.replicas`."""
+    """Return the steps of a path without lists, such as `.spec.replicas`."""
     return path.removeprefix(".").split(".")
 
 
 def value_at(document: Any, names: Sequence[str]) -> Any:
-    """The value of a nested field; None if there is none."""
+    """Return the value of a nested field; None if there is none."""
     for name in names:
         document = document.get(name) if isinstance(document, dict) else None
     return document
@@ -77,12 +77,12 @@ def path_text(location: Location) -> str:
 
 
 def shown(value: Any) -> str:
-    """A value as JSON, cut if it is long."""
+    """Return a value as JSON, cut if it is long."""
     return printable(canonical(value).decode())
 
 
 def printable(text: str, limit: int = _MAX_SHOWN) -> str:
-    """A user's text for a message: cut if it is long, and with control characters escaped."""
+    """Return a user's text for a message: cut if it is long, and with control characters escaped."""
     if len(text) > limit:
         text = f"{text[:limit]}..."
     return text if text.isprintable() else "".join(c if c.isprintable() else ascii(c)[1:-1] for c in text)

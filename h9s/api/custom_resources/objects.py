@@ -42,7 +42,8 @@ class Normalized(NamedTuple):
 def is_cheap(
     version: CustomResourceDefinitionVersion, obj: CustomObject, old: CustomObject | None = None
 ) -> bool:
-    """Whether `normalize` and `object_errors` take a few milliseconds at most, whatever the content is."""
+    """Return whether `normalize` and `object_errors` take a few milliseconds at most, whatever the content
+    is."""
     size = max(len(obj.content), len(old.content) if old else 0)
     if size > _CHEAP_CONTENT_BYTES or version.ByteSize() > _CHEAP_SCHEMA_BYTES:
         return False
@@ -93,8 +94,8 @@ def unknown_field_warnings(pruned: Iterable[str]) -> list[str]:
 def object_errors(
     version: bytes, new: bytes, old: bytes | None = None, status_only: bool = False
 ) -> list[FieldError]:
-    """The errors of a normalized object, except those that metadata of any kind can have. `old` is in the
-    same version. `status_only`: it is written through the status subresource."""
+    """Return the errors of a normalized object, except those that metadata of any kind can have. `old` is in
+    the same version. `status_only`: it is written through the status subresource."""
     declared = CustomResourceDefinitionVersion.FromString(version)
     schema = schema_of(declared)
     document, before = _document(new), None if old is None else _document(old, schema)

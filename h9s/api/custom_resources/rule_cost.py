@@ -67,7 +67,7 @@ def _turns(node: Node, scope: Mapping[str, Schema], max_items: int) -> int:
 
 
 def _length(node: Node, scope: Mapping[str, Schema], max_items: int) -> int:
-    """How many items a list or map can have; 0 if that is not known."""
+    """Return how many items a list or map can have; 0 if that is not known."""
     match node:
         case ListOf():
             return len(node.entries)

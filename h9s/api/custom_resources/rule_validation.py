@@ -42,7 +42,7 @@ _PARSERS: dict[str, Callable[[str], Any]] = {
 
 
 def rule_errors(value: Any, schema: Schema, old: Any = None, location: Location = None) -> list[FieldError]:
-    """The first rules that a value of the right types breaks. `old` is None if it is new.
+    """Return the first rules that a value of the right types breaks. `old` is None if it is new.
 
     Of a part that is unchanged, only the rules with `oldSelf` count. All rules share one budget.
     """
@@ -52,7 +52,7 @@ def rule_errors(value: Any, schema: Schema, old: Any = None, location: Location 
 
 
 def field_path_names(path: str) -> list[str] | None:
-    """The steps of a rule's fieldPath, `.a['b.c']`; None if it is no such path."""
+    """Return the steps of a rule's fieldPath, `.a['b.c']`; None if it is no such path."""
     found, position = [], 0
     while position < len(path):
         step = _FIELD_STEP.match(path, position)
@@ -132,7 +132,7 @@ class _Evaluation:
         return text if text and "\n" not in text and len(text) <= _MAX_MESSAGE else fixed
 
     def _typed(self, value: Any, schema: Schema | None) -> Any:
-        """The value with the types that CEL gives it by its schema. Null fields count as absent."""
+        """Return the value with the types that CEL gives it by its schema. Null fields count as absent."""
         if schema is None or value is None:
             return value
         if not isinstance(value, dict | list):

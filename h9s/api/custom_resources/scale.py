@@ -42,7 +42,7 @@ def set_replicas(version: CustomResourceDefinitionVersion, obj: CustomObject, re
 def only_replicas_differ(
     version: CustomResourceDefinitionVersion, new: CustomObject, old: CustomObject
 ) -> bool:
-    """Whether the subresource could have made the content of `new` from that of `old`."""
+    """Return whether the subresource could have made the content of `new` from that of `old`."""
     if not version.subresources.HasField("scale"):
         return False
     return same(_with_replicas(version, new, 0), _with_replicas(version, old, 0))

@@ -90,7 +90,7 @@ class Schema:
         self.has_rules: bool = bool(self.rules) or any(each.has_rules for each in self.children())
 
     def children(self) -> Iterator[Schema]:
-        """The schemas of fields, entries and items."""
+        """Yield the schemas of fields, entries and items."""
         yield from self.properties.values()
         yield from filter(None, (self.items, self.values))
 
@@ -103,18 +103,18 @@ class Schema:
             waiting += (*node.children(), *node.junctors)
 
     def field(self, name: str) -> Schema | None:
-        """The schema of a field or of a map's entry."""
+        """Return the schema of a field or of a map's entry."""
         return self.properties.get(name, self.values)
 
     def item_key(self, item: Any) -> bytes:
-        """What tells the items of a list of type set or map apart, as JSON."""
+        """Return what tells the items of a list of type set or map apart, as JSON."""
         if self.list_keys and isinstance(item, dict):
             return canonical({name: item[name] for name in self.list_keys if name in item})
         return canonical(item)
 
 
 def schema_of(version: CustomResourceDefinitionVersion) -> Schema:
-    """The schema of a version of a stored definition."""
+    """Return the schema of a version of a stored definition."""
     return _parse(version.schema.open_api_v3_schema.raw)
 
 

@@ -51,8 +51,8 @@ class _Place(NamedTuple):
 
 
 def schema_errors(definition: bytes, old: bytes = b"") -> list[FieldError]:
-    """The first errors of the schemas and selectable fields of a serialized definition. An expression that is
-    over budget in `old`, the stored one, may stay so."""
+    """Return the first errors of the schemas and selectable fields of a serialized definition. An expression
+    that is over budget in `old`, the stored one, may stay so."""
     versions = CustomResourceDefinition.FromString(definition).spec.versions
     tolerated = cache(partial(_stored_over_budget, old))
     field_errors = (
@@ -180,7 +180,7 @@ def _cost_cause(expression: str, schema: Schema) -> str:
 
 
 def _over_budget(schema: Schema) -> Iterator[tuple[int, str, str]]:
-    """The index of the rule, its field, and the expression."""
+    """Yield the index of the rule, its field, and the expression."""
     for index, rule in enumerate(schema.rules):
         for field, expression in (("rule", rule.rule), ("messageExpression", rule.message_expression)):
             if expression and estimated_turns(expression, schema) > MAX_TURNS:

@@ -35,7 +35,7 @@ _RESOURCE_TYPES = dict(zip(RESOURCE_FIELDS, ("string", "string", "object"), stri
 
 
 def root_errors(node: Node, schema: Schema, path: str) -> _FieldErrors:
-    """What holds only for the schema of the whole object."""
+    """Yield what holds only for the schema of the whole object."""
     if schema.type not in ("", "object"):
         yield FieldError(f"{path}.type", f"Invalid value: {shown(schema.type)}: must be object at the root")
     for name in ("additionalProperties", "nullable", "default"):

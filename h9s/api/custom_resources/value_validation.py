@@ -37,7 +37,7 @@ _FieldErrors = Iterator[FieldError]
 
 
 def value_errors(value: Any, schema: Schema, old: Any = None, location: Location = None) -> list[FieldError]:
-    """The first errors of a pruned and defaulted value. `old` is None if it is new."""
+    """Return the first errors of a pruned and defaulted value. `old` is None if it is new."""
     found = list(islice(_errors(value, schema, old, location), MAX_REPORTED))
     if (
         old is not None

@@ -32,7 +32,7 @@ def served_versions(definition: CustomResourceDefinition) -> list[str]:
 
 
 def served_kind(kind: _K, api_version: str) -> _K | None:
-    """The kind in the version `example.com/v2` or `v2`; None if its definition does not serve that."""
+    """Return the kind in the version `example.com/v2` or `v2`; None if its definition does not serve that."""
     version = None if kind.definition is None else version_of(kind.definition, api_version)
     if version is None or not version.served:
         return None
@@ -40,24 +40,24 @@ def served_kind(kind: _K, api_version: str) -> _K | None:
 
 
 def has_status(version: CustomResourceDefinitionVersion) -> bool:
-    """Whether the status is written apart from the rest."""
+    """Return whether the status is written apart from the rest."""
     return version.subresources.HasField("status")
 
 
 def has_scale(version: CustomResourceDefinitionVersion) -> bool:
-    """Whether it has the scale subresource."""
+    """Return whether it has the scale subresource."""
     return version.subresources.HasField("scale")
 
 
 def needs_webhook(definition: CustomResourceDefinition, obj: CustomObject, api_version: str) -> bool:
-    """Whether only the conversion webhook can give the object this version."""
+    """Return whether only the conversion webhook can give the object this version."""
     is_other = obj.api_version.rpartition("/")[2] != api_version.rpartition("/")[2]
     return is_other and definition.spec.conversion.strategy == "Webhook"
 
 
 def in_version(definition: CustomResourceDefinition, obj: CustomObject, api_version: str) -> CustomObject:
-    """The object with today's defaults of its own version, under the name of another version, and without
-    the fields that either does not know. The given one is not changed.
+    """Return the object with today's defaults of its own version, under the name of another version, and
+    without the fields that either does not know. The given one is not changed.
 
     Raises InvalidError if the definition has no such version.
     """
@@ -75,7 +75,7 @@ def in_version(definition: CustomResourceDefinition, obj: CustomObject, api_vers
 
 
 def content_as_read(obj: CustomObject, schema: Schema) -> dict[str, Any]:
-    """The content of a stored object, pruned and defaulted by a schema that may have changed since."""
+    """Return the content of a stored object, pruned and defaulted by a schema that may have changed since."""
     content = content_of(obj)
     prune(content, schema)
     try:
@@ -87,7 +87,7 @@ def content_as_read(obj: CustomObject, schema: Schema) -> dict[str, Any]:
 
 
 def deprecation_warning(definition: CustomResourceDefinition, api_version: str) -> str:
-    """What clients of a deprecated version are told; "" for other versions."""
+    """Return what clients of a deprecated version are told; "" for other versions."""
     version = version_of(definition, api_version)
     if version is None or not version.deprecated:
         return ""

@@ -56,7 +56,7 @@ class Entry(NamedTuple):
 
 @cache
 def types() -> dict[str, Entry]:
-    """All types, by names such as `apps/v1.Deployment`."""
+    """Return all types, by names such as `apps/v1.Deployment`."""
     text = "".join(Path(__file__).with_name(table).read_text("utf-8") for table in _TABLES)
     found, version = {}, ""
     for heading, name, atomic, lines in re.findall(r"\n(?:\[(.*)\]|(\w+)( atomic)?((?:\n .*)*))", text):
@@ -68,13 +68,13 @@ def types() -> dict[str, Entry]:
 
 @cache
 def fields_of(type_name: str) -> list[Field]:
-    """The fields of a type in the protobuf encoding."""
+    """Return the fields of a type in the protobuf encoding."""
     version = type_name.rpartition(".")[0]
     return [parse_field(line, version) for line in types()[type_name].lines.splitlines() if line]
 
 
 def parse_field(line: str, version: str) -> Field:
-    """The field of a line in a table."""
+    """Return the field of a line in a table."""
     number, name, written, *words = line.split()
     shape = written[:2] if written.startswith((LIST, MAP)) else ""
     base = written.removeprefix(shape)
@@ -87,7 +87,7 @@ def parse_field(line: str, version: str) -> Field:
 
 @cache
 def json_fields(type_name: str) -> dict[str, Field]:
-    """The fields of a type in JSON, by name; none if Kubernetes has no such type."""
+    """Return the fields of a type in JSON, by name; none if Kubernetes has no such type."""
     found: dict[str, Field] = {}
     for field in fields_of(type_name) if type_name in types() else ():
         found |= json_fields(field.type) if field.name == INLINE else {field.name: field}
@@ -104,23 +104,23 @@ def type_of(message: str) -> str:
 
 
 def is_atomic(message: str) -> bool:
-    """Whether the message of this name is merged as one value."""
+    """Return whether the message of this name is merged as one value."""
     return bool(name := type_of(message)) and types()[name].is_atomic
 
 
 @cache
 def facts_of(field: FieldDescriptor) -> Field:
-    """What Kubernetes says about a field of one of h9s' messages: nothing, if it has no such field."""
+    """Return what Kubernetes says about a field of one of h9s' messages: nothing, if it has no such field."""
     known = json_fields(type_of(field.full_name.split(".")[-2]))
     return known.get(field.json_name) or Field(0, field.json_name)
 
 
 def manifest_fields(descriptor: Descriptor) -> list[FieldDescriptor]:
-    """The fields of one of h9s' messages that JSON and YAML have."""
+    """Return the fields of one of h9s' messages that JSON and YAML have."""
     hidden = NOT_IN_MANIFESTS.get(descriptor.name, ())
     return [field for field in descriptor.fields if field.json_name not in hidden]
 
 
 def is_quantity(field: FieldDescriptor) -> bool:
-    """Whether it is a quantity or a map of them. h9s keeps them as text."""
+    """Return whether it is a quantity or a map of them. h9s keeps them as text."""
     return facts_of(field).type == "meta.Quantity"

@@ -44,22 +44,23 @@ class Workload(NamedTuple):
 
 
 def has_claim(spec: core_pb2.PodSpec) -> bool:
-    """Whether the pod has a claim that outlasts it."""
+    """Return whether the pod has a claim that outlasts it."""
     return any(each.HasField("persistent_volume_claim") for each in spec.volumes)
 
 
 def keeps_version(pod: core_pb2.Pod) -> bool:
-    """Whether the pod is part of a stack or has a claim."""
+    """Return whether the pod is part of a stack or has a claim."""
     return STACK_LABEL in pod.metadata.labels or has_claim(pod.spec)
 
 
 def containers(pod: core_pb2.Pod) -> list[core_pb2.Container]:
-    """Those that belong to the pod's revision, which ephemeral ones do not."""
+    """Return those that belong to the pod's revision, which ephemeral ones do not."""
     return [*pod.spec.init_containers, *pod.spec.containers]
 
 
 def workload_of(pod: core_pb2.Pod) -> Workload | None:
-    """The workload whose pin the pod has. Single pods and Jobs have one only if they keep their version."""
+    """Return the workload whose pin the pod has. Single pods and Jobs have one only if they keep their
+    version."""
     metadata, owner = pod.metadata, eventual_controller_of(pod)
     kind, name = ("Pod", metadata.name) if owner is None else (owner.kind, owner.name)
     if kind in ("Pod", "Job") and not keeps_version(pod):
@@ -68,7 +69,7 @@ def workload_of(pod: core_pb2.Pod) -> Workload | None:
 
 
 def pin_key(pod: core_pb2.Pod) -> Key | None:
-    """The namespace and the name of the pod's pin, if it has one."""
+    """Return the namespace and the name of the pod's pin, if it has one."""
     workload = workload_of(pod)
     if workload is None:
         return None
@@ -88,7 +89,7 @@ def _programs(pod: core_pb2.Pod) -> str:
 
 
 def _template(pod: core_pb2.Pod) -> str:
-    """A checksum of what the pod has from its template, without the parts that controllers fill in."""
+    """Return a checksum of what the pod has from its template, without the parts that controllers fill in."""
     spec, metadata = copy.deepcopy(pod.spec), pod.metadata
     spec.node_name = spec.hostname = ""
     spec.ClearField("affinity")
@@ -108,7 +109,7 @@ def _checksum(*parts: str) -> str:
 
 
 def new_pin(pod: core_pb2.Pod) -> ImagePin:
-    """The pin of a pod that has one, without images."""
+    """Return the pin of a pod that has one, without images."""
     workload, key = workload_of(pod), pin_key(pod)
     assert workload is not None, "only some pods have a pin"
     assert key is not None
@@ -125,7 +126,7 @@ def new_pin(pod: core_pb2.Pod) -> ImagePin:
 
 
 def inherits_from(new: ImagePin, others: Sequence[ImagePin]) -> ImagePin | None:
-    """The pin whose images a new one takes over. `others`: those of its workload, the latest first.
+    """Return the pin whose images a new one takes over. `others`: those of its workload, the latest first.
 
     That is the latest if nobody has asked for the new revision: a restore has changed the template, or a
     changed ConfigMap or Secret. After a rollback that has kept the marks of restarts, it is the one that last
@@ -146,18 +147,18 @@ def inherits_from(new: ImagePin, others: Sequence[ImagePin]) -> ImagePin | None:
 
 
 def is_for(entry: PinnedImage, container: core_pb2.Container) -> bool:
-    """Whether it is the container's. Those that follow a tag share no entry with those that do not."""
+    """Return whether it is the container's. Those that follow a tag share no entry with those that do not."""
     follows = container.image_pull_policy == ALWAYS
     return entry.image == container.image and (entry.pull_policy == ALWAYS) == follows
 
 
 def entry_of(pin: ImagePin, container: core_pb2.Container) -> PinnedImage | None:
-    """What the pin says of the container's image."""
+    """Return what the pin says of the container's image."""
     return next((each for each in pin.spec.images if is_for(each, container)), None)
 
 
 def covers(entry: PinnedImage, platform: str) -> bool:
-    """Whether it says which image a node of this platform runs."""
+    """Return whether it says which image a node of this platform runs."""
     return bool(entry.digest) or any(each.platform == platform for each in entry.platforms)
 
 
@@ -172,7 +173,7 @@ def last_use(pin: ImagePin) -> tuple[bool, int, int]:
 
 
 def has_images(node: core_pb2.Node) -> bool:
-    """Whether the node's runtime uses images."""
+    """Return whether the node's runtime uses images."""
     return node.status.node_info.container_runtime_version.startswith("docker:")
 
 
@@ -185,7 +186,7 @@ def standby_key(wanted: StandbyImage) -> str:
 def reports(
     images: StandbyImageSet | None, pin: Key | None = None
 ) -> Iterator[tuple[StandbyImage, StandbyImageReport]]:
-    """What a node should keep, for one pin or all, each with its report, which may be empty."""
+    """Yield what a node should keep, for one pin or all, each with its report, which may be empty."""
     if images is not None:
         by_key = {each.key: each for each in images.status.images}
         for wanted in images.spec.images:

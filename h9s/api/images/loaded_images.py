@@ -24,7 +24,7 @@ _FALLBACK_REPOSITORY = "h9s/loaded"
 
 
 def name_problem(image: str) -> str:
-    """Why an image cannot be loaded under this name; "" if it can."""
+    """Return why an image cannot be loaded under this name; "" if it can."""
     if len(image) > _MAX_NAME_LENGTH or not is_reference(image):
         return f"{image[:_MAX_NAME_LENGTH]!r} is not a valid image name, such as shop:1.4"
     if "@" in image or image.startswith("sha256:"):
@@ -37,19 +37,19 @@ def name_problem(image: str) -> str:
 
 
 def object_name(image: str) -> str:
-    """The name of the LoadedImage for an image's name, however that is written."""
+    """Return the name of the LoadedImage for an image's name, however that is written."""
     name = short_name(image)
     readable = re.sub("[^a-z0-9]+", "-", name.lower())[-50:].strip("-")
     return f"{readable}-{hashlib.sha256(name.encode(errors='replace')).hexdigest()[:10]}"
 
 
 def fallback_tag(image: str) -> str:
-    """The tag of a loaded image in an engine that has another image under its name."""
+    """Return the tag of a loaded image in an engine that has another image under its name."""
     return f"{_FALLBACK_REPOSITORY}:{object_name(image)}"
 
 
 def report_of(image: images_pb2.LoadedImage, node_name: str) -> images_pb2.LoadedImageReport | None:
-    """What the node says about the image's present spec; None if it has not seen that yet."""
+    """Return what the node says about the image's present spec; None if it has not seen that yet."""
     for report in image.status.nodes:
         if report.name == node_name and report.observed_generation == image.metadata.generation:
             return report
@@ -57,12 +57,12 @@ def report_of(image: images_pb2.LoadedImage, node_name: str) -> images_pb2.Loade
 
 
 def holders(image: images_pb2.LoadedImage) -> list[str]:
-    """The nodes that have reported the image's archive. They may be away or deleted."""
+    """Return the nodes that have reported the image's archive. They may be away or deleted."""
     return [report.name for report in image.status.nodes if report.archive == image.spec.archive]
 
 
 def uses_image(pod: core_pb2.Pod, name: str) -> bool:
-    """Whether a container of the pod has the image with this short name."""
+    """Return whether a container of the pod has the image with this short name."""
     return any(short_name(each.image) == name for each in pods.all_containers(pod))
 
 
@@ -72,13 +72,13 @@ def platform_of(node: core_pb2.Node) -> str:
 
 
 def ready_nodes(nodes: Iterable[core_pb2.Node]) -> list[core_pb2.Node]:
-    """Those that are ready, by name."""
+    """Return those that are ready, by name."""
     ready = (node for node in nodes if conditions.is_true(node.status.conditions, "Ready"))
     return sorted(ready, key=lambda node: node.metadata.name)
 
 
 def takes_images(node: core_pb2.Node) -> bool:
-    """Whether the node's howbelet is new enough."""
+    """Return whether the node's howbelet is new enough."""
     return NODE_FEATURE in node.status.declared_features
 
 
@@ -88,7 +88,7 @@ def platforms_text(spec: images_pb2.LoadedImageSpec) -> str:
 
 
 def size_text(count: int) -> str:
-    """A number of bytes in decimal units, as Docker shows the size of images."""
+    """Return a number of bytes in decimal units, as Docker shows the size of images."""
     for unit, factor in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
         if count >= factor:
             return f"{count / factor:.1f}{unit}"

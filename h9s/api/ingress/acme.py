@@ -30,12 +30,14 @@ _CERT_MANAGER_DEFAULT = "kubernetes.io/tls-acme"
 
 
 def is_allowed(labels: Mapping[str, str], *, has_lease: bool) -> bool:
-    """Whether nodes may get certificates, by the labels of h9s-system and whether `ORDER_LEASE` exists."""
+    """Return whether nodes may get certificates, by the labels of h9s-system and whether `ORDER_LEASE`
+    exists."""
     return labels[ACME_LABEL] == "true" if ACME_LABEL in labels else has_lease
 
 
 def opt_out_of(ingress: networking_pb2.Ingress) -> str:
-    """The annotation by which the Ingress is cert-manager's, or wants no certificates; "" if it has none."""
+    """Return the annotation by which the Ingress is cert-manager's, or wants no certificates; "" if it has
+    none."""
     annotations = ingress.metadata.annotations
     for name, value in ((_CERT_MANAGER_DEFAULT, "true"), (ACME_ANNOTATION, "false")):
         if annotations.get(name, "").lower() == value:
@@ -44,21 +46,21 @@ def opt_out_of(ingress: networking_pb2.Ingress) -> str:
 
 
 def wants_certificates(ingress: networking_pb2.Ingress) -> bool:
-    """Whether h9s may get its certificates."""
+    """Return whether h9s may get its certificates."""
     return not opt_out_of(ingress)
 
 
 def is_account(namespace: str, name: str) -> bool:
-    """Whether the Secret of this name has an account."""
+    """Return whether the Secret of this name has an account."""
     return namespace == NAMESPACE and name.startswith(ACCOUNT_PREFIX)
 
 
 def certificate_digest(certificate: bytes) -> str:
-    """The value for `ISSUED_ANNOTATION`."""
+    """Return the value for `ISSUED_ANNOTATION`."""
     return hashlib.sha256(certificate).hexdigest()
 
 
 def is_issued(secret: config_pb2.Secret) -> bool:
-    """Whether h9s has made the Secret, and nobody has put another certificate into it since."""
+    """Return whether h9s has made the Secret, and nobody has put another certificate into it since."""
     digest = certificate_digest(secret.data.get("tls.crt", b""))
     return secret.type == TLS_TYPE and secret.metadata.annotations.get(ISSUED_ANNOTATION) == digest

@@ -72,7 +72,7 @@ class DnsSettings:
     problem: str = ""
 
     def covers(self, host: str) -> bool:
-        """Whether a host, or a wildcard, is proven by DNS."""
+        """Return whether a host, or a wildcard, is proven by DNS."""
         return not self.domains or any(f".{host}".endswith(f".{domain}") for domain in self.domains)
 
 
@@ -116,7 +116,8 @@ def check_provider(provider: str, options: Mapping[str, str]) -> None:
 
 
 def options_of(provider: str, given: Iterable[str] = ()) -> dict[str, Any]:
-    """The entries that a provider takes, with their defaults. Raises DnsError, also if others are given."""
+    """Return the entries that a provider takes, with their defaults. Raises DnsError, also if others are
+    given."""
     from lexicon._private.discovery import find_providers, load_provider_module
 
     installed = {name: is_there for name, is_there in find_providers().items() if name not in _EXCLUDED}

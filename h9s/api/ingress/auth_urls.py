@@ -46,13 +46,13 @@ class AuthUrl(NamedTuple):
     target: str
 
     def service(self, domain: str) -> tuple[str, str] | None:
-        """The namespace and the name, if the host is `NAME.NAMESPACE.svc`, with the cluster's domain or
-        without."""
+        """Return the namespace and the name, if the host is `NAME.NAMESPACE.svc`, with the cluster's domain
+        or without."""
         labels = self.host.split(".", 2)
         return (labels[1], labels[0]) if labels[2:] in (["svc"], [f"svc.{domain}"]) else None
 
     def is_own_host(self, ingress: networking_pb2.Ingress) -> bool:
-        """Whether it leads to a host of the Ingress itself."""
+        """Return whether it leads to a host of the Ingress itself."""
         return self.host == REQUEST_HOST or any(self.host == one.host.lower() for one in ingress.spec.rules)
 
 
@@ -74,18 +74,18 @@ def parse_auth_url(text: str) -> AuthUrl:
 
 
 def allowed_auth_urls(namespace: meta_pb2.ObjectMeta) -> frozenset[str]:
-    """Those that its annotation lists."""
+    """Return those that its annotation lists."""
     return frozenset(namespace.annotations.get(AUTH_URLS, "").replace(",", " ").split())
 
 
 def judged_auth_annotations(metadata: meta_pb2.ObjectMeta) -> tuple[str, ...]:
-    """The values that `confined_auth_problem` looks at."""
+    """Return the values that `confined_auth_problem` looks at."""
     names = ("auth-url", "auth-method", "auth-snippet")
     return tuple(metadata.annotations.get(NGINX_PREFIX + name, "").strip() for name in names)
 
 
 def confined_auth_problem(ingress: networking_pb2.Ingress, allowed: Collection[str], domain: str) -> str:
-    """Why the Ingress must not be in a confined namespace that is allowed these URLs; "" if it may.
+    """Return why the Ingress must not be in a confined namespace that is allowed these URLs; "" if it may.
 
     The request comes from a machine, past all NetworkPolicies, and the Ingress's pods can get the headers of
     the answer. `domain`: the cluster's."""

@@ -18,13 +18,13 @@ def backends_of(ingress: Ingress) -> list[IngressBackend]:
 
 
 def service_keys_of(ingress: Ingress) -> list[tuple[str, str]]:
-    """The namespace and name of each Service that it leads to."""
+    """Return the namespace and name of each Service that it leads to."""
     names = {each.service.name for each in backends_of(ingress)} - {""}
     return [(ingress.metadata.namespace, name) for name in sorted(names)]
 
 
 def find_port(service: Service, wanted: ServiceBackendPort) -> ServicePort | None:
-    """The TCP port of a Service with this name or number."""
+    """Return the TCP port of a Service with this name or number."""
     for port in service.spec.ports:
         if port.protocol not in ("", "TCP"):
             continue

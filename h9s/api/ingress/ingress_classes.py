@@ -22,13 +22,13 @@ NODE_CLASSES_PREFIX = "h9s.io/ingress-classes-"
 
 
 def class_of(ingress: Ingress) -> str:
-    """The class that the field names, else the old annotation; "" if neither does."""
+    """Return the class that the field names, else the old annotation; "" if neither does."""
     return ingress.spec.ingress_class_name or ingress.metadata.annotations.get(CLASS_ANNOTATION, "")
 
 
 def our_classes(classes: Iterable[IngressClass], names: Collection[str]) -> set[str]:
-    """The names of the classes to serve; "" for Ingresses without a class, unless another controller's class
-    is the default. `names`: classes to serve even without an IngressClass object."""
+    """Return the names of the classes to serve; "" for Ingresses without a class, unless another controller's
+    class is the default. `names`: classes to serve even without an IngressClass object."""
     ours, foreign = {"", *names}, set()
     for one in classes:
         if one.spec.controller == CONTROLLER:
@@ -41,17 +41,17 @@ def our_classes(classes: Iterable[IngressClass], names: Collection[str]) -> set[
 
 
 def is_ours(ingress: Ingress, classes: Iterable[IngressClass], nodes: Iterable[Node]) -> bool:
-    """Whether its class is one of howbe-ingress."""
+    """Return whether its class is one of howbe-ingress."""
     return class_of(ingress) in our_classes(classes, announced_classes(nodes))
 
 
 def serves(node: Node) -> bool:
-    """Whether howbe-ingress works there. Its condition stays as it was while the node is not ready."""
+    """Return whether howbe-ingress works there. Its condition stays as it was while the node is not ready."""
     return all(conditions.is_true(node.status.conditions, each) for each in (READY, INGRESS_CONTROLLER_READY))
 
 
 def announced_classes(nodes: Iterable[Node]) -> set[str]:
-    """The classes that these machines serve without an IngressClass object."""
+    """Return the classes that these machines serve without an IngressClass object."""
     return {DEFAULT_CLASS} | {
         name
         for node in nodes
@@ -62,7 +62,7 @@ def announced_classes(nodes: Iterable[Node]) -> set[str]:
 
 
 def canary_annotation(ingress: Ingress) -> str:
-    """The annotation that makes the Ingress a canary, or "". A misspelt value counts as true."""
+    """Return the annotation that makes the Ingress a canary, or "". A misspelt value counts as true."""
     found = (
         key
         for key, text in ingress.metadata.annotations.items()
@@ -75,8 +75,8 @@ def canary_annotation(ingress: Ingress) -> str:
 def why_unserved(
     ingress: Ingress, classes: Sequence[IngressClass], names: Collection[str]
 ) -> Iterator[FieldError]:
-    """Why no request gets to the Ingress; nothing about one of another controller. `names`: the classes that
-    any machine serves without an IngressClass object."""
+    """Yield why no request gets to the Ingress; nothing about one of another controller. `names`: the classes
+    that any machine serves without an IngressClass object."""
     name = class_of(ingress)
     if name not in our_classes(classes, names):
         if not name or any(one.metadata.name == name for one in classes):

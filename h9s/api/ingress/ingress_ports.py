@@ -25,7 +25,7 @@ FREE_THE_PORTS = "choose --no-ingress, or first remove that proxy or give it oth
 
 
 def ingress_ports(node: Node) -> set[int]:
-    """The TCP ports that howbe-ingress holds on this node, or takes again as soon as it can."""
+    """Return the TCP ports that howbe-ingress holds on this node, or takes again as soon as it can."""
     if (announced := node.metadata.annotations.get(PORTS_ANNOTATION)) is not None:
         return {int(port) for port in re.findall(r"[0-9]{1,5}", announced)}
     # Older versions announce nothing, and their condition stays Unknown after they were turned off.
@@ -34,14 +34,15 @@ def ingress_ports(node: Node) -> set[int]:
 
 
 def has_given_up_ports(node: Node) -> bool:
-    """Whether the node has said that no howbe-ingress listens there."""
+    """Return whether the node has said that no howbe-ingress listens there."""
     return node.metadata.annotations.get(PORTS_ANNOTATION) == NO_PORTS
 
 
 def taken_by_proxy(
     ports: Collection[int], services: Iterable[Service], network: ClusterNetwork | None
 ) -> str:
-    """A clause that names the proxy which publishes one of these ports at the nodes' addresses, or ""."""
+    """Return a clause that names the proxy which publishes one of these ports at the nodes' addresses, or
+    ""."""
     for service in sorted(filter(keeps_client_address, services), key=key_of):
         own = "" if network is None else load_balancer_address(service, network)
         is_at_nodes = not own or any(each.ip != own for each in service.status.load_balancer.ingress)

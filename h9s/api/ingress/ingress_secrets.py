@@ -11,12 +11,12 @@ CLOSED_BECAUSE = "h9s.io/closed-because"
 
 
 def auth_secret_of(ingress: networking_pb2.Ingress) -> str:
-    """The name of the Secret with an Ingress's passwords; "" if it names none in its own namespace."""
+    """Return the name of the Secret with an Ingress's passwords; "" if it names none in its own namespace."""
     text = ingress.metadata.annotations.get(f"{NGINX_PREFIX}auth-secret", "").strip()
     name = text.removeprefix(f"{ingress.metadata.namespace}/")
     return "" if "/" in name else name
 
 
 def secrets_of(ingress: networking_pb2.Ingress) -> set[str]:
-    """The names of the Secrets with an Ingress's certificates and passwords."""
+    """Return the names of the Secrets with an Ingress's certificates and passwords."""
     return {auth_secret_of(ingress), *(tls.secret_name for tls in ingress.spec.tls)} - {""}

@@ -11,7 +11,7 @@ PAGE_INGRESS, PAGE_SECRET = "h9s-page", "h9s-page-tls"
 
 
 def ingress_for(name: str) -> networking_pb2.Ingress:
-    """The Ingress that gives the page this name."""
+    """Return the Ingress that gives the page this name."""
     ingress = networking_pb2.Ingress(metadata=meta_pb2.ObjectMeta(name=PAGE_INGRESS, namespace=NAMESPACE))
     ingress.spec.rules.add(host=name)
     ingress.spec.tls.add(hosts=[name], secret_name=PAGE_SECRET)
@@ -19,17 +19,17 @@ def ingress_for(name: str) -> networking_pb2.Ingress:
 
 
 def names_in(ingress: networking_pb2.Ingress | None) -> list[str]:
-    """The page's names."""
+    """Return the page's names."""
     entries = () if ingress is None else ingress.spec.tls
     return [host.lower() for tls in entries if tls.secret_name == PAGE_SECRET for host in tls.hosts]
 
 
 def certified_names(ingress: networking_pb2.Ingress | None, secret: config_pb2.Secret | None) -> list[str]:
-    """Those of the page's names that the Secret has a certificate for."""
+    """Return those of the page's names that the Secret has a certificate for."""
     certificate = b"" if secret is None else secret.data.get("tls.crt", b"")
     return [name for name in names_in(ingress) if is_valid_for(certificate, name)]
 
 
 def is_valid_for(certificate: bytes, name: str) -> bool:
-    """Whether the certificate (PEM) has the name, or a wildcard for it."""
+    """Return whether the certificate (PEM) has the name, or a wildcard for it."""
     return not {name, f"*.{name.partition('.')[2]}"}.isdisjoint(map(str.lower, dns_names_of(certificate)))

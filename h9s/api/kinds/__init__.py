@@ -76,8 +76,8 @@ def register(kind: Kind) -> None:
 
 
 def kind_of(message: M | ClassOrKind[M]) -> Kind:
-    """The kind of a message or of its class, or the given kind. Raises InvalidError if it is not one that is
-    stored."""
+    """Return the kind of a message or of its class, or the given kind. Raises InvalidError if it is not one
+    that is stored."""
     cls = message if isinstance(message, type) else type(message)
     try:
         return _BY_CLASS[cls]
@@ -91,12 +91,12 @@ def kind_of(message: M | ClassOrKind[M]) -> Kind:
 
 
 def class_of(kind: ClassOrKind[M]) -> type[M]:
-    """The class of a kind's objects."""
+    """Return the class of a kind's objects."""
     return kind if isinstance(kind, type) else kind.message
 
 
 def is_custom_group(group: str) -> bool:
-    """Whether custom kinds can be in this group: a domain name that has no built-in kinds."""
+    """Return whether custom kinds can be in this group: a domain name that has no built-in kinds."""
     return "." in group and "/" not in group and group not in _BUILT_IN_GROUPS
 
 
@@ -106,7 +106,8 @@ _MAX_CUSTOM_NAMES_LENGTH = 1024
 
 @bounded_cache(1024)
 def custom_kind(group: str, version: str, kind: str, plural: str, namespaced: bool) -> CustomKind:
-    """A custom kind without its definition. Raises InvalidError if there can be none with these names."""
+    """Return a custom kind without its definition. Raises InvalidError if there can be none with these
+    names."""
     if sum(map(len, (group, version, kind, plural))) > _MAX_CUSTOM_NAMES_LENGTH:
         raise InvalidError("unknown kind: its group, version and names are too long")
     if not is_custom_group(group) or not kind or "/" in kind:
@@ -115,7 +116,8 @@ def custom_kind(group: str, version: str, kind: str, plural: str, namespaced: bo
 
 
 def kind_by(group: str, kind: str) -> Kind:
-    """The built-in kind named exactly so; the core group is "". Raises InvalidError with a suggestion."""
+    """Return the built-in kind named exactly so; the core group is "". Raises InvalidError with a
+    suggestion."""
     try:
         return _BY_GROUP_AND_KIND[group, kind]
     except KeyError:
@@ -123,7 +125,7 @@ def kind_by(group: str, kind: str) -> Kind:
 
 
 def kind_by_message_name(full_name: str) -> Kind:
-    """The kind of the protobuf message `h9s.v1.Pod`. Raises InvalidError."""
+    """Return the kind of the protobuf message `h9s.v1.Pod`. Raises InvalidError."""
     try:
         return _BY_MESSAGE_NAME[full_name]
     except KeyError:
@@ -131,7 +133,7 @@ def kind_by_message_name(full_name: str) -> Kind:
 
 
 def find_kind(name: str) -> Kind:
-    """The kind that a user means by its kind, plural, singular or short name, in any case, with an
+    """Return the kind that a user means by its kind, plural, singular or short name, in any case, with an
     optional `.group`. Raises InvalidError, with a suggestion, if there is none or more than one."""
     wanted, _, group = name.lower().partition(".")
     found = [kind for kind in KINDS if wanted in kind.names and (not group or kind.group == group)]
@@ -145,12 +147,12 @@ def find_kind(name: str) -> Kind:
 
 
 def kinds_named(kind: str) -> list[Kind]:
-    """All kinds whose CamelCase name is exactly this, whatever their group."""
+    """Return all kinds whose CamelCase name is exactly this, whatever their group."""
     return [known for known in KINDS if known.kind == kind]
 
 
 def unknown_kind(name: str) -> str:
-    """The error message for a kind that does not exist."""
+    """Return the error message for a kind that does not exist."""
     if reason := absence_of(name):
         return f"unknown kind {name!r}: {reason}"
     known = [kind for kind in KINDS if not kind.internal]
@@ -159,13 +161,13 @@ def unknown_kind(name: str) -> str:
 
 
 def is_unknown_kind(error: H9sError) -> bool:
-    """Whether an apiserver has answered that it does not know a kind."""
+    """Return whether an apiserver has answered that it does not know a kind."""
     return isinstance(error, InvalidError) and error.message.startswith("unknown kind")
 
 
 def is_too_new(kind: Kind, error: InvalidError) -> bool:
-    """Whether the error is that of an older apiserver which does not know the kind. No objects of the kind
-    are stored while the cluster has such a replica."""
+    """Return whether the error is that of an older apiserver which does not know the kind. No objects of the
+    kind are stored while the cluster has such a replica."""
     return kind.feature_level > 0 and is_unknown_kind(error)
 
 

@@ -37,7 +37,8 @@ ABSENT_KINDS = (
 
 
 def absence_of(name: str) -> str:
-    """Why there are no objects of the kind or plural, with an optional `.group`; "" for other names."""
+    """Return why there are no objects of the kind or plural, with an optional `.group`; "" for other
+    names."""
     wanted, _, group = name.lower().partition(".")
     for each in ABSENT_KINDS:
         if wanted in (each.kind.lower(), each.plural) and group in ("", each.group):

@@ -33,7 +33,7 @@ class Decoded(NamedTuple):
 
 
 def to_document(message: ApiObject, api_version: str) -> Document:
-    """The object as Kubernetes writes it in this version. The caller may change the result."""
+    """Return the object as Kubernetes writes it in this version. The caller may change the result."""
     kind = kind_of(message)
     document = {"kind": kind.kind, "apiVersion": kind.api_version, **_fields(message, _WRITER)}
     if api_version == events.API_VERSION:
@@ -65,20 +65,20 @@ def _fields(message: ApiObject, writer: KubernetesWriter) -> Document:
 
 
 def metadata_document(metadata: meta_pb2.ObjectMeta) -> Document:
-    """The `metadata` of a document."""
+    """Return the `metadata` of a document."""
     return _WRITER.write(metadata)
 
 
 def user_document(user: UserInfo) -> dict[str, Any]:
-    """A user as Kubernetes' reviews show one, without empty fields."""
+    """Return a user as Kubernetes' reviews show one, without empty fields."""
     extra = {each.key: list(each.values) for each in user.extra}
     fields = {"username": user.username, "uid": user.uid, "groups": list(user.groups), "extra": extra}
     return {name: value for name, value in fields.items() if value}
 
 
 def from_document(document: Document, kind: Kind) -> Decoded:
-    """The object of a document in any served version. Raises InvalidError for values of the wrong type and
-    for fields that h9s refuses, and TooLargeError."""
+    """Return the object of a document in any served version. Raises InvalidError for values of the wrong type
+    and for fields that h9s refuses, and TooLargeError."""
     message, reader = _read(document, kind)
     as_sent = events.path_from_core if document.get("apiVersion") == events.API_VERSION else str
     if field_errors := [
@@ -89,7 +89,7 @@ def from_document(document: Document, kind: Kind) -> Decoded:
 
 
 def to_stored_version(document: Document) -> Document:
-    """The document in the version that is stored. The given one is not changed."""
+    """Return the document in the version that is stored. The given one is not changed."""
     if document.get("apiVersion") == events.API_VERSION:
         return events.to_core(document)
     try:
@@ -99,7 +99,7 @@ def to_stored_version(document: Document) -> Document:
 
 
 def stored_field_selector(api_version: str, kind_name: str, selector: str) -> str:
-    """A field selector for this version, with the names that the fields have in the stored one."""
+    """Return a field selector for this version, with the names that the fields have in the stored one."""
     if kind_name != "Event":
         return selector
     is_renamed = api_version == events.API_VERSION

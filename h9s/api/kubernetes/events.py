@@ -25,12 +25,12 @@ _SOURCES = {"kubelet": "howbelet", "default-scheduler": "howbe-scheduler"}
 
 
 def to_core(document: dict[str, Any]) -> dict[str, Any]:
-    """The event in the core group."""
+    """Return the event in the core group."""
     return _swapped(document) | {"apiVersion": "v1"}
 
 
 def from_core(document: dict[str, Any]) -> dict[str, Any]:
-    """The event in events.k8s.io/v1."""
+    """Return the event in events.k8s.io/v1."""
     event = {name: value for name, value in _swapped(document).items() if value != ""}
     first_seen = document["firstTimestamp"] or document["metadata"].get("creationTimestamp")
     if event["eventTime"] is None and first_seen:
@@ -40,18 +40,19 @@ def from_core(document: dict[str, Any]) -> dict[str, Any]:
 
 
 def path_from_core(path: str) -> str:
-    """The path in events.k8s.io/v1 of a field of a core event."""
+    """Return the path in events.k8s.io/v1 of a field of a core event."""
     first, dot, rest = path.partition(".")
     return _SWAPPED.get(first, first) + dot + rest
 
 
 def core_field_selector(selector: str) -> str:
-    """The selector with the names that its fields have in the core group."""
+    """Return the selector with the names that its fields have in the core group."""
     return _REQUIREMENT.sub(lambda found: _CORE_NAMES.get(found[1], found[1]) + found[2], selector)
 
 
 def with_own_sources(selector: str) -> str:
-    """The selector of core events, in which `source=kubelet` selects the howbelets' events, and so on."""
+    """Return the selector of core events, in which `source=kubelet` selects the howbelets' events, and so
+    on."""
 
     def renamed(found: re.Match[str]) -> str:
         field, equals, value = found[0].rpartition("=")

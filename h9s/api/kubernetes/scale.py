@@ -30,5 +30,5 @@ def scale_document(
 
 
 def scale_metadata(metadata: dict[str, Any]) -> dict[str, Any]:
-    """The part that a Scale shares with its workload."""
+    """Return the part that a Scale shares with its workload."""
     return {name: metadata[name] for name in _METADATA if name in metadata}

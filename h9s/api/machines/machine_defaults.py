@@ -17,19 +17,19 @@ _OPTIONS = {"ingress_classes": "ingress-class", "trusted_proxies": "trusted-prox
 
 
 def only(values: MachineDefaults, names: Collection[str]) -> MachineDefaults:
-    """A copy that has only these fields."""
+    """Return a copy that has only these fields."""
     return MachineDefaults(**{each.name: value for each, value in values.ListFields() if each.name in names})
 
 
 def replaced(values: MachineDefaults, source: MachineDefaults, names: Collection[str]) -> MachineDefaults:
-    """A copy in which these fields are those of `source`."""
+    """Return a copy in which these fields are those of `source`."""
     result = only(values, set(FIELDS).difference(names))
     result.MergeFrom(only(source, names))
     return result
 
 
 def as_options(values: MachineDefaults, *, ca_file: str = "FILE") -> str:
-    """The options of `h9s server` that give a machine these values, quoted for a shell."""
+    """Return the options of `h9s server` that give a machine these values, quoted for a shell."""
     words = []
     for field, value in values.ListFields():
         name = _OPTIONS.get(field.name, field.name.replace("_", "-"))
@@ -45,7 +45,7 @@ def as_options(values: MachineDefaults, *, ca_file: str = "FILE") -> str:
 def with_report(
     stored: ClusterSettings, own: MachineReport, *, members: Collection[str], voters: Collection[str]
 ) -> ClusterSettings:
-    """The object after a server has reported.
+    """Return the object after a server has reported.
 
     A cluster without defaults gets them once all voters have reported. Later, a default follows when the last
     server that had its value changes to the value that all others have.

@@ -20,16 +20,16 @@ _CONFIG_MAP = kind_of(config_pb2.ConfigMap)
 
 
 def is_upgrade_request(kind: Kind, name: str) -> bool:
-    """Whether an object of this name could order machines to upgrade, or be a part of the wheel."""
+    """Return whether an object of this name could order machines to upgrade, or be a part of the wheel."""
     return kind is _CONFIG_MAP and name.startswith(UPGRADE)
 
 
 def controls_upgrades(kind: Kind, name: str) -> bool:
-    """Whether an object of this name could order upgrades, or block them."""
+    """Return whether an object of this name could order upgrades, or block them."""
     return is_upgrade_request(kind, name) or (kind.message is Lease and name in (UPGRADE, RESERVATION))
 
 
 def is_held(lease: Lease, *, now: float) -> bool:
-    """Whether one of the two Leases is in force. One that would end far in the future is not."""
+    """Return whether one of the two Leases is in force. One that would end far in the future is not."""
     left = lease.spec.renew_time.seconds + lease.spec.lease_duration_seconds - now
     return bool(lease.spec.holder_identity) and 0 < left <= _LONGEST_SECONDS

@@ -19,12 +19,13 @@ from h9s.errors import FieldError, InvalidError
 
 
 def object_rule(kind: Kind) -> Rule:
-    """How the objects of a kind, built-in or custom, are merged in its version."""
+    """Return how the objects of a kind, built-in or custom, are merged in its version."""
     return custom_object_rule(_schema(kind)) if kind.is_custom else message_rule(kind.message.DESCRIPTOR)
 
 
 def read_object(kind: Kind, document: Document) -> ApiObject:
-    """The object of a document. Raises InvalidError; for a custom object, only for errors of its metadata."""
+    """Return the object of a document. Raises InvalidError; for a custom object, only for errors of its
+    metadata."""
     if not kind.is_custom:
         return from_dict(document)
     obj = CustomObject(plural=kind.plural)
@@ -33,7 +34,7 @@ def read_object(kind: Kind, document: Document) -> ApiObject:
 
 
 def stored_document(obj: ApiObject, kind: Kind) -> Document:
-    """The object as the apiserver would store it. Raises InvalidError if it is nested too deeply."""
+    """Return the object as the apiserver would store it. Raises InvalidError if it is nested too deeply."""
     if not isinstance(obj, CustomObject):
         return json_mapping.write(obj)
     refuse_too_deep(content := content_of(obj))
@@ -43,8 +44,8 @@ def stored_document(obj: ApiObject, kind: Kind) -> Document:
 
 
 def declared_content(config: ApiObject, kind: Kind) -> Document:
-    """The content of a custom object; none for a built-in one. Raises InvalidError if it has fields that
-    would be pruned, or is nested too deeply."""
+    """Return the content of a custom object; none for a built-in one. Raises InvalidError if it has fields
+    that would be pruned, or is nested too deeply."""
     if not isinstance(config, CustomObject):
         return {}
     refuse_too_deep(content := content_of(config))
@@ -55,7 +56,7 @@ def declared_content(config: ApiObject, kind: Kind) -> Document:
 
 
 def subresource_part(document: Document, kind: Kind, subresource: str) -> Document:
-    """The part of an object that `status` or `scale` writes."""
+    """Return the part of an object that `status` or `scale` writes."""
     version = kind.declared_version
     names = [subresource]
     if subresource == "scale" and version is not None:

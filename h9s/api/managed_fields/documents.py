@@ -16,7 +16,8 @@ _SPEC_FIELDS = {"ephemeralcontainers": "ephemeralContainers", "finalize": "final
 
 
 def object_values(message: ApiObject, subresource: str = "", kind: Kind | None = None) -> Values:
-    """The values that a write to the subresource would store: with defaults, and quantities in one form.
+    """Return the values that a write to the subresource would store: with defaults, and quantities in one
+    form.
 
     A custom object needs `kind`, with its definition, for its schema to count.
     """
@@ -30,7 +31,7 @@ def object_values(message: ApiObject, subresource: str = "", kind: Kind | None =
 
 
 def writable_config(config: Document, kind: Kind, subresource: str = "") -> Document:
-    """The part of a configuration that the subresource writes.
+    """Return the part of a configuration that the subresource writes.
 
     A Secret's `stringData` becomes `data`, where it is stored. So its keys can conflict and be removed.
     """

@@ -16,7 +16,7 @@ LAST_APPLIED_PATH = ("f:metadata", "f:annotations", f"f:{LAST_APPLIED}")
 
 
 def last_applied_values(message: ApiObject, kind: Kind | None = None) -> Values:
-    """The values of the last applied configuration; none if it is missing or unreadable."""
+    """Return the values of the last applied configuration; none if it is missing or unreadable."""
     kind = kind or kind_of(message)
     try:
         config = orjson.loads(message.metadata.annotations.get(LAST_APPLIED, "{}"))
@@ -31,7 +31,7 @@ def last_applied_values(message: ApiObject, kind: Kind | None = None) -> Values:
 
 
 def without_last_applied(config: Document) -> Document:
-    """A copy of a configuration that does not set the annotation."""
+    """Return a copy of a configuration that does not set the annotation."""
     metadata = dict(config.get("metadata") or {})
     annotations = dict(metadata.pop("annotations", None) or {})
     annotations.pop(LAST_APPLIED, None)

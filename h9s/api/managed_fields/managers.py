@@ -47,7 +47,7 @@ Managers: TypeAlias = dict[Manager, Entry]
 
 
 def read_managers(entries: Iterable[meta_pb2.ManagedFieldsEntry], live: Values) -> Managers:
-    """The managers of an object with these values. As in Kubernetes, none if an entry is invalid."""
+    """Return the managers of an object with these values. As in Kubernetes, none if an entry is invalid."""
     managers: Managers = {}
     for each in entries:
         if each.operation not in (APPLY, UPDATE) or each.fields_type != _FIELDS_TYPE or not each.api_version:
@@ -67,7 +67,7 @@ def read_managers(entries: Iterable[meta_pb2.ManagedFieldsEntry], live: Values) 
 
 
 def owned_paths(entries: Iterable[Entry]) -> set[Path]:
-    """The paths of all these entries."""
+    """Return the paths of all these entries."""
     return set().union(*(entry.paths for entry in entries))
 
 

@@ -12,7 +12,7 @@ _ATOMIC = Rule()
 
 
 def merge(live: Any, config: Any, rule: Rule, *, clear_unions: bool) -> Any:
-    """The live value with everything that the configuration sets.
+    """Return the live value with everything that the configuration sets.
 
     `clear_unions`: a field of a union removes the others.
     """
@@ -41,8 +41,8 @@ def _has_parts(value: Any, rule: Rule) -> bool:
 
 
 def _merge_lists(live: list[Any], config: list[Any], rule: Rule, clear_unions: bool) -> list[Any]:
-    """The configuration's items come in its order. The others keep their places among them, since a new
-    order in a pod template would start a rollout."""
+    """Return the configuration's items come in its order. The others keep their places among them, since a
+    new order in a pod template would start a rollout."""
     existing, wanted = items_by_step(live, rule), items_by_step(config, rule)
     steps = [item_step(item, rule) for item in config]
     items = [
@@ -65,7 +65,7 @@ def _merge_lists(live: list[Any], config: list[Any], rule: Rule, clear_unions: b
 
 
 def remove(value: Any, paths: set[Path], rule: Rule, path: Path = ()) -> Any:
-    """The value without these paths and what is below them."""
+    """Return the value without these paths and what is below them."""
     if not paths or not _has_parts(value, rule):
         return value
     if isinstance(value, list):

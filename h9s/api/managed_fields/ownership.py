@@ -132,7 +132,8 @@ def apply_document(
 
 
 def _selector_entries(values: Values, kind: Kind) -> set[Path]:
-    """The paths that the entries of selectors would have. To field managers, a selector is one value."""
+    """Return the paths that the entries of selectors would have. To field managers, a selector is one
+    value."""
     if kind.is_custom:
         return set()
     step = "f:selector" if kind.kind == "Service" else "f:nodeSelector"
@@ -187,7 +188,8 @@ def _restored_paths(manager: Manager, entry: Entry, kind: Kind) -> set[Path]:
 
 
 def was_applied(message: ApiObject, manager: str) -> bool:
-    """Whether this manager has applied the object. The last-applied annotation counts for howbectl's own."""
+    """Return whether this manager has applied the object. The last-applied annotation counts for howbectl's
+    own."""
     metadata = message.metadata
     return (manager == DEFAULT_MANAGER and LAST_APPLIED in metadata.annotations) or any(
         (entry.manager, entry.operation, entry.subresource) == (manager, APPLY, "")

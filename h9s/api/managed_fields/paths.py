@@ -31,8 +31,8 @@ class Duplicates(list[Any]):
 
 
 def flatten(document: Document, rule: Rule) -> Values:
-    """The value at every path of a document. Except in the content of a custom object, it skips unknown
-    fields, empty lists and values of the wrong shape."""
+    """Return the value at every path of a document. Except in the content of a custom object, it skips
+    unknown fields, empty lists and values of the wrong shape."""
     values: Values = {}
     _flatten(document, rule, (), values)
     del values[()]
@@ -68,7 +68,7 @@ def items_by_step(items: list[Any], rule: Rule) -> dict[str, list[Any]]:
 
 
 def item_step(item: Any, rule: Rule) -> str:
-    """The step from a keyed list or a set to one of its items."""
+    """Return the step from a keyed list or a set to one of its items."""
     if not isinstance(item, dict) or not rule.keys:
         return "v:" + orjson.dumps(item, option=orjson.OPT_SORT_KEYS).decode()
     key = {}
@@ -88,22 +88,22 @@ def _key_value(item: Document, name: str, rule: Rule) -> Any:
 
 
 def is_permanent(path: Path, value: Any) -> bool:
-    """Whether it is a struct such as the `spec` of a built-in kind, which nobody adds or removes."""
+    """Return whether it is a struct such as the `spec` of a built-in kind, which nobody adds or removes."""
     return value is Shape.STRUCT and _PERMANENT.issuperset(path)
 
 
 def is_within(path: Path, roots: Container[Path]) -> bool:
-    """Whether the path is one of the roots or below one."""
+    """Return whether the path is one of the roots or below one."""
     return any(path[: index + 1] in roots for index in range(len(path)))
 
 
 def is_item_key(path: Path) -> bool:
-    """Whether a path of a document leads to a field that identifies a list item."""
+    """Return whether a path of a document leads to a field that identifies a list item."""
     return len(path) > 1 and path[-2][0] == "k" and path[-1][2:] in orjson.loads(path[-2][2:])
 
 
 def changed_paths(before: Values, after: Values) -> set[Path]:
-    """The paths that were added or have another value."""
+    """Return the paths that were added or have another value."""
     return {
         path
         for path, value in after.items()
@@ -112,7 +112,7 @@ def changed_paths(before: Values, after: Values) -> set[Path]:
 
 
 def applied_paths(config: Values) -> set[Path]:
-    """What the applier of a configuration manages: its leaves and list items."""
+    """Return what the applier of a configuration manages: its leaves and list items."""
     parents = {path[:-1] for path in config}
     return {
         path
@@ -130,7 +130,7 @@ def with_parent_fields(paths: Iterable[Path]) -> set[Path]:
 
 
 def encode_fields(paths: Iterable[Path]) -> bytes:
-    """A set of paths as FieldsV1, in compact JSON with sorted keys."""
+    """Return a set of paths as FieldsV1, in compact JSON with sorted keys."""
     root: Document = {}
     # Children come first, so that a path knows whether it needs the mark ".".
     for path in sorted(paths, key=len, reverse=True):
@@ -143,7 +143,7 @@ def encode_fields(paths: Iterable[Path]) -> bytes:
 
 
 def decode_fields(raw: bytes) -> set[Path]:
-    """The paths in a FieldsV1. Raises ValueError."""
+    """Return the paths in a FieldsV1. Raises ValueError."""
     paths: set[Path] = set()
     _decode(orjson.loads(raw or b"{}"), (), paths)
     paths.discard(())
@@ -165,7 +165,7 @@ def _decode(node: Any, path: Path, paths: set[Path]) -> None:
 
 
 def format_path(path: Path) -> str:
-    """A path of a document as Kubernetes shows it: `.spec.containers[name="web"].image`."""
+    """Return a path of a document as Kubernetes shows it: `.spec.containers[name="web"].image`."""
     return "".join(map(_format_step, path))
 
 

@@ -125,8 +125,8 @@ class Applier:
             raise InvalidError("; ".join(map(str, field_errors)), field_errors=field_errors)
 
     def merge(self, *, keep: Iterable[Entry], clear_unions: bool = False) -> ApiObject:
-        """The live object with the configuration, and without what the manager no longer applies, except
-        for the fields in `keep`."""
+        """Return the live object with the configuration, and without what the manager no longer applies,
+        except for the fields in `keep`."""
         dropped = with_parent_fields(self.entry.paths) - with_parent_fields(owned_paths(keep))
         dropped = {
             path

@@ -34,7 +34,8 @@ class Step:
 
 
 def step_towards(wanted: ApiObject, current: ApiObject | None, revision: str = "") -> Step:
-    """The step from `current`, None if it does not exist, to `wanted`. `revision`: the manifest's own."""
+    """Return the step from `current`, None if it does not exist, to `wanted`. `revision`: the manifest's
+    own."""
     if current is None:
         return Step(Action.CREATE, wanted)
     if revision:

@@ -46,14 +46,14 @@ class UnknownKind(NamedTuple):
 
 
 def load_manifests(text: str, *, source: str = "", custom: Sequence[Kind] = ()) -> list[ApiObject]:
-    """The messages of `load`."""
+    """Return the messages of `load`."""
     return [loaded.message for loaded in load(text, source=source, custom=custom)]
 
 
 def load(
     text: str, *, source: str = "", unknown: list[UnknownKind] | None = None, custom: Sequence[Kind] = ()
 ) -> list[Loaded]:
-    """All objects of a text with any number of YAML or JSON documents, those in a `kind: List` too.
+    """Return all objects of a text with any number of YAML or JSON documents, those in a `kind: List` too.
 
     `source` (a file's name) is for errors. Raises InvalidError naming every error with source, line
     and path: `web.yaml:12: spec.replica: unknown field, did you mean 'replicas'?` Where `unknown` is
@@ -82,7 +82,7 @@ def read_documents(
 
 
 def from_dict(value: dict[str, Any], *, custom: Sequence[Kind] = ()) -> ApiObject:
-    """The object of one manifest in JSON's types. Raises InvalidError with all errors."""
+    """Return the object of one manifest in JSON's types. Raises InvalidError with all errors."""
     reading = _Reading("", None, custom)
     if reading.is_list(value):
         reading.field_errors.append(ReadError("kind", "expected one object, got a List", 0))
@@ -93,7 +93,8 @@ def from_dict(value: dict[str, Any], *, custom: Sequence[Kind] = ()) -> ApiObjec
 
 
 def to_dict(message: ApiObject) -> dict[str, Any]:
-    """The manifest of an object in JSON's types: apiVersion and kind first, then metadata, spec, status."""
+    """Return the manifest of an object in JSON's types: apiVersion and kind first, then metadata, spec,
+    status."""
     kind = kind_of(message)
     return {"apiVersion": kind.api_version, "kind": kind.kind, **json_mapping.write(message)}
 
@@ -122,14 +123,14 @@ def list_to_dict(messages: Sequence[ApiObject]) -> dict[str, Any]:
 
 
 def to_yaml(message: ApiObject | Sequence[ApiObject]) -> str:
-    """The YAML manifest of an object, or of a List for several; ends with a newline."""
+    """Return the YAML manifest of an object, or of a List for several; ends with a newline."""
     from h9s.api.manifests import yaml_text
 
     return yaml_text.dump(_manifest(message))
 
 
 def to_json(message: ApiObject | Sequence[ApiObject]) -> str:
-    """The JSON manifest of an object, or of a List for several; ends with a newline."""
+    """Return the JSON manifest of an object, or of a List for several; ends with a newline."""
     return json.dumps(_manifest(message), indent=4, ensure_ascii=False) + "\n"
 
 
@@ -148,7 +149,7 @@ class _Reading:
         self._custom = [kind for kind in custom if kind.is_custom]
 
     def is_list(self, document: dict[str, Any]) -> bool:
-        """Whether it is a List, or one of a certain kind, as `kind: PodList`."""
+        """Return whether it is a List, or one of a certain kind, as `kind: PodList`."""
         name = document.get("kind")
         if not isinstance(name, str) or not name.endswith("List") or self._custom_kind(document, name):
             return False
@@ -219,7 +220,8 @@ class _Reading:
 
 
 def _is_foreign(document: dict[str, Any]) -> bool:
-    """Whether it is another API's, or of a kind that h9s has not: no slip in the name of one that it has."""
+    """Return whether it is another API's, or of a kind that h9s has not: no slip in the name of one that it
+    has."""
     name, api_version = document.get("kind"), document.get("apiVersion")
     if not isinstance(name, str) or not name or not isinstance(api_version, str):
         return False

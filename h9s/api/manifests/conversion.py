@@ -27,7 +27,7 @@ class Conversion(NamedTuple):
 
 
 def convert(document: Document) -> Conversion:
-    """The manifest as it would be written today; the one that is given is not changed."""
+    """Return the manifest as it would be written today; the one that is given is not changed."""
     name, version = document.get("kind"), document.get("apiVersion")
     if not isinstance(name, str) or not isinstance(version, str):
         return Conversion(document)
@@ -82,7 +82,7 @@ def _old_budget(spec: Document) -> None:
 
 
 def _all_pods() -> Document:
-    """How Kubernetes writes the selector of all pods in policy/v1beta1."""
+    """Return how Kubernetes writes the selector of all pods in policy/v1beta1."""
     key = "pdb.kubernetes.io/deprecated-v1beta1-empty-selector-match"
     return {"matchExpressions": [{"key": key, "operator": "DoesNotExist"}]}
 
@@ -158,7 +158,7 @@ def _old_ingress(spec: Document) -> None:
 
 
 def _like(mapping: Document) -> Document:
-    """An empty one that stands in the same place of the text."""
+    """Return an empty one that stands in the same place of the text."""
     return MarkedDict(mapping.line) if isinstance(mapping, MarkedDict) else {}
 
 

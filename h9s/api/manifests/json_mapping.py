@@ -35,7 +35,7 @@ _WRITER = Writer()
 
 
 def write(message: Message) -> dict[str, Any]:
-    """The JSON object of a message: fields in the order of the contract, unset ones left out."""
+    """Return the JSON object of a message: fields in the order of the contract, unset ones left out."""
     return _WRITER.write(message)
 
 
@@ -260,7 +260,7 @@ class Reader:
             return None
 
     def scalar(self, field: FieldDescriptor, value: Any, path: str, line: int, text: str) -> Any:
-        """The value as the field's type, or None with an error."""
+        """Return the value as the field's type, or None with an error."""
         if isinstance(value, str) and field.type == FieldDescriptor.TYPE_STRING:
             return value
         got = _described(value, text)
@@ -332,7 +332,7 @@ def _is_whole(value: Any) -> bool:
 
 
 def _described(value: Any, text: str = "") -> str:
-    """What was given, for `expected ..., got ...`; `text` is how it was written, if known."""
+    """Return what was given, for `expected ..., got ...`; `text` is how it was written, if known."""
     if value is None:
         return "null"
     if isinstance(value, bool):

@@ -50,23 +50,23 @@ class Writer:
         }
 
     def write(self, message: Message) -> dict[str, Any]:
-        """The JSON object of a message. It shares nothing with other results."""
+        """Return the JSON object of a message. It shares nothing with other results."""
         written: dict[str, Any] = self.message_converter(cast(Descriptor, message.DESCRIPTOR))(message)
         return written
 
     def empty_values(self, descriptor: Descriptor) -> EmptyValues:
-        """The fields of a type that are written even if they are unset."""
+        """Return the fields of a type that are written even if they are unset."""
         return _ALWAYS_WRITTEN.get(descriptor.name, {})
 
     def value_converter(self, field: FieldDescriptor) -> Convert | None:
-        """What writes one value of a field, also of a list or a map. None: it is written as it is."""
+        """Return what writes one value of a field, also of a list or a map. None: it is written as it is."""
         value = map_value(field) or field
         if value.message_type is not None:
             return self.message_converter(value.message_type)
         return _base64 if value.type == FieldDescriptor.TYPE_BYTES else None
 
     def message_converter(self, descriptor: Descriptor) -> Convert:
-        """What writes messages of a type. The type must not contain itself."""
+        """Return what writes messages of a type. The type must not contain itself."""
         if descriptor not in self._converters:
             self._converters[descriptor] = self._object_converter(descriptor)
         return self._converters[descriptor]
@@ -109,18 +109,18 @@ class Writer:
 
 @cache
 def map_value(field: FieldDescriptor) -> FieldDescriptor | None:
-    """The field that describes a map's values; None if it is not a map."""
+    """Return the field that describes a map's values; None if it is not a map."""
     entry = field.message_type
     return entry.fields_by_name["value"] if entry is not None and entry.GetOptions().map_entry else None
 
 
 def plain(struct: Struct) -> dict[str, Any]:
-    """The JSON object that a Struct holds; whole numbers come back as integers."""
+    """Return the JSON object that a Struct holds; whole numbers come back as integers."""
     return cast(dict[str, Any], _with_whole_numbers(json_format.MessageToDict(struct)))
 
 
 def embedded_object(raw: bytes, loads: Callable[[bytes], Any]) -> dict[str, Any]:
-    """The JSON object in a field of bytes. Anything else counts as empty: a gRPC client can store any
+    """Return the JSON object in a field of bytes. Anything else counts as empty: a gRPC client can store any
     bytes, and one such object must not make all lists fail."""
     try:
         value = loads(raw)

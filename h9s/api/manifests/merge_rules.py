@@ -64,7 +64,7 @@ class Rule(NamedTuple):
 
 
 def field_rule(rule: Rule, name: str) -> Rule | None:
-    """The rule for a field of a struct or an entry of a map; None if there is no such field."""
+    """Return the rule for a field of a struct or an entry of a map; None if there is no such field."""
     schema = rule.schema
     if schema is None:
         return _ATOMIC if rule.shape is Shape.MAP else rules_of(rule.message).get(name)
@@ -76,7 +76,7 @@ def field_rule(rule: Rule, name: str) -> Rule | None:
 
 
 def item_rule(rule: Rule) -> Rule:
-    """The rule for the items of a keyed list or a set."""
+    """Return the rule for the items of a keyed list or a set."""
     if rule.schema is None:
         return message_rule(rule.message)
     items = rule.schema.items
@@ -85,7 +85,8 @@ def item_rule(rule: Rule) -> Rule:
 
 
 def custom_object_rule(schema: Schema | None) -> Rule:
-    """The rule for a whole custom object. Only this one has both a schema and a message: that of metadata."""
+    """Return the rule for a whole custom object. Only this one has both a schema and a message: that of
+    metadata."""
     return Rule(Shape.STRUCT, ObjectMeta.DESCRIPTOR, schema=schema or _UNDESCRIBED)
 
 
@@ -102,13 +103,13 @@ _ATOMIC = Rule()
 
 @cache
 def rules_of(descriptor: Descriptor | None) -> dict[str, Rule]:
-    """The rules for the fields of a message, by their names in JSON."""
+    """Return the rules for the fields of a message, by their names in JSON."""
     return {field.json_name: _rule(field) for field in descriptor.fields} if descriptor else {}
 
 
 @cache
 def message_rule(descriptor: Descriptor | None) -> Rule:
-    """The rule for a whole object or for an item of a list. None stands for a scalar."""
+    """Return the rule for a whole object or for an item of a list. None stands for a scalar."""
     return Rule(
         Shape.ATOMIC if descriptor is None or is_atomic(descriptor.name) else Shape.STRUCT, descriptor
     )
@@ -132,7 +133,7 @@ def _rule(field: FieldDescriptor) -> Rule:
 
 
 def displaced_fields(descriptor: Descriptor | None, written: dict[str, Any]) -> frozenset[str]:
-    """The fields of a union that cannot stay beside the written ones.
+    """Return the fields of a union that cannot stay beside the written ones.
 
     Kubernetes keeps them and refuses the result. howbectl removes them.
     """
@@ -146,7 +147,7 @@ def displaced_fields(descriptor: Descriptor | None, written: dict[str, Any]) -> 
 
 
 def field_extensions(field: FieldDescriptor) -> dict[str, Any]:
-    """The OpenAPI extensions that tell clients how a field is merged."""
+    """Return the OpenAPI extensions that tell clients how a field is merged."""
     rule = _rule(field)
     extensions: dict[str, Any] = {}
     if rule.patch_strategy:
@@ -164,5 +165,5 @@ def field_extensions(field: FieldDescriptor) -> dict[str, Any]:
 
 
 def message_extensions(descriptor: Descriptor) -> dict[str, Any]:
-    """The OpenAPI extensions that tell clients how a message is merged."""
+    """Return the OpenAPI extensions that tell clients how a message is merged."""
     return {"x-kubernetes-map-type": "atomic"} if is_atomic(descriptor.name) else {}

@@ -27,7 +27,7 @@ _TOP_KEY = re.compile(r"""^["']?(services|include|kind|apiVersion)["']?[ \t]*:""
 
 
 def is_compose_file(text: str) -> bool:
-    """Whether a text, which may be malformed, is meant as a Compose file."""
+    """Return whether a text, which may be malformed, is meant as a Compose file."""
     text = text.removeprefix("\ufeff")
     keys = set(_TOP_KEY.findall(text))
     if text.lstrip().startswith("{"):
@@ -39,13 +39,13 @@ def is_compose_file(text: str) -> bool:
 
 
 def needs_quotes(text: str) -> bool:
-    """Whether `stray_character` could take a part of this value for a mistake."""
+    """Return whether `stray_character` could take a part of this value for a mistake."""
     return not text.isascii() and _ANY_ODD.search(text) is not None
 
 
 def stray_character(text: str, loader: Any) -> tuple[int, str] | None:
-    """The first line with a Markdown fence, or with an invisible character that changes how YAML is read,
-    and what is wrong. In quotes and in `|` and `>` texts both are the user's own."""
+    """Return the first line with a Markdown fence, or with an invisible character that changes how YAML is
+    read, and what is wrong. In quotes and in `|` and `>` texts both are the user's own."""
     if not ("```" in text or "~~~" in text or _ANY_ODD.search(text, 1 if text[:1] == "\ufeff" else 0)):
         return None
     starts, ends, broken = [], [], None

@@ -22,7 +22,7 @@ class MarkedDict(dict[str, Any]):
 
 
 def location(source: str, line: int) -> str:
-    """What an error's text begins with: `web.yaml:12: `, `line 12: `, or as much as is known."""
+    """Return what an error's text begins with: `web.yaml:12: `, `line 12: `, or as much as is known."""
     if not line:
         return f"{source}: " if source else ""
     return f"{source}:{line}: " if source else f"line {line}: "

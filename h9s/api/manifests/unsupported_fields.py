@@ -37,7 +37,7 @@ _CLOUD = "volumes are hostPath, local, nfs, or made by a built-in provisioner"
 
 
 def _lacking(message: type[Message], reason: str) -> dict[str, str]:
-    """The reason for each field that Kubernetes' type has and h9s' message has not."""
+    """Return the reason for each field that Kubernetes' type has and h9s' message has not."""
     name, own = message.DESCRIPTOR.name, {field.json_name for field in message.DESCRIPTOR.fields}
     return {f"{name}.{field}": reason for field in sorted(json_fields(type_of(name)).keys() - own)}
 
@@ -84,7 +84,7 @@ REFUSED: dict[str, str] = {
 
 
 def is_status(name: str) -> bool:
-    """Whether a dropped field says nothing that a user could mean."""
+    """Return whether a dropped field says nothing that a user could mean."""
     return DROPPED.get(name) is _CLUSTERS
 
 
@@ -147,7 +147,7 @@ class IgnoredField(NamedTuple):
 
 
 def ignored_fields(message: ApiObject) -> list[IgnoredField]:
-    """All that the object says without effect, in the order of the contract; its status says nothing.
+    """Return all that the object says without effect, in the order of the contract; its status says nothing.
 
     For an object with its defaults set: those are never listed.
     """
@@ -204,7 +204,7 @@ def _says_nothing(field: FieldDescriptor, value: Any, harmless: tuple[str | bool
 
 @lru_cache(maxsize=512)
 def _parts(descriptor: Descriptor) -> dict[str, _Part]:
-    """Where to look in a message of this type, by the fields' own names."""
+    """Return where to look in a message of this type, by the fields' own names."""
     parts: dict[str, _Part] = {}
     for field in descriptor.fields:
         name = f"{descriptor.name}.{field.json_name}"
@@ -217,6 +217,6 @@ def _parts(descriptor: Descriptor) -> dict[str, _Part]:
 
 
 def _below(field: FieldDescriptor) -> Descriptor | None:
-    """The message type of a field's values, where it is one of ours."""
+    """Return the message type of a field's values, where it is one of ours."""
     below = (map_value(field) or field).message_type
     return below if below is not None and below.file.package == "h9s.v1" else None

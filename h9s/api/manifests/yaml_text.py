@@ -46,7 +46,7 @@ _UNFINISHED = object()
 
 
 def documents(text: str, *, source: str = "", max_alias_bytes: int | None = None) -> Iterator[Any]:
-    """The values of all documents in a text, mappings as `MarkedDict`; None for an empty document.
+    """Yield the values of all documents in a text, mappings as `MarkedDict`; None for an empty document.
 
     `source` names the text in errors. Raises InvalidError with the line where it is malformed, or where
     aliases repeat too much: more than `max_alias_bytes` in the whole text, or without that, 16 MiB in one
@@ -62,7 +62,7 @@ def documents(text: str, *, source: str = "", max_alias_bytes: int | None = None
 
 
 def stray_problem(text: str, source: str) -> str:
-    """The message about a character that was probably pasted by mistake; "" if there is none."""
+    """Return the message about a character that was probably pasted by mistake; "" if there is none."""
     try:
         stray = stray_character(text, _Loader)
     except (yaml.YAMLError, UnicodeEncodeError):
@@ -99,7 +99,8 @@ def built_documents(
 
 
 def stops_at(text: str) -> int | None:
-    """Where the first token begins that the parser cannot read; None if the text has no or another fault."""
+    """Return where the first token begins that the parser cannot read; None if the text has no or another
+    fault."""
     try:
         _check_limits(text, None)
     except (yaml.YAMLError, UnicodeEncodeError) as error:
@@ -168,7 +169,7 @@ def _document(loader: Any, node: yaml.Node) -> Any:
 
 
 def _value(loader: Any, node: yaml.Node, built: dict[yaml.Node, Any]) -> Any:
-    """The value of a node. What aliases repeat is built once: nested ones cannot blow up."""
+    """Return the value of a node. What aliases repeat is built once: nested ones cannot blow up."""
     if isinstance(node, yaml.ScalarNode):
         return scalar(node)
     if node not in built:
@@ -194,7 +195,7 @@ def _mapping(loader: Any, node: yaml.Node, built: dict[yaml.Node, Any]) -> Marke
 
 
 def scalar(node: yaml.ScalarNode) -> Any:
-    """The value of a scalar; for `built_documents`, which explains its errors."""
+    """Return the value of a scalar; for `built_documents`, which explains its errors."""
     text: str = node.value
     if node.tag == _TAG + "str":
         return text

@@ -10,5 +10,5 @@ DEVICE_PREFIX = "h9v-k"
 
 
 def hides_clients(node: core_pb2.Node) -> bool:
-    """Whether the node runs an older h9s, which gives every client the node's address."""
+    """Return whether the node runs an older h9s, which gives every client the node's address."""
     return bool(node.status.node_info.kubelet_version) and NODE_FEATURE not in node.status.declared_features

@@ -74,12 +74,12 @@ class Ranges:
         return range(int(self.pods.network_address), int(self.pods.broadcast_address) + 1, step)
 
     def node_range(self, first: int) -> str:
-        """The pod CIDR that begins there, as in `Node.spec.podCIDR`."""
+        """Return the pod CIDR that begins there, as in `Node.spec.podCIDR`."""
         return f"{address(first)}/{self.node_prefix_length}"
 
 
 def ranges_of(network: network_pb2.ClusterNetwork) -> Ranges:
-    """The ranges of the object. Raises ValueError if it is not valid."""
+    """Return the ranges of the object. Raises ValueError if it is not valid."""
     return _ranges(network.spec.SerializeToString(deterministic=True))
 
 
@@ -97,7 +97,7 @@ def _ranges(serialized: bytes) -> Ranges:
 
 
 def trusted_networks(spec: network_pb2.ClusterNetworkSpec) -> tuple[IPv4Network, ...]:
-    """The networks that may reach pods and cluster IPs by a route. `spec` must be valid."""
+    """Return the networks that may reach pods and cluster IPs by a route. `spec` must be valid."""
     return tuple(map(IPv4Network, spec.trusted_networks if spec.transport else [EVERY_NETWORK]))
 
 
@@ -123,7 +123,7 @@ def address(number: int) -> str:
 
 
 def number_of(text: str) -> int:
-    """The number of an IPv4 address; -1 if the text is not one."""
+    """Return the number of an IPv4 address; -1 if the text is not one."""
     try:
         return int(IPv4Address(text))
     except ValueError:
@@ -158,7 +158,7 @@ def address_range(text: str) -> range:
 
 
 def blocks(found: range) -> Iterator[IPv4Network]:
-    """The smallest number of CIDR blocks that make up a range of addresses."""
+    """Return the smallest number of CIDR blocks that make up a range of addresses."""
     return summarize_address_range(IPv4Address(found[0]), IPv4Address(found[-1]))
 
 
@@ -176,7 +176,7 @@ def name_server(text: str) -> tuple[str, int]:
 
 
 def connects_pods(node: core_pb2.Node) -> bool:
-    """Whether the node's pods use the transport. Others leave their pods' network to the runtime."""
+    """Return whether the node's pods use the transport. Others leave their pods' network to the runtime."""
     return conditions.get(node.status.conditions, "NetworkUnavailable") is not None
 
 

@@ -11,5 +11,6 @@ _LONGEST_PREFIX = 28
 
 
 def probe_address(pods: IPv4Network) -> IPv4Address | None:
-    """The address of the probe in a node's pod range, which pods do not get; None if it has no probe."""
+    """Return the address of the probe in a node's pod range, which pods do not get; None if it has no
+    probe."""
     return pods.broadcast_address - 1 if pods.prefixlen <= _LONGEST_PREFIX else None

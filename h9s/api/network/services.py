@@ -20,17 +20,17 @@ Key: TypeAlias = tuple[str, str]
 
 
 def selects_pods(service: services_pb2.Service) -> bool:
-    """Whether its endpoints are the pods that its selector matches."""
+    """Return whether its endpoints are the pods that its selector matches."""
     return bool(service.spec.selector) and service.spec.type != "ExternalName"
 
 
 def is_headless(service: services_pb2.Service) -> bool:
-    """Whether its name stands for its endpoints' addresses."""
+    """Return whether its name stands for its endpoints' addresses."""
     return service.spec.cluster_ip == HEADLESS
 
 
 def selects_pod(service: services_pb2.Service, namespace: str, labels: Mapping[str, str]) -> bool:
-    """Whether a pod of these labels is one of its pods."""
+    """Return whether a pod of these labels is one of its pods."""
     return (
         namespace == service.metadata.namespace
         and selects_pods(service)
@@ -39,7 +39,7 @@ def selects_pod(service: services_pb2.Service, namespace: str, labels: Mapping[s
 
 
 def service_of(endpoint_slice: services_pb2.EndpointSlice) -> Key | None:
-    """The slice's Service, if it names one."""
+    """Return the slice's Service, if it names one."""
     name = endpoint_slice.metadata.labels.get(SERVICE_NAME_LABEL)
     return (endpoint_slice.metadata.namespace, name) if name else None
 
@@ -68,7 +68,7 @@ class ServicesByPod:
             self._found[new.metadata.namespace, selector][_key(new)] = None
 
     def of(self, namespace: str, labels: Mapping[str, str]) -> list[Key]:
-        """Those that select a pod of these labels."""
+        """Return those that select a pod of these labels."""
         found: list[Key] = []
         for names in self._names.get(namespace, ()):
             values = tuple((name, labels[name]) for name in names if name in labels)
@@ -106,39 +106,40 @@ HEADLESS = "None"
 
 
 def has_cluster_ip(spec: services_pb2.ServiceSpec) -> bool:
-    """Whether it is to have an address of its own."""
+    """Return whether it is to have an address of its own."""
     return spec.type != "ExternalName" and spec.cluster_ip != HEADLESS
 
 
 def may_have_node_ports(spec: services_pb2.ServiceSpec) -> bool:
-    """Whether it may be reached from outside, so that it may have node ports."""
+    """Return whether it may be reached from outside, so that it may have node ports."""
     return spec.type in ("NodePort", "LoadBalancer")
 
 
 def accepts_external_traffic(spec: services_pb2.ServiceSpec) -> bool:
-    """Whether it has ways in for others than the cluster's pods, so that it may have a policy for these."""
+    """Return whether it has ways in for others than the cluster's pods, so that it may have a policy for
+    these."""
     return may_have_node_ports(spec) or (spec.type == "ClusterIP" and bool(spec.external_ips))
 
 
 def needs_node_ports(spec: services_pb2.ServiceSpec) -> bool:
-    """Whether every port is to have a node port."""
+    """Return whether every port is to have a node port."""
     if spec.type != "LoadBalancer":
         return spec.type == "NodePort"
     return not spec.HasField("allocate_load_balancer_node_ports") or spec.allocate_load_balancer_node_ports
 
 
 def needs_health_check_port(spec: services_pb2.ServiceSpec) -> bool:
-    """Whether nodes tell on a port of their own if they have endpoints of it."""
+    """Return whether nodes tell on a port of their own if they have endpoints of it."""
     return spec.type == "LoadBalancer" and spec.external_traffic_policy == "Local"
 
 
 def uses_builtin_load_balancer(spec: services_pb2.ServiceSpec) -> bool:
-    """Whether it is for h9s, and nobody else, to give it an address for the outside."""
+    """Return whether it is for h9s, and nobody else, to give it an address for the outside."""
     return spec.type == "LoadBalancer" and not spec.load_balancer_class
 
 
 def load_balancer_address(service: services_pb2.Service, network: network_pb2.ClusterNetwork) -> str:
-    """The address of the network's pools that a stored Service has; "": none, so that it is reached at
+    """Return the address of the network's pools that a stored Service has; "": none, so that it is reached at
     the nodes' own."""
     spec = service.spec
     if not uses_builtin_load_balancer(spec) or not spec.load_balancer_ip:

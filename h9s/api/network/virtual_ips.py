@@ -18,17 +18,17 @@ EXCLUDED_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"
 
 
 def address_lease(address: str) -> str:
-    """The name of an address's Lease. Its holder is a machine."""
+    """Return the name of an address's Lease. Its holder is a machine."""
     return f"{LEASE_PREFIX}{address}"
 
 
 def holder_lease(machine: str) -> str:
-    """The name of the Lease that a machine renews while it holds addresses."""
+    """Return the name of the Lease that a machine renews while it holds addresses."""
     return f"{LEASE_PREFIX}holder-{machine}"
 
 
 def held_addresses(leases: Iterable[coordination_pb2.Lease]) -> dict[str, str]:
-    """The machine that holds each address, sorted. A machine without a Lease of its own holds none."""
+    """Return the machine that holds each address, sorted. A machine without a Lease of its own holds none."""
     holders = {lease.metadata.name: lease.spec.holder_identity for lease in leases}
     return {
         name.removeprefix(LEASE_PREFIX): machine

@@ -12,7 +12,7 @@ from h9s.syntax.addresses import host_of, is_ip
 
 
 def lacks_label(node: Node, status: ClusterStatusResponse) -> bool:
-    """Whether it is a server's and has no such label yet, with whatever value.
+    """Return whether it is a server's and has no such label yet, with whatever value.
 
     Any node can give itself `SERVER_LABEL`. So it must also have the name of a replica, unless the whole
     cluster is on one machine.

@@ -8,5 +8,5 @@ PREFIX = "h9s.io/"
 
 
 def resource_name(device: str) -> str:
-    """What pods ask for to get a device of `howbelet --device NAME=PATH`."""
+    """Return what pods ask for to get a device of `howbelet --device NAME=PATH`."""
     return device if "/" in device else PREFIX + device

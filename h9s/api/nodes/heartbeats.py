@@ -54,7 +54,7 @@ def show_heartbeats(node: Node, now: float) -> None:
 
 
 def lease_of(node: Node, now: float) -> Lease:
-    """The Lease that a kubelet would keep."""
+    """Return the Lease that a kubelet would keep."""
     lease, own = Lease(), node.metadata
     metadata = lease.metadata
     metadata.namespace, metadata.name = LEASE_NAMESPACE, own.name

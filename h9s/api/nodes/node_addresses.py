@@ -17,9 +17,9 @@ TUNNEL_PREFIX = "h9w-"
 
 
 def addresses_of(node: core_pb2.Node) -> list[str]:
-    """The addresses ("host:port") of the node's howbelet, to be tried in this order. With WireGuard, the
-    first one leads through the tunnel, which also reaches a node behind NAT; a server that runs no pods has
-    no tunnel. Raises UnavailableError if the node has not reported any."""
+    """Return the addresses ("host:port") of the node's howbelet, to be tried in this order. With WireGuard,
+    the first one leads through the tunnel, which also reaches a node behind NAT; a server that runs no pods
+    has no tunnel. Raises UnavailableError if the node has not reported any."""
     port = node.status.daemon_endpoints.kubelet_endpoint.port
     own = next((each.address for each in node.status.addresses if each.type == "InternalIP"), "")
     if not own or not port:
@@ -32,13 +32,13 @@ def addresses_of(node: core_pb2.Node) -> list[str]:
 
 
 def address_of(node: core_pb2.Node) -> str:
-    """The same as a target for gRPC, which tries several addresses in their order."""
+    """Return the same as a target for gRPC, which tries several addresses in their order."""
     found = addresses_of(node)
     return found[0] if len(found) == 1 else f"ipv4:{','.join(found)}"
 
 
 def unreachable(node: core_pb2.Node, address: str, details: str) -> UnavailableError:
-    """The error for a howbelet that does not answer."""
+    """Return the error for a howbelet that does not answer."""
     ready = conditions.is_true(node.status.conditions, "Ready")
     hint = "" if ready else "; the node is not ready"
     address = address.removeprefix("ipv4:").replace(",", " or ")

@@ -28,7 +28,7 @@ _DOMAINS = ("kubelet.kubernetes.io", "node.kubernetes.io")
 
 
 def may_node_set(label: str) -> bool:
-    """Whether a node may set, change and remove this label (a key) of its own Node."""
+    """Return whether a node may set, change and remove this label (a key) of its own Node."""
     domain = label.rpartition("/")[0]
     if _is_under(domain, _RESERVED):
         return False

@@ -17,11 +17,11 @@ KUBELET_PORT = 10250
 
 
 def spare_port(howbelet_port: int) -> int:
-    """The port for machines on which `KUBELET_PORT` is taken."""
+    """Return the port for machines on which `KUBELET_PORT` is taken."""
     return howbelet_port + 2
 
 
 def port_of(node: Node) -> int:
-    """The port that the node has announced, or 0."""
+    """Return the port that the node has announced, or 0."""
     text = node.metadata.annotations.get(ANNOTATION, "")
     return int(text) if re.fullmatch(r"[0-9]{1,5}", text) else 0

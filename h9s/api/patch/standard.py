@@ -18,7 +18,7 @@ _MAX_REASON_LENGTH = 200
 
 
 def copy_json(value: Any) -> Any:
-    """A deep copy. Raises InvalidError for a value that is no JSON or is nested too deeply to walk."""
+    """Return a deep copy. Raises InvalidError for a value that is no JSON or is nested too deeply to walk."""
     try:
         return orjson.loads(orjson.dumps(value))
     except orjson.JSONEncodeError as error:

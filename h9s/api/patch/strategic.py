@@ -160,7 +160,7 @@ def _ordered(
 
 
 def _positions(items: list[Any], key: _KeyOf) -> dict[Hashable, int]:
-    """The index of the first item with each key."""
+    """Return the index of the first item with each key."""
     return {key(items[index]): index for index in reversed(range(len(items)))}
 
 

@@ -30,19 +30,19 @@ def _defaults(_message: Any) -> None:
 
 @singledispatch
 def _spec(_message: Any) -> list[FieldError]:
-    """The errors of everything but the metadata and the status."""
+    """Return the errors of everything but the metadata and the status."""
     return []
 
 
 @singledispatch
 def _status(_message: Any) -> list[FieldError]:
-    """The errors of the status. Without this rule, the conditions are checked if the kind has any."""
+    """Return the errors of the status. Without this rule, the conditions are checked if the kind has any."""
     return []
 
 
 @singledispatch
 def _update(_new: Any, _old: Any) -> list[FieldError]:
-    """The changes that are not allowed."""
+    """Return the changes that are not allowed."""
     return []
 
 
@@ -60,7 +60,7 @@ class Rules(NamedTuple):
 
 
 def find_rules(cls: type) -> Rules:
-    """The rules for the objects of a class. Imports only their module, which keeps howbectl quick."""
+    """Return the rules for the objects of a class. Imports only their module, which keeps howbectl quick."""
     for kind in KINDS:
         if kind.message is cls and kind.rules:
             import_module(f"{__name__}.{kind.rules}")

@@ -36,7 +36,7 @@ def error(path: str, message: str) -> FieldErrors:
 
 
 def each(path: str, items: Iterable[T], check: Callable[[T, str], FieldErrors]) -> FieldErrors:
-    """The errors of all items of a list. `check` gets an item and its path."""
+    """Return the errors of all items of a list. `check` gets an item and its path."""
     return [found for index, item in enumerate(items) for found in check(item, f"{path}[{index}]")]
 
 
@@ -50,7 +50,7 @@ def parses(path: str, text: str, parse: Callable[[str], object]) -> FieldErrors:
 
 
 def has(message: Message, name: str) -> bool:
-    """Whether a field of a message is set. `name`: as in the .proto file."""
+    """Return whether a field of a message is set. `name`: as in the .proto file."""
     return message.HasField(name)
 
 
@@ -72,7 +72,7 @@ def enums(path: str, values: Iterable[str], allowed: tuple[str, ...]) -> FieldEr
 
 
 def enum_problem(value: str, allowed: tuple[str, ...]) -> str:
-    """Why the value is not one of `allowed`; "" if it is."""
+    """Return why the value is not one of `allowed`; "" if it is."""
     if value in allowed:
         return ""
     return (
@@ -166,32 +166,32 @@ def percentage_up_to_all(path: str, value: meta_pb2.IntOrString) -> FieldErrors:
 
 
 def subdomain(path: str, name: str) -> FieldErrors:
-    """The name of another object, or ""."""
+    """Return the name of another object, or ""."""
     return error(path, names.dns_subdomain_problem(name)) if name else []
 
 
 def reference(path: str, name: str) -> FieldErrors:
-    """The required name of another object."""
+    """Return the required name of another object."""
     return required(path, name) or subdomain(path, name)
 
 
 def dns_label(path: str, name: str) -> FieldErrors:
-    """A required name that is a DNS label."""
+    """Return a required name that is a DNS label."""
     return error(path, names.dns_label_problem(name) if name else REQUIRED)
 
 
 def qualified(path: str, name: str) -> FieldErrors:
-    """A required name such as `example.com/gpu`."""
+    """Return a required name such as `example.com/gpu`."""
     return error(path, names.label_key_problem(name) if name else REQUIRED)
 
 
 def path_segment(path: str, name: str) -> FieldErrors:
-    """A required name that can be one part of a URL's path."""
+    """Return a required name that can be one part of a URL's path."""
     return error(path, names.path_segment_problem(name) if name else REQUIRED)
 
 
 def domain_path(path: str, text: str) -> FieldErrors:
-    """The name of a controller, such as `example.com/jobs`, or ""."""
+    """Return the name of a controller, such as `example.com/jobs`, or ""."""
     domain, _, rest = text.partition("/")
     if not text or (rest and " " not in rest and not names.dns_subdomain_problem(domain)):
         return []
@@ -199,7 +199,7 @@ def domain_path(path: str, text: str) -> FieldErrors:
 
 
 def if_set(rule: Callable[[str, str], FieldErrors], path: str, text: str) -> FieldErrors:
-    """The rule's errors of an optional text."""
+    """Return the rule's errors of an optional text."""
     return rule(path, text) if text else []
 
 
@@ -211,7 +211,7 @@ def ip_address(path: str, text: str) -> FieldErrors:
 
 
 def is_ip_address(text: str) -> bool:
-    """Whether the text is an IPv4 or IPv6 address without a zone (`fe80::1%eth0`)."""
+    """Return whether the text is an IPv4 or IPv6 address without a zone (`fe80::1%eth0`)."""
     return is_ip(text) and "%" not in text
 
 

@@ -218,7 +218,7 @@ def _resource_errors(resources: core_pb2.ResourceRequirements, path: str) -> Fie
 
 
 def limit_problem(name: str, limit: str) -> str:
-    """What is wrong with the limit of huge pages or of a resource with a domain; "" if nothing."""
+    """Return what is wrong with the limit of huge pages or of a resource with a domain; "" if nothing."""
     if name.startswith(_HUGE_PAGES):
         size = name.removeprefix(_HUGE_PAGES)
         is_whole = (
@@ -229,7 +229,7 @@ def limit_problem(name: str, limit: str) -> str:
 
 
 def is_container_resource(name: str) -> bool:
-    """Whether containers can ask for a resource of this name."""
+    """Return whether containers can ask for a resource of this name."""
     if "/" in name:
         return not name.startswith("requests.") and not names.label_key_problem(name)
     return name in CONTAINER_RESOURCES or name.startswith(_HUGE_PAGES)

@@ -238,7 +238,7 @@ def _listed_index_errors(rule: batch_pb2.SuccessPolicyRule, path: str, completio
 
 @rules.update
 def job_update_errors(new: batch_pb2.Job, old: batch_pb2.Job) -> FieldErrors:
-    """A Job's template, selector and completions are immutable; parallelism, deadlines and limits may
+    """Return a Job's template, selector and completions are immutable; parallelism, deadlines and limits may
     change. An indexed Job may change completions together with parallelism."""
     changeable = [
         "parallelism",

@@ -40,7 +40,7 @@ def metadata_errors(metadata: meta_pb2.ObjectMeta, kind: Kind) -> FieldErrors:
 
 
 def name_problem(kind: Kind, name: str) -> str:
-    """What is wrong with an object's name, or ""."""
+    """Return what is wrong with an object's name, or ""."""
     return _NAME_RULES.get(kind.kind, names.dns_subdomain_problem)(name)
 
 

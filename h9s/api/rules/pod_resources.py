@@ -119,7 +119,7 @@ def _is_supported(name: str) -> bool:
 
 
 def _has_invalid_amounts(spec: core_pb2.PodSpec) -> bool:
-    """Whether nothing can be added up; the rules for containers report that."""
+    """Return whether nothing can be added up; the rules for containers report that."""
     return any(
         check.amounts("", each.resources.requests) or check.amounts("", each.resources.limits)
         for each in (*spec.init_containers, *spec.containers)
@@ -127,7 +127,8 @@ def _has_invalid_amounts(spec: core_pb2.PodSpec) -> bool:
 
 
 def resize_errors(new: core_pb2.Pod, old: core_pb2.Pod) -> FieldErrors:
-    """Why the containers of `old` cannot get the resources of `new`. What was invalid before may stay so."""
+    """Return why the containers of `old` cannot get the resources of `new`. What was invalid before may stay
+    so."""
     errors_of = rules_of(core_pb2.Pod).spec
     known = errors_of(old)
     return _obstacles(new, old) or [error for error in errors_of(new) if error not in known]

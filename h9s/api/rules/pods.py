@@ -58,7 +58,7 @@ def _pod_defaults(pod: core_pb2.Pod) -> None:
 
 @bounded_cache(1024)
 def _complete_pod_spec(serialized: bytes) -> bytes:
-    """The serialized spec with its defaults; empty if no default is missing."""
+    """Return the serialized spec with its defaults; empty if no default is missing."""
     spec = core_pb2.PodSpec.FromString(serialized)
     pod_spec_defaults(spec)
     set_missing(spec, enable_service_links=True)

@@ -87,5 +87,5 @@ def _subject_errors(subject: rbac_pb2.Subject, path: str, *, namespaced: bool) -
 
 @rules.update
 def binding_update_errors(new: _Binding, old: _Binding) -> FieldErrors:
-    """A binding keeps its role."""
+    """Return a binding keeps its role."""
     return [] if new.role_ref == old.role_ref else check.error("roleRef", "cannot be changed")

@@ -67,7 +67,8 @@ def _node_term(term: placement_pb2.NodeSelectorTerm, path: str) -> FieldErrors:
 
 
 def narrows(new: placement_pb2.NodeAffinity, old: placement_pb2.NodeAffinity) -> bool:
-    """Whether `new` requires what `old` does: the same terms, to which requirements may be appended."""
+    """Return whether `new` requires what `old` does: the same terms, to which requirements may be
+    appended."""
     after, before = (
         each.required_during_scheduling_ignored_during_execution.node_selector_terms for each in (new, old)
     )

@@ -241,6 +241,6 @@ def _replication_errors(storage_class: volumes_pb2.StorageClass) -> FieldErrors:
 
 @rules.update
 def storage_class_update_errors(new: volumes_pb2.StorageClass, old: volumes_pb2.StorageClass) -> FieldErrors:
-    """The fields that define how volumes are provisioned are immutable."""
+    """Return the fields that define how volumes are provisioned are immutable."""
     changeable = ("metadata", "allow_volume_expansion", "allowed_topologies", "mount_options")
     return check.unchanged(new, old, "", but=changeable)

@@ -40,7 +40,7 @@ def sync_errors(sync: Sync) -> check.FieldErrors:
 
 @rules.update
 def sync_update_errors(new: Sync, old: Sync) -> check.FieldErrors:
-    """The status says what may be pruned, so it must not come under the rights of another account."""
+    """Return the status says what may be pruned, so it must not come under the rights of another account."""
     is_same = new.spec.service_account == old.spec.service_account
     return (
         []

@@ -130,7 +130,7 @@ def _projected_errors(projected: volumes_pb2.ProjectedVolumeSource, path: str) -
 
 
 def item_paths(source: volumes_pb2.Volume | volumes_pb2.VolumeProjection) -> list[str]:
-    """The files that are named by the `items` of its ConfigMap, Secret or downward API."""
+    """Return the files that are named by the `items` of its ConfigMap, Secret or downward API."""
     lists = source.config_map.items, source.secret.items, source.downward_api.items
     return [item.path for items in lists for item in items]
 

@@ -156,7 +156,7 @@ def stateful_set_errors(stateful_set: apps_pb2.StatefulSet) -> FieldErrors:
 
 @rules.update
 def stateful_set_update_errors(new: apps_pb2.StatefulSet, old: apps_pb2.StatefulSet) -> FieldErrors:
-    """The fields that define the identity of pods and claims are immutable."""
+    """Return the fields that define the identity of pods and claims are immutable."""
     return check.unchanged(
         new.spec,
         old.spec,

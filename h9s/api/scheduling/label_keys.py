@@ -26,7 +26,7 @@ def keep_merged(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> None:
 
 
 def merged_values(selector: meta_pb2.LabelSelector, operator: str, keys: Sequence[str]) -> dict[str, str]:
-    """What the selector has got for these keys. Earlier versions of h9s merged nothing."""
+    """Return what the selector has got for these keys. Earlier versions of h9s merged nothing."""
     wanted = set(keys)
     return {
         each.key: each.values[0]
@@ -36,7 +36,7 @@ def merged_values(selector: meta_pb2.LabelSelector, operator: str, keys: Sequenc
 
 
 def pod_affinity_terms(spec: core_pb2.PodSpec) -> Iterator[tuple[str, placement_pb2.PodAffinityTerm]]:
-    """The terms of affinity and anti-affinity to pods, each with its path below `affinity`."""
+    """Yield the terms of affinity and anti-affinity to pods, each with its path below `affinity`."""
     for name, affinity in (
         ("podAffinity", spec.affinity.pod_affinity),
         ("podAntiAffinity", spec.affinity.pod_anti_affinity),

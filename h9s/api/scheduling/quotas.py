@@ -50,7 +50,7 @@ _COUNTS = frozenset({"pods", "services.loadbalancers", "services.nodeports", *_B
 
 
 def usage(message: ApiObject) -> ResourceList:
-    """How much the object uses of every resource that quotas may limit."""
+    """Return how much the object uses of every resource that quotas may limit."""
     if is_free(message):
         return {}
     kind = kind_of(message)
@@ -67,12 +67,13 @@ def usage(message: ApiObject) -> ResourceList:
 
 
 def is_free(message: ApiObject | None) -> bool:
-    """Whether it is the claim of a folder that is not adopted, which uses none of the cluster's storage."""
+    """Return whether it is the claim of a folder that is not adopted, which uses none of the cluster's
+    storage."""
     return isinstance(message, volumes_pb2.PersistentVolumeClaim) and host_folders.is_tie(message)
 
 
 def charged(quota: config_pb2.ResourceQuota, message: ApiObject | None) -> ResourceList:
-    """How much of the quota the object uses; nothing if it is not in the quota's scopes."""
+    """Return how much of the quota the object uses; nothing if it is not in the quota's scopes."""
     if message is None or not in_scope(quota, message):
         return {}
     hard = quota.spec.hard
@@ -80,8 +81,8 @@ def charged(quota: config_pb2.ResourceQuota, message: ApiObject | None) -> Resou
 
 
 def missing(quota: config_pb2.ResourceQuota, message: ApiObject) -> list[str]:
-    """The requests and limits that the object must set because the quota limits them, with the containers
-    that lack them. As in Kubernetes, a pod with resources as a whole lacks none."""
+    """Return the requests and limits that the object must set because the quota limits them, with the
+    containers that lack them. As in Kubernetes, a pod with resources as a whole lacks none."""
     if not isinstance(message, core_pb2.Pod) or not in_scope(quota, message):
         return []
     if pods.has_own_resources(message.spec):
@@ -105,7 +106,7 @@ def missing(quota: config_pb2.ResourceQuota, message: ApiObject) -> list[str]:
 
 
 def in_scope(quota: config_pb2.ResourceQuota, message: ApiObject) -> bool:
-    """Whether the quota counts such objects. A quota with scopes only counts pods."""
+    """Return whether the quota counts such objects. A quota with scopes only counts pods."""
     selected = quota.spec.scope_selector.match_expressions
     if not quota.spec.scopes and not selected:
         return True
@@ -117,12 +118,13 @@ def in_scope(quota: config_pb2.ResourceQuota, message: ApiObject) -> bool:
 
 
 def counted_kinds(hard: Iterable[str]) -> list[Kind]:
-    """The built-in kinds whose objects can take of these resources."""
+    """Return the built-in kinds whose objects can take of these resources."""
     return [kind for kind in KINDS if kind.namespaced and any(_concerns(kind, name) for name in hard)]
 
 
 def counted_custom_kinds(hard: Collection[str], custom_kinds: Iterable[Kind]) -> list[Kind]:
-    """Those of the custom kinds whose number is among these resources. Their objects take nothing else."""
+    """Return those of the custom kinds whose number is among these resources. Their objects take nothing
+    else."""
     return [kind for kind in custom_kinds if kind.namespaced and count_resource(kind) in hard]
 
 
@@ -132,17 +134,17 @@ def count_resource(kind: Kind) -> str:
 
 
 def is_count(resource: str) -> bool:
-    """Whether the resource is a number of objects, so a whole one."""
+    """Return whether the resource is a number of objects, so a whole one."""
     return resource in _COUNTS or resource.startswith("count/") or resource.endswith("persistentvolumeclaims")
 
 
 def is_of_pods(resource: str) -> bool:
-    """Whether it is pods that take of it."""
+    """Return whether it is pods that take of it."""
     return _concerns(_POD, resource)
 
 
 def is_known(resource: str) -> bool:
-    """Whether a quota can limit the resource. A custom kind need not be defined yet."""
+    """Return whether a quota can limit the resource. A custom kind need not be defined yet."""
     if resource.startswith("count/"):
         plural, _, group = resource.removeprefix("count/").partition(".")
         if is_custom_group(group):
@@ -183,7 +185,7 @@ def _is_compute(resource: str) -> bool:
 
 
 def _is_leaving(pod: core_pb2.Pod) -> bool:
-    """An eviction writes the condition before it deletes the pod."""
+    """Return an eviction writes the condition before it deletes the pod."""
     return not pods.is_active(pod) or conditions.is_true(pod.status.conditions, "DisruptionTarget")
 
 

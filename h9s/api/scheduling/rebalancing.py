@@ -22,7 +22,7 @@ PROGRESS = "h9s.io/rebalanced"
 
 
 def ordered_to_move(pod: core_pb2.Pod) -> core_pb2.Pod:
-    """A copy of the pod with the order."""
+    """Return a copy of the pod with the order."""
     changed = copy.deepcopy(pod)
     changed.metadata.annotations[MOVE] = pod.metadata.uid
     for name in (MOVE_STARTED, MOVE_FAILED):
@@ -31,18 +31,18 @@ def ordered_to_move(pod: core_pb2.Pod) -> core_pb2.Pod:
 
 
 def has_order(pod: core_pb2.Pod) -> bool:
-    """Whether the pod was told to move."""
+    """Return whether the pod was told to move."""
     return pod.metadata.annotations.get(MOVE) == pod.metadata.uid
 
 
 def is_moving(pod: core_pb2.Pod) -> bool:
-    """Whether the next move has to wait for this pod: it has the order, and has not stopped yet."""
+    """Return whether the next move has to wait for this pod: it has the order, and has not stopped yet."""
     return has_order(pod) and not (
         pods.is_terminal(pod) or pods.is_deleted_for_good(pod) or pods.is_on_lost_node(pod)
     )
 
 
 def last_failure(pod: core_pb2.Pod) -> tuple[int, str]:
-    """When and why the pod's move was given up; 0 and "" if none was."""
+    """Return when and why the pod's move was given up; 0 and "" if none was."""
     when, _, why = pod.metadata.annotations.get(MOVE_FAILED, "").partition(" ")
     return (int(when), why) if when.isdecimal() and len(when) < 12 else (0, "")

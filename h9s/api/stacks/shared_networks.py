@@ -35,7 +35,8 @@ JOINING_KINDS = tuple(
 
 
 def lacks_list(namespace: ObjectMeta) -> bool:
-    """Whether an earlier version has confined the namespace, and its networks have not been listed yet."""
+    """Return whether an earlier version has confined the namespace, and its networks have not been listed
+    yet."""
     return is_confined(namespace) and SHARED_NETWORKS not in namespace.annotations
 
 

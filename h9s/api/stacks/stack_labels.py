@@ -74,28 +74,30 @@ SERVER_LABEL = "h9s.io/server"
 
 
 def for_container(annotation: str, container: str) -> str:
-    """The form of a pod's annotation that holds for one container alone: `web.container.h9s.io/user`."""
+    """Return the form of a pod's annotation that holds for one container alone:
+    `web.container.h9s.io/user`."""
     return f"{container}.container.{annotation}"
 
 
 def container_annotation(annotations: Mapping[str, str], annotation: str, container: str) -> str:
-    """What a pod's annotations say for one container: its own value, or else that of the whole pod."""
+    """Return what a pod's annotations say for one container: its own value, or else that of the whole pod."""
     own = for_container(annotation, container)
     return annotations[own] if own in annotations else annotations.get(annotation, "")
 
 
 def may_end(pod: core_pb2.Pod, container: str) -> bool:
-    """Whether this container of the pod stays ended after a success."""
+    """Return whether this container of the pod stays ended after a success."""
     return container_annotation(pod.metadata.annotations, RESTART, container) == ON_FAILURE
 
 
 def ended_pods(conditions: Iterable[meta_pb2.Condition]) -> list[str]:
-    """The names of a workload's pods that have ended for good, also of those that were deleted since."""
+    """Return the names of a workload's pods that have ended for good, also of those that were deleted
+    since."""
     return [name for each in conditions if each.type == ENDED for name in each.message.split()]
 
 
 def health_check(pod: core_pb2.Pod, container: str) -> dict[str, int] | None:
-    """The settings with which the image's health check runs; None if it does not."""
+    """Return the settings with which the image's health check runs; None if it does not."""
     text = container_annotation(pod.metadata.annotations, HEALTH_CHECK, container)
     source, *settings = text.split(",")
     pairs = (each.partition("=") for each in settings)
@@ -104,7 +106,7 @@ def health_check(pod: core_pb2.Pod, container: str) -> dict[str, int] | None:
 
 
 def dependencies(pod: core_pb2.Pod) -> dict[str, str]:
-    """The services that the pod still waits for before it is scheduled, each with its condition."""
+    """Return the services that the pod still waits for before it is scheduled, each with its condition."""
     if all(gate.name != DEPENDS_ON for gate in pod.spec.scheduling_gates):
         return {}
     entries = pod.metadata.annotations.get(DEPENDS_ON, "").split(",")
@@ -112,20 +114,20 @@ def dependencies(pod: core_pb2.Pod) -> dict[str, str]:
 
 
 def has_all_ports(service: services_pb2.Service) -> bool:
-    """Whether the Service's cluster IP also forwards the ports that it does not list."""
+    """Return whether the Service's cluster IP also forwards the ports that it does not list."""
     return service.metadata.annotations.get(ALL_PORTS) == "true"
 
 
 def keeps_client_address(service: services_pb2.Service) -> bool:
-    """Whether the Service's pods must never see a node's address in place of a client's."""
+    """Return whether the Service's pods must never see a node's address in place of a client's."""
     return service.metadata.annotations.get(CLIENT_ADDRESS) == KEEP
 
 
 def aliases(service: services_pb2.Service) -> list[str]:
-    """The further names of a Service."""
+    """Return the further names of a Service."""
     return [name for name in service.metadata.annotations.get(ALIASES, "").split(",") if name][:MAX_ALIASES]
 
 
 def is_proxy(workload: meta_pb2.ObjectMeta) -> bool:
-    """Whether it is a Traefik that reads the cluster's docker.sock."""
+    """Return whether it is a Traefik that reads the cluster's docker.sock."""
     return workload.labels.get(ROUTING_LABEL) == PROXY

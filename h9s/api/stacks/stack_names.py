@@ -13,12 +13,12 @@ _MAX_NAME = 48
 
 
 def digest(value: object) -> str:
-    """A short hash of JSON values."""
+    """Return a short hash of JSON values."""
     return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:8]
 
 
 def object_name(name: str) -> str:
-    """A name that every kind accepts: `my_db` is `my-db`."""
+    """Return a name that every kind accepts: `my_db` is `my-db`."""
     plain = re.sub(r"[^a-z0-9-]", "-", name.lower()).strip("-")
     plain = plain if plain[:1].isalpha() else f"x{plain}"
     return plain if len(plain) <= _MAX_NAME else f"{plain[: _MAX_NAME - 9]}-{digest(name)}"

@@ -63,23 +63,24 @@ def may_hold_data(host_path: str) -> bool:
 
 
 def is_helper(pod: core_pb2.Pod) -> bool:
-    """Whether the pod only lends its mounts to a transfer: it runs no program that could touch them."""
+    """Return whether the pod only lends its mounts to a transfer: it runs no program that could touch
+    them."""
     is_marked = pod.metadata.annotations.get(TRANSFER) == HELPER
     return is_marked and all(each.image == HELPER_IMAGE for each in pods.all_containers(pod))
 
 
 def folder_in_claim(container: str, path: str) -> str:
-    """Where the claim has the unnamed volume that a container has at `path`."""
+    """Return where the claim has the unnamed volume that a container has at `path`."""
     return f"{container}/{quote(posixpath.normpath(path).strip('/'), safe='')}"
 
 
 def path_in_container(folder: str) -> str:
-    """The reverse of `folder_in_claim`."""
+    """Return the reverse of `folder_in_claim`."""
     return "/" + unquote(posixpath.basename(folder))
 
 
 def new_claim(metadata: meta_pb2.ObjectMeta) -> volumes_pb2.PersistentVolumeClaim:
-    """A claim of the default class, like those of named volumes."""
+    """Return a claim of the default class, like those of named volumes."""
     claim = volumes_pb2.PersistentVolumeClaim(metadata=metadata)
     claim.spec.access_modes.append("ReadWriteOnce")
     claim.spec.resources.requests["storage"] = "1Gi"
@@ -87,11 +88,11 @@ def new_claim(metadata: meta_pb2.ObjectMeta) -> volumes_pb2.PersistentVolumeClai
 
 
 def volume_of_claim(spec: core_pb2.PodSpec, claim: str) -> str:
-    """The name of the pod's volume for this claim; "" if it has none."""
+    """Return the name of the pod's volume for this claim; "" if it has none."""
     names = (each.name for each in spec.volumes if each.persistent_volume_claim.claim_name == claim)
     return next(names, "") if claim else ""
 
 
 def mount_paths(container: core_pb2.Container) -> set[str]:
-    """Where the container has volumes. As in Docker, only one at the same path replaces a VOLUME."""
+    """Return where the container has volumes. As in Docker, only one at the same path replaces a VOLUME."""
     return {posixpath.normpath(posixpath.join("/", each.mount_path)) for each in container.volume_mounts}

@@ -18,7 +18,8 @@ STOPPED = "h9s.io/stopped"
 
 
 def is_stopped(obj: ApiObject) -> bool:
-    """Whether it was stopped, and nobody has started it in another way since, such as by scaling it."""
+    """Return whether it was stopped, and nobody has started it in another way since, such as by scaling
+    it."""
     if isinstance(obj, DaemonSet):
         return STOPPED in obj.spec.template.spec.node_selector
     if isinstance(obj, Deployment | StatefulSet):

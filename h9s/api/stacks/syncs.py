@@ -66,7 +66,7 @@ def own_name(sync: Sync) -> str:
 
 
 def is_paused(sync: Sync) -> bool:
-    """Whether a person or a restore has paused it."""
+    """Return whether a person or a restore has paused it."""
     return sync.spec.paused or sync.spec.awaits_volumes
 
 
@@ -76,7 +76,7 @@ def open_request(sync: Sync) -> SyncRequest:
 
 
 def is_retried(folder: SyncFolder) -> bool:
-    """Whether it has failed, and is tried again without a request."""
+    """Return whether it has failed, and is tried again without a request."""
     return folder.state == FAILED and not folder.awaits_request
 
 
@@ -96,7 +96,7 @@ def stack_entry(namespace: str, name: str) -> SyncObject:
 
 
 def is_stack(entry: SyncObject) -> bool:
-    """Whether `stack_entry` has made it."""
+    """Return whether `stack_entry` has made it."""
     return (entry.group, entry.kind) == ("h9s.io", "Stack")
 
 

@@ -60,33 +60,35 @@ _SYSTEM_TREES = re.compile(
 
 
 def plain(path: str) -> str:
-    """The one spelling of an absolute path."""
+    """Return the one spelling of an absolute path."""
     return posixpath.normpath("/" + path.lstrip("/"))
 
 
 def is_inside(path: str, folder: str) -> bool:
-    """Whether a plain path is the folder or lies below it."""
+    """Return whether a plain path is the folder or lies below it."""
     return path == folder or path.startswith(folder.rstrip("/") + "/")
 
 
 def overlaps(one: str, other: str) -> bool:
-    """Whether one of two plain paths is inside the other."""
+    """Return whether one of two plain paths is inside the other."""
     return is_inside(one, other) or is_inside(other, one)
 
 
 def is_system_path(path: str) -> bool:
-    """Whether each machine has its own by nature, so that a container that mounts it may run on any."""
+    """Return whether each machine has its own by nature, so that a container that mounts it may run on
+    any."""
     return bool(_SYSTEM_ROOTS.fullmatch(path) or _SYSTEM_TREES.match(path) or path.endswith(_ENGINES))
 
 
 def is_shared(path: str, annotations: Mapping[str, str]) -> bool:
-    """Whether `SHARED` among these annotations covers the path."""
+    """Return whether `SHARED` among these annotations covers the path."""
     prefixes = (each.strip() for each in annotations.get(SHARED, "").split(","))
     return any(is_inside(path, plain(each)) for each in prefixes if each.startswith("/"))
 
 
 def data_paths(spec: PodSpec) -> dict[str, bool]:
-    """The hostPaths that containers mount and that are not the system's, and whether any may write there."""
+    """Return the hostPaths that containers mount and that are not the system's, and whether any may write
+    there."""
     paths = {
         each.name: path
         for each in spec.volumes
@@ -101,7 +103,7 @@ def data_paths(spec: PodSpec) -> dict[str, bool]:
 
 
 def mounts(spec: PodSpec, folder: str) -> bool:
-    """Whether the pod has the folder of its machine, or a part of it."""
+    """Return whether the pod has the folder of its machine, or a part of it."""
     return bool(folder) and any(is_inside(path, folder) for path in data_paths(spec))
 
 
@@ -114,8 +116,8 @@ def claim_name(folder: str) -> str:
 
 
 def possible_claims(pod: Pod) -> set[str]:
-    """The names of the claims that would stand for the pod's folders. A pod that is older than its tie does
-    not have its claim among its volumes."""
+    """Return the names of the claims that would stand for the pod's folders. A pod that is older than its tie
+    does not have its claim among its volumes."""
     found = set()
     for path in data_paths(pod.spec) if STACK_LABEL in pod.metadata.labels else ():
         parts = path.split("/")
@@ -124,13 +126,13 @@ def possible_claims(pod: Pod) -> set[str]:
 
 
 def folder_of(claim: PersistentVolumeClaim) -> str:
-    """The path that the claim stands for; "" for an ordinary claim."""
+    """Return the path that the claim stands for; "" for an ordinary claim."""
     path = claim.metadata.annotations.get(FOLDER, "")
     return path if path and claim_name(path) == claim.metadata.name and path == plain(path) else ""
 
 
 def node_of(claim: PersistentVolumeClaim) -> str:
-    """The node that has the folder; "" until the scheduler has chosen one for a new folder."""
+    """Return the node that has the folder; "" until the scheduler has chosen one for a new folder."""
     return claim.metadata.annotations.get(storage.SELECTED_NODE, "")
 
 
@@ -140,25 +142,26 @@ def volume_name(claim: PersistentVolumeClaim) -> str:
 
 
 def is_folder(volume: PersistentVolume) -> bool:
-    """Whether the volume only names a folder of a machine."""
+    """Return whether the volume only names a folder of a machine."""
     is_marked = volume.metadata.name.startswith(_PREFIX) and FOLDER in volume.metadata.annotations
     return is_marked and volume.spec.HasField("host_path")
 
 
 def is_adopted(claim: PersistentVolumeClaim) -> bool:
-    """Whether a volume of the cluster has taken the place of the claim's folder."""
+    """Return whether a volume of the cluster has taken the place of the claim's folder."""
     name = claim.spec.volume_name
     return bool(folder_of(claim) and name) and not name.startswith(_PREFIX)
 
 
 def confirms_adoption(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
-    """Whether the volume is the claim's, and says that it has taken the place of the claim's folder."""
+    """Return whether the volume is the claim's, and says that it has taken the place of the claim's
+    folder."""
     is_marked = volume.metadata.annotations.get(ADOPTED_FOLDER) == folder_of(claim)
     return is_marked and storage.refers_to(volume, claim)
 
 
 def is_tie(claim: PersistentVolumeClaim) -> bool:
-    """Whether the claim stands for a folder that is still on its machine."""
+    """Return whether the claim stands for a folder that is still on its machine."""
     return bool(folder_of(claim)) and not is_adopted(claim)
 
 
@@ -169,7 +172,7 @@ def services_apart(claim: PersistentVolumeClaim) -> dict[str, str]:
 
 
 def is_for(claim: PersistentVolumeClaim, labels: Mapping[str, str]) -> bool:
-    """Whether it is the claim of a folder, and of the stack of a pod with these labels."""
+    """Return whether it is the claim of a folder, and of the stack of a pod with these labels."""
     own = claim.metadata
     is_of_stack = SERVICE_LABEL in labels and own.labels.get(STACK_LABEL, "") == labels.get(STACK_LABEL)
     return is_of_stack and bool(folder_of(claim)) and not own.HasField("deletion_timestamp")

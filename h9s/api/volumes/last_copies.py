@@ -15,22 +15,22 @@ ALLOW_LAST_COPY = "h9s.io/allow-last-copy"
 
 
 def ready_names(nodes: Iterable[core_pb2.Node]) -> set[str]:
-    """The names of those that are ready."""
+    """Return the names of those that are ready."""
     return {node.metadata.name for node in nodes if conditions.is_true(node.status.conditions, READY)}
 
 
 def has_data(record: ReplicatedVolume) -> bool:
-    """Whether its copies may have data that somebody wants."""
+    """Return whether its copies may have data that somebody wants."""
     return not record.spec.released and (record.status.formatted or record.status.restored)
 
 
 def kept_on(records: Iterable[ReplicatedVolume], node: str) -> list[ReplicatedVolume]:
-    """The volumes with data of which the node has a copy."""
+    """Return the volumes with data of which the node has a copy."""
     return [each for each in records if has_data(each) and replication.copy_on(each, node) is not None]
 
 
 def can_do_without(record: ReplicatedVolume, node: str, usable: Collection[str]) -> bool:
-    """Whether another of the usable nodes has a copy that can be promoted.
+    """Return whether another of the usable nodes has a copy that can be promoted.
 
     Current is not enough: a copy stays so when its node is lost or reboots while the peer is away too.
     """
@@ -44,7 +44,7 @@ def can_do_without(record: ReplicatedVolume, node: str, usable: Collection[str])
 def last_on(
     records: Iterable[ReplicatedVolume], node: str, nodes: Iterable[core_pb2.Node]
 ) -> list[ReplicatedVolume]:
-    """Those of the node's volumes whose pods could run nowhere if it were drained."""
+    """Return those of the node's volumes whose pods could run nowhere if it were drained."""
     usable = ready_names(each for each in nodes if not each.spec.unschedulable)
     return [each for each in records if not can_do_without(each, node, usable)]
 

@@ -84,27 +84,27 @@ class Offer(NamedTuple):
         return self.problem or self.fence_problem
 
     def obstacle(self, size_bytes: int) -> str:
-        """Why the node cannot take a new copy of this size; "" if it can."""
+        """Return why the node cannot take a new copy of this size; "" if it can."""
         return self.refusal or self.growth_obstacle(size_bytes)
 
     def growth_obstacle(self, size_bytes: int) -> str:
-        """Why the node cannot give a copy so many more bytes; "" if it can."""
+        """Return why the node cannot give a copy so many more bytes; "" if it can."""
         if self.problem or size_bytes <= self.free_bytes:
             return self.problem
         return f"its disk has space for {format_bytes(self.free_bytes)}, not for {format_bytes(size_bytes)}"
 
     def annotation(self) -> str:
-        """The value of `NODE_OFFER`."""
+        """Return the value of `NODE_OFFER`."""
         return json.dumps({name: value for name, value in self._asdict().items() if value})
 
 
 def is_outdated(node: core_pb2.Node) -> bool:
-    """Whether its howbelet lacks `NODE_FEATURE`. It may have gone back from one that left an offer."""
+    """Return whether its howbelet lacks `NODE_FEATURE`. It may have gone back from one that left an offer."""
     return bool(node.status.node_info.kubelet_version) and NODE_FEATURE not in node.status.declared_features
 
 
 def offer_of(node: core_pb2.Node) -> Offer:
-    """The node's offer. One that is missing or damaged has a problem."""
+    """Return the node's offer. One that is missing or damaged has a problem."""
     try:
         found = json.loads("" if is_outdated(node) else node.metadata.annotations.get(NODE_OFFER, ""))
         return Offer(
@@ -119,13 +119,13 @@ def offer_of(node: core_pb2.Node) -> Offer:
 
 
 def is_replicated(volume: volumes_pb2.PersistentVolume) -> bool:
-    """Whether this provisioner has made the volume. Its hostname label then names the primary."""
+    """Return whether this provisioner has made the volume. Its hostname label then names the primary."""
     return volume.metadata.annotations.get(storage.PROVISIONED_BY) == PROVISIONER
 
 
 def refusal(claim: volumes_pb2.PersistentVolumeClaim, *, size_bytes: int = 0) -> str:
-    """Why the claim cannot have a replicated volume of this size, or else of the size that it requests; ""
-    if it can."""
+    """Return why the claim cannot have a replicated volume of this size, or else of the size that it
+    requests; "" if it can."""
     for mode in sorted({"ReadWriteMany", "ReadOnlyMany"}.intersection(claim.spec.access_modes)):
         return (
             f"a replicated volume can be used on only one node at a time, not {mode}: choose ReadWriteOnce, "
@@ -139,7 +139,7 @@ def refusal(claim: volumes_pb2.PersistentVolumeClaim, *, size_bytes: int = 0) ->
 
 
 def grows_by_itself(claim: volumes_pb2.PersistentVolumeClaim) -> bool:
-    """A Compose file gives its volumes no size."""
+    """Return a Compose file gives its volumes no size."""
     default = "true" if STACK_LABEL in claim.metadata.labels else "false"
     return claim.metadata.annotations.get(AUTO_GROW, default) == "true"
 
@@ -155,25 +155,25 @@ def resync_rate(storage_class: volumes_pb2.StorageClass) -> int:
 
 
 def volume_bytes(requested: int) -> int:
-    """The size of a volume for a request: whole mebibytes."""
+    """Return the size of a volume for a request: whole mebibytes."""
     return max(-(-requested // _MIB) * _MIB, _SMALLEST)
 
 
 def copy_on(record: ReplicatedVolume, node: str) -> VolumeCopy | None:
-    """The copy on this node, unless it is retired."""
+    """Return the copy on this node, unless it is retired."""
     return next((each for each in record.status.copies if each.node_name == node), None)
 
 
 def peer_of(record: ReplicatedVolume, node: str) -> VolumeCopy | None:
-    """The other copy than the one on this node."""
+    """Return the other copy than the one on this node."""
     return next((each for each in record.status.copies if each.node_name != node), None)
 
 
 def current_nodes(record: ReplicatedVolume) -> list[str]:
-    """The nodes whose copies are recorded as current."""
+    """Return the nodes whose copies are recorded as current."""
     return sorted(each.node_name for each in record.status.copies if each.state == CURRENT)
 
 
 def is_proven(copy: VolumeCopy) -> bool:
-    """Whether the copy could be promoted without its peer, going by its last report."""
+    """Return whether the copy could be promoted without its peer, going by its last report."""
     return copy.state == CURRENT and bool(copy.attachment) and copy.attachment == copy.report.attachment

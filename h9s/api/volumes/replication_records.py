@@ -53,14 +53,14 @@ DISK_LEASE_PREFIX = "h9s-disk-"
 
 
 def next_epoch(record: ReplicatedVolume) -> ReplicatedVolume:
-    """A copy to change, in the next epoch."""
+    """Return a copy to change, in the next epoch."""
     changed = copy.deepcopy(record)
     changed.status.epoch += 1
     return changed
 
 
 def with_link(record: ReplicatedVolume, link: str) -> ReplicatedVolume:
-    """The peer opens the link. Only a primary that is proven and disconnected may close it."""
+    """Return the peer opens the link. Only a primary that is proven and disconnected may close it."""
     changed = next_epoch(record)
     changed.status.link = link
     return _with_peer_met(changed) if link == OPEN else changed
@@ -93,7 +93,7 @@ def proven(record: ReplicatedVolume, node: str, attachment: str) -> ReplicatedVo
 
 
 def fenced(record: ReplicatedVolume, now: Timestamp) -> ReplicatedVolume:
-    """The primary goes on without its peer."""
+    """Return the primary goes on without its peer."""
     changed = next_epoch(record)
     if (peer := peer_of(changed, record.status.primary)) is not None:
         _make_stale(changed, peer, now)
@@ -140,7 +140,7 @@ def taken_over(record: ReplicatedVolume, now: Timestamp) -> ReplicatedVolume:
 
 
 def with_new_copy(record: ReplicatedVolume, node: str, copy_id: str, address: str) -> ReplicatedVolume:
-    """A first copy, or a second one while the link is closed."""
+    """Return a first copy, or a second one while the link is closed."""
     changed = with_link(record, CLOSED)
     changed.status.copies.add(node_name=node, id=copy_id, state=NEW, address=address)
     changed.status.primary = record.status.primary or node
@@ -149,7 +149,7 @@ def with_new_copy(record: ReplicatedVolume, node: str, copy_id: str, address: st
 
 
 def retired(record: ReplicatedVolume, node: str, now: Timestamp) -> ReplicatedVolume:
-    """The copy on this node makes room for another."""
+    """Return the copy on this node makes room for another."""
     changed = next_epoch(record)
     found = _copy(changed, node)
     _make_stale(changed, found, now)
@@ -161,13 +161,13 @@ def retired(record: ReplicatedVolume, node: str, now: Timestamp) -> ReplicatedVo
 
 
 def may_need_retired(record: ReplicatedVolume) -> bool:
-    """Whether the primary has yet to close the link to the copy that was retired last."""
+    """Return whether the primary has yet to close the link to the copy that was retired last."""
     status = record.status
     return len(status.copies) == 1 and status.link != CLOSED and bool(status.retired)
 
 
 def recalled(record: ReplicatedVolume) -> ReplicatedVolume:
-    """The copy that was retired last is the peer again, so that the primary can prove itself."""
+    """Return the copy that was retired last is the peer again, so that the primary can prove itself."""
     changed = next_epoch(record)
     changed.status.copies.append(changed.status.retired.pop())
     return changed
@@ -181,7 +181,7 @@ def without_retired(record: ReplicatedVolume, gone: VolumeCopy) -> ReplicatedVol
 
 
 def promoted_by_hand(record: ReplicatedVolume, node: str, now: Timestamp) -> ReplicatedVolume:
-    """A person gives up all writes that the copy on this node lacks. It may be a retired one. Raises
+    """Return a person gives up all writes that the copy on this node lacks. It may be a retired one. Raises
     RefusedError if the node has no copy that ever had the data."""
     changed = _adopt(record, newest_memory(record)) if record.status.restored else next_epoch(record)
     status = changed.status
@@ -202,13 +202,13 @@ def promoted_by_hand(record: ReplicatedVolume, node: str, now: Timestamp) -> Rep
 
 
 def promote_all_command(node: str) -> str:
-    """How a person promotes the other copies of all volumes that wait for this node."""
+    """Return how a person promotes the other copies of all volumes that wait for this node."""
     return f"`howbectl volume promote --lost-node {node}`"
 
 
 def waits_for(record: ReplicatedVolume, node: str, ready: Collection[str]) -> bool:
-    """Whether the volume is unavailable until this node returns, or a person gives it up in favor of the
-    copy on one of the `ready` nodes."""
+    """Return whether the volume is unavailable until this node returns, or a person gives it up in favor of
+    the copy on one of the `ready` nodes."""
     status, left = record.status, peer_of(record, node)
     if status.phase != UNAVAILABLE or status.restored or copy_on(record, node) is None:
         return False
@@ -241,7 +241,7 @@ def _make_stale(record: ReplicatedVolume, found: VolumeCopy, now: Timestamp) -> 
 
 
 def from_backup(record: ReplicatedVolume) -> ReplicatedVolume:
-    """What a restore stores in place of the record. So does every other step that may lose commits."""
+    """Return what a restore stores in place of the record. So does every other step that may lose commits."""
     changed = copy.deepcopy(record)
     changed.status.restored = True
     changed.status.remembered.clear()
@@ -250,7 +250,7 @@ def from_backup(record: ReplicatedVolume) -> ReplicatedVolume:
 
 
 def memory_of(record: ReplicatedVolume, size_bytes: int) -> RememberedStatus:
-    """What a copy of this size reports, if this is the last record that it has acted on."""
+    """Return what a copy of this size reports, if this is the last record that it has acted on."""
     status = record.status
     return RememberedStatus(
         epoch=status.epoch,
@@ -265,14 +265,14 @@ def memory_of(record: ReplicatedVolume, size_bytes: int) -> RememberedStatus:
 
 
 def newest_memory(record: ReplicatedVolume) -> RememberedStatus:
-    """The latest state that the backup or any node knows of."""
+    """Return the latest state that the backup or any node knows of."""
     reported = (each for _, each in sorted(record.status.remembered.items()))
     return max((memory_of(record, record.spec.size_bytes), *reported), key=lambda each: each.epoch)
 
 
 def awaited_nodes(record: ReplicatedVolume) -> list[str]:
-    """The nodes that have yet to report, or that lack a copy which may have had the data. Then it may have
-    moved on to nodes that nobody knows of."""
+    """Return the nodes that have yet to report, or that lack a copy which may have had the data. Then it may
+    have moved on to nodes that nobody knows of."""
     newest, reports = newest_memory(record), record.status.remembered
     return [
         each.node_name
@@ -283,7 +283,7 @@ def awaited_nodes(record: ReplicatedVolume) -> list[str]:
 
 
 def recovered(record: ReplicatedVolume) -> ReplicatedVolume | None:
-    """The record as the copies remember it; None while any is awaited."""
+    """Return the record as the copies remember it; None while any is awaited."""
     newest = newest_memory(record)
     return None if awaited_nodes(record) or not newest.copies else _adopt(record, newest)
 

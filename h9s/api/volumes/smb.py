@@ -54,31 +54,31 @@ class Share(NamedTuple):
 
 
 def share_of(volume: volumes_pb2.Volume) -> Share:
-    """The share of a volume. All its fields are empty for a volume of another type."""
+    """Return the share of a volume. All its fields are empty for a volume of another type."""
     source, secret, text = (volume.csi.volume_attributes.get(key, "") for key in ATTRIBUTES)
     options = tuple(option for each in text.split(",") if (option := each.strip()))
     return Share(source, secret, options, volume.csi.read_only or "ro" in options)
 
 
 def has_shares(spec: core_pb2.PodSpec) -> bool:
-    """Whether one of the pod's volumes is a share."""
+    """Return whether one of the pod's volumes is a share."""
     return any(volume.HasField("csi") for volume in spec.volumes)
 
 
 def is_too_old(node: core_pb2.Node) -> bool:
-    """Whether it has a howbelet that knows no shares."""
+    """Return whether it has a howbelet that knows no shares."""
     return bool(node.status.node_info.kubelet_version) and NODE_FEATURE not in node.status.declared_features
 
 
 def source_problem(source: str) -> str:
-    """Why this is not the address of a share; "" if it is."""
+    """Return why this is not the address of a share; "" if it is."""
     if len(source) > _MAX_LENGTH:
         return f"must have at most {_MAX_LENGTH} characters"
     return "" if _SOURCE.fullmatch(source) else "must be //SERVER/SHARE[/FOLDER], without a user or a port"
 
 
 def options_problem(options: dict[int, str]) -> str:
-    """Why no share is mounted with these options, which are given by their positions; "" if one is."""
+    """Return why no share is mounted with these options, which are given by their positions; "" if one is."""
     if len(",".join(options.values())) > _MAX_LENGTH:
         return f"the options must have at most {_MAX_LENGTH} characters"
     for number, option in options.items():
@@ -92,7 +92,7 @@ def options_problem(options: dict[int, str]) -> str:
 
 
 def login_problem(login: dict[str, bytes]) -> str:
-    """Why the kernel cannot be given these keys of a Secret; "" if it can."""
+    """Return why the kernel cannot be given these keys of a Secret; "" if it can."""
     for key, value in login.items():
         if len(value) > _MAX_LOGIN_BYTES or b"\0" in value:
             return f"the {key} must have at most {_MAX_LOGIN_BYTES} bytes, and no null byte"

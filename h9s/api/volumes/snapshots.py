@@ -82,8 +82,8 @@ _AnyOrder = TypeVar("_AnyOrder", bound=Order)
 
 
 def mode_of(restore: ClaimRestore) -> str:
-    """The only valid value of `spec.mode`. Use this instead of the field, which an apiserver of an earlier
-    version neither sets nor checks."""
+    """Return the only valid value of `spec.mode`. Use this instead of the field, which an apiserver of an
+    earlier version neither sets nor checks."""
     spec = restore.spec
     if spec.backup_restore_uid:
         return FROM_BACKUP
@@ -93,35 +93,36 @@ def mode_of(restore: ClaimRestore) -> str:
 
 
 def transitions_of(obj: Order) -> Transitions:
-    """The table that this snapshot or restore follows."""
+    """Return the table that this snapshot or restore follows."""
     return TRANSITIONS[mode_of(obj)] if isinstance(obj, ClaimRestore) else _SNAPSHOT
 
 
 def is_over(obj: Order) -> bool:
-    """Whether its phase is final."""
+    """Return whether its phase is final."""
     return obj.status.phase in (READY, SUCCEEDED, FAILED)
 
 
 def is_under_way(obj: Order) -> bool:
-    """Whether it has started, and may still succeed."""
+    """Return whether it has started, and may still succeed."""
     return not (obj.status.phase == PENDING or is_over(obj) or obj.metadata.HasField("deletion_timestamp"))
 
 
 def predates_cluster_restore(obj: Order, revision: int) -> bool:
-    """Whether it is unfinished, and was last written before a backup of the cluster was restored. It may
-    have been carried out long ago, and must not be again. `revision`: the cluster's."""
+    """Return whether it is unfinished, and was last written before a backup of the cluster was restored. It
+    may have been carried out long ago, and must not be again. `revision`: the cluster's."""
     return not is_over(obj) and revision - int(obj.metadata.resource_version or revision) >= REVISION_GAP
 
 
 def with_phase(obj: _AnyOrder, phase: str, message: str = "") -> _AnyOrder:
-    """A copy in this phase."""
+    """Return a copy in this phase."""
     changed = copy.deepcopy(obj)
     changed.status.phase, changed.status.message = phase, message
     return changed
 
 
 def advanced(obj: S, phase: str = "") -> S:
-    """A copy in this phase, or in the usual next one. Raises RefusedError if the table has no such step."""
+    """Return a copy in this phase, or in the usual next one. Raises RefusedError if the table has no such
+    step."""
     following: tuple[str, ...] = transitions_of(obj).get(obj.status.phase, ())
     if not following or phase not in ("", *following):
         raise RefusedError(f"phase {obj.status.phase or 'Pending'} does not lead to {phase or 'another one'}")
@@ -129,40 +130,40 @@ def advanced(obj: S, phase: str = "") -> S:
 
 
 def outlasts_nodes(restore: ClaimRestore) -> bool:
-    """Whether it goes on if a node is lost. It has all its data and no pods, and other claims of the same
-    BackupRestore may have their new volumes already: to fail would leave them with data of two times."""
+    """Return whether it goes on if a node is lost. It has all its data and no pods, and other claims of the
+    same BackupRestore may have their new volumes already: to fail would leave them with data of two times."""
     return restore.status.phase == BINDING and restore.status.backup.stopped
 
 
 def acting_node(obj: Order) -> str:
-    """The node whose turn it is; "" if it is no node's, or if the order is being deleted."""
+    """Return the node whose turn it is; "" if it is no node's, or if the order is being deleted."""
     turn = _NODE_TURNS.get(obj.status.phase)
     return attrgetter(turn.node)(obj) if turn and is_under_way(obj) else ""
 
 
 def node_fields(obj: Order) -> tuple[str, ...]:
-    """The fields of the status that the acting node may write in this phase."""
+    """Return the fields of the status that the acting node may write in this phase."""
     turn = _NODE_TURNS.get(obj.status.phase)
     return ("phase", "message", *turn.results) if turn else ()
 
 
 def nodes_of(snapshot: ClaimSnapshot) -> list[str]:
-    """The nodes that keep the snapshot once it is ready, the volume's own first."""
+    """Return the nodes that keep the snapshot once it is ready, the volume's own first."""
     if snapshot.status.phase in (PENDING, FAILED):
         return []
     return list(dict.fromkeys(filter(None, (snapshot.status.node_name, snapshot.spec.node_name))))
 
 
 def snapshot_name_of(restore: ClaimRestore) -> str:
-    """The snapshot that is restored. A claim is copied by way of a snapshot that the restore owns."""
+    """Return the snapshot that is restored. A claim is copied by way of a snapshot that the restore owns."""
     return restore.spec.snapshot_name or f"copy-{restore.metadata.uid}"
 
 
 def new_volume_name(restore: ClaimRestore) -> str:
-    """The name of the volume that the restore makes, if it makes one."""
+    """Return the name of the volume that the restore makes, if it makes one."""
     return f"pvc-{restore.metadata.uid}"
 
 
 def makes_volume(restore: ClaimRestore) -> bool:
-    """Whether the content goes into a new volume, and not into the one that the claim has."""
+    """Return whether the content goes into a new volume, and not into the one that the claim has."""
     return restore.status.volume_name == new_volume_name(restore)

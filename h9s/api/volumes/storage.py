@@ -44,12 +44,12 @@ ONE_POD_ONLY = "ReadWriteOncePod"
 
 
 def ephemeral_claim_name(pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> str:
-    """The claim that is made for an ephemeral volume of a pod."""
+    """Return the claim that is made for an ephemeral volume of a pod."""
     return f"{pod.metadata.name}-{volume.name}"
 
 
 def claim_names(pod: core_pb2.Pod) -> Iterator[str]:
-    """The claims that the pod's volumes stand for, in the pod's namespace."""
+    """Yield the claims that the pod's volumes stand for, in the pod's namespace."""
     for volume in pod.spec.volumes[:]:
         if volume.HasField("persistent_volume_claim"):
             yield volume.persistent_volume_claim.claim_name
@@ -58,7 +58,7 @@ def claim_names(pod: core_pb2.Pod) -> Iterator[str]:
 
 
 def class_of(obj: volumes_pb2.PersistentVolumeClaim | volumes_pb2.PersistentVolume) -> str | None:
-    """The name of the storage class, "" for none; None for a claim that leaves it to the cluster."""
+    """Return the name of the storage class, "" for none; None for a claim that leaves it to the cluster."""
     moved = moved_class(obj) if isinstance(obj, volumes_pb2.PersistentVolumeClaim) else ""
     return moved or declared_class(obj)
 
@@ -76,8 +76,8 @@ def needed_bytes(claim: volumes_pb2.PersistentVolumeClaim) -> int:
 
 
 def room_for(size_bytes: int, files: int) -> int:
-    """The size of an ext4 that takes so much data with room to spare. A file wastes up to a block, and there
-    is an inode for each 16 KiB."""
+    """Return the size of an ext4 that takes so much data with room to spare. A file wastes up to a block, and
+    there is an inode for each 16 KiB."""
     return max(size_bytes + files * 4096, files * 16384) * 5 // 4 + (16 << 20)
 
 
@@ -92,7 +92,8 @@ def declared_class(obj: volumes_pb2.PersistentVolumeClaim | volumes_pb2.Persiste
 
 
 def data_source_problem(spec: volumes_pb2.PersistentVolumeClaimSpec) -> str:
-    """Why a claim that asks for the content of something else gets no new volume; "" if it does not ask."""
+    """Return why a claim that asks for the content of something else gets no new volume; "" if it does not
+    ask."""
     if not (spec.data_source.name or spec.data_source_ref.name):
         return ""
     return (
@@ -102,12 +103,12 @@ def data_source_problem(spec: volumes_pb2.PersistentVolumeClaimSpec) -> str:
 
 
 def waits_for_first_consumer(storage_class: volumes_pb2.StorageClass) -> bool:
-    """Whether a claim of the class gets its volume only once a pod needs it somewhere."""
+    """Return whether a claim of the class gets its volume only once a pod needs it somewhere."""
     return storage_class.volume_binding_mode == WAIT_FOR_FIRST_CONSUMER
 
 
 def default_class(classes: Iterable[volumes_pb2.StorageClass]) -> volumes_pb2.StorageClass | None:
-    """The class of claims that name none: the newest that is marked so."""
+    """Return the class of claims that name none: the newest that is marked so."""
     marked = [each for each in classes if each.metadata.annotations.get(IS_DEFAULT_CLASS) == "true"]
     return min(
         marked,
@@ -119,21 +120,21 @@ def default_class(classes: Iterable[volumes_pb2.StorageClass]) -> volumes_pb2.St
 def with_class(
     claim: volumes_pb2.PersistentVolumeClaim, storage_class: volumes_pb2.StorageClass
 ) -> volumes_pb2.PersistentVolumeClaim:
-    """The claim, of this class."""
+    """Return the claim, of this class."""
     changed = copy.deepcopy(claim)
     changed.spec.storage_class_name = storage_class.metadata.name
     return changed
 
 
 def is_local_path(volume: volumes_pb2.PersistentVolume) -> bool:
-    """Whether the built-in provisioner has made the volume."""
+    """Return whether the built-in provisioner has made the volume."""
     return volume.metadata.annotations.get(
         PROVISIONED_BY, ""
     ) in LOCAL_PATH_PROVISIONERS and volume.spec.HasField("local")
 
 
 def refers_to(volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.PersistentVolumeClaim) -> bool:
-    """Whether the volume is kept for this claim, or for one of its name."""
+    """Return whether the volume is kept for this claim, or for one of its name."""
     if not volume.spec.HasField("claim_ref"):
         return False
     ref = volume.spec.claim_ref
@@ -145,7 +146,7 @@ def refers_to(volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.Persisten
 
 
 def is_moved_to(claim: volumes_pb2.PersistentVolumeClaim, volume: volumes_pb2.PersistentVolume) -> bool:
-    """Whether a restore has given the claim this local volume instead of an earlier one."""
+    """Return whether a restore has given the claim this local volume instead of an earlier one."""
     is_named = claim.metadata.annotations.get(RESTORED_VOLUME) == volume.metadata.name
     return is_named and is_local_path(volume) and refers_to(volume, claim)
 
@@ -153,7 +154,7 @@ def is_moved_to(claim: volumes_pb2.PersistentVolumeClaim, volume: volumes_pb2.Pe
 def with_claim_ref(
     volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.PersistentVolumeClaim
 ) -> volumes_pb2.PersistentVolume:
-    """The volume with a claimRef to the claim."""
+    """Return the volume with a claimRef to the claim."""
     changed = copy.deepcopy(volume)
     if not changed.spec.HasField("claim_ref"):
         changed.metadata.annotations[BOUND_BY_CONTROLLER] = "yes"
@@ -169,7 +170,8 @@ def nfs_export(source: volumes_pb2.NFSVolumeSource) -> str:
 
 
 def mentions(message: Message, source: Literal["nfs", "csi"]) -> bool:
-    """Whether it is a PersistentVolume with this source, or has a pod or pod template with such a volume."""
+    """Return whether it is a PersistentVolume with this source, or has a pod or pod template with such a
+    volume."""
     if isinstance(message, core_pb2.PodSpec):
         return any(volume.HasField(source) for volume in message.volumes)
     if isinstance(message, volumes_pb2.PersistentVolumeSpec):

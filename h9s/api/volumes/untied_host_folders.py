@@ -13,7 +13,7 @@ from h9s.api.volumes import host_folders, storage
 
 
 def has_one_pod(workload: ApiObject) -> bool:
-    """Whether it runs at most one pod at a time. Several pods are not tied to one machine's folder."""
+    """Return whether it runs at most one pod at a time. Several pods are not tied to one machine's folder."""
     if isinstance(workload, Job):
         return workload.spec.parallelism <= 1
     return (
@@ -37,7 +37,7 @@ def untied_paths(
 
 
 def names_its_node(spec: PodSpec) -> bool:
-    """Whether the pod can run on only one node, whichever nodes there are."""
+    """Return whether the pod can run on only one node, whichever nodes there are."""
     terms = (
         spec.affinity.node_affinity.required_during_scheduling_ignored_during_execution.node_selector_terms
     )

@@ -22,14 +22,14 @@ _PLACE = "it takes effect only in the metadata of a Deployment, StatefulSet or D
 
 
 def follows_changes(workload: Workload) -> bool:
-    """Whether it asks for these rollouts, and can have them."""
+    """Return whether it asks for these rollouts, and can have them."""
     return workload.metadata.annotations.get(ROLLOUT_ON_CHANGE) == "true" and (
         isinstance(workload, Deployment) or workload.spec.update_strategy.type != "OnDelete"
     )
 
 
 def without_effect(obj: ApiObject) -> Iterator[tuple[str, str]]:
-    """The paths at which the object has the annotation in vain, each with the reason."""
+    """Yield the paths at which the object has the annotation in vain, each with the reason."""
     path = f"metadata.annotations[{ROLLOUT_ON_CHANGE}]"
     if (value := obj.metadata.annotations.get(ROLLOUT_ON_CHANGE, "false")) != "false":
         if not isinstance(obj, Workload):

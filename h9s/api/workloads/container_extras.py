@@ -98,14 +98,14 @@ def tmpfs(text: str) -> Tmpfs:
 
 
 def host_name(text: str) -> str:
-    """A name for /etc/hosts."""
+    """Return a name for /etc/hosts."""
     if not re.fullmatch(r"[\w.-]{1,253}", text, re.ASCII):
         raise ValueError(f"{text!r} is not a host name")
     return text
 
 
 def name_server(text: str) -> str:
-    """An IP address. The pod's machine asks it, so it must not lead to that machine's loopback."""
+    """Return an IP address. The pod's machine asks it, so it must not lead to that machine's loopback."""
     address = ipaddress.ip_address(text)
     address = getattr(address, "ipv4_mapped", None) or address
     if address.is_loopback or address.is_unspecified or address.is_multicast or "%" in text:

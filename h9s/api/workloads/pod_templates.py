@@ -31,7 +31,7 @@ _WITH_TEMPLATE = (
 
 
 def template_of(obj: ApiObject) -> core_pb2.PodTemplateSpec | None:
-    """What its pods are made from, if it has any."""
+    """Return what its pods are made from, if it has any."""
     if isinstance(obj, _WITH_TEMPLATE):
         return obj.spec.template
     if isinstance(obj, batch_pb2.CronJob):
@@ -64,8 +64,8 @@ TEMPLATE_HASH_LABEL = "pod-template-hash"
 
 
 def same_template(a: core_pb2.PodTemplateSpec, b: core_pb2.PodTemplateSpec) -> bool:
-    """Whether pods of both are the same but for `pod-template-hash`. One that an older version stored may
-    lack defaults, so these are set first."""
+    """Return whether pods of both are the same but for `pod-template-hash`. One that an older version stored
+    may lack defaults, so these are set first."""
     return a == b or _comparable(_serialized(a)) == _comparable(_serialized(b))
 
 
@@ -88,13 +88,13 @@ HASH_LABEL = "controller.kubernetes.io/hash"
 
 
 def revision_data(template: core_pb2.PodTemplateSpec) -> Struct:
-    """The data of a revision that keeps the template. Equal templates give equal data. The result is
+    """Return the data of a revision that keeps the template. Equal templates give equal data. The result is
     shared and must not be changed."""
     return _data(template.SerializeToString(deterministic=True))
 
 
 def template_of_revision(revision: apps_pb2.ControllerRevision) -> core_pb2.PodTemplateSpec:
-    """The template that the revision keeps; shared, must not be changed. Raises InvalidError if it
+    """Return the template that the revision keeps; shared, must not be changed. Raises InvalidError if it
     keeps none."""
     return _template(revision.data.SerializeToString(deterministic=True))
 

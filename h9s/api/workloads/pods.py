@@ -50,23 +50,24 @@ class Resources(NamedTuple):
     memory_bytes: int = 0
 
     def plus(self, other: Resources) -> Resources:
-        """The sum, field by field."""
+        """Return the sum, field by field."""
         return Resources(self.cpu_millis + other.cpu_millis, self.memory_bytes + other.memory_bytes)
 
     def minus(self, other: Resources) -> Resources:
-        """The difference, field by field; may be negative."""
+        """Return the difference, field by field; may be negative."""
         return Resources(self.cpu_millis - other.cpu_millis, self.memory_bytes - other.memory_bytes)
 
 
 def container_names(pod: core_pb2.Pod) -> list[str]:
-    """All that can be named: those that do the pod's work first, then init and ephemeral containers."""
+    """Return all that can be named: those that do the pod's work first, then init and ephemeral
+    containers."""
     spec = pod.spec
     names = [container.name for container in (*spec.containers, *spec.init_containers)]
     return names + [container.name for container in spec.ephemeral_containers]
 
 
 def default_container(pod: core_pb2.Pod) -> str:
-    """The container that `logs` and `exec` choose if none is named."""
+    """Return the container that `logs` and `exec` choose if none is named."""
     names = [container.name for container in pod.spec.containers]
     annotated = pod.metadata.annotations.get(_DEFAULT_CONTAINER) or ""
     return annotated if annotated in names else names[0]
@@ -85,13 +86,13 @@ def top_controller(pod: core_pb2.Pod, kind: str, name: str) -> tuple[str, str]:
 
 
 def all_containers(pod: core_pb2.Pod) -> list[core_pb2.Container]:
-    """All containers of the spec, in the order in which they start. Ephemeral ones are copies."""
+    """Return all containers of the spec, in the order in which they start. Ephemeral ones are copies."""
     spec = pod.spec
     return [*spec.init_containers, *spec.containers, *map(as_container, spec.ephemeral_containers)]
 
 
 def container_statuses(status: core_pb2.PodStatus) -> list[core_pb2.ContainerStatus]:
-    """The statuses of init, main and ephemeral containers."""
+    """Return the statuses of init, main and ephemeral containers."""
     return [*status.init_container_statuses, *status.container_statuses, *status.ephemeral_container_statuses]
 
 
@@ -101,20 +102,21 @@ def sidecar_names(pod: core_pb2.Pod) -> set[str]:
 
 
 def is_ready(pod: core_pb2.Pod) -> bool:
-    """Whether it serves: its condition Ready is True."""
+    """Return whether it serves: its condition Ready is True."""
     return conditions.is_true(pod.status.conditions, "Ready")
 
 
 def is_on_lost_node(pod: core_pb2.Pod) -> bool:
-    """Whether its node is not ready or has shut down. It neither starts nor ends until the node is back."""
+    """Return whether its node is not ready or has shut down. It neither starts nor ends until the node is
+    back."""
     ready = conditions.get(pod.status.conditions, "Ready")
     is_marked = ready is not None and ready.reason in ("NodeNotReady", components.NODE_SHUTDOWN)
     return is_marked or (pod.status.reason == NODE_LOST and not is_terminal(pod))
 
 
 def is_reached_unready(pod: core_pb2.Pod) -> bool:
-    """Whether Services reach it even if it is not ready. Unlike with publishNotReadyAddresses, never after a
-    crash, or on a lost node."""
+    """Return whether Services reach it even if it is not ready. Unlike with publishNotReadyAddresses, never
+    after a crash, or on a lost node."""
     return (
         pod.metadata.annotations.get(stack_labels.REACH_UNREADY) == "true"
         and any(each.state.HasField("running") for each in pod.status.container_statuses)
@@ -129,7 +131,7 @@ def why_lost(pod: core_pb2.Pod) -> str:
 
 
 def is_available(pod: core_pb2.Pod, min_ready_seconds: int, now: float) -> bool:
-    """Whether it has been ready for `min_ready_seconds` at `now` (seconds since 1970)."""
+    """Return whether it has been ready for `min_ready_seconds` at `now` (seconds since 1970)."""
     ready = conditions.get(pod.status.conditions, "Ready")
     if ready is None or ready.status != "True":
         return False
@@ -138,7 +140,7 @@ def is_available(pod: core_pb2.Pod, min_ready_seconds: int, now: float) -> bool:
 
 
 def is_critical(pod: core_pb2.Pod) -> bool:
-    """Whether other pods need it, so that it ends after them when its machine shuts down."""
+    """Return whether other pods need it, so that it ends after them when its machine shuts down."""
     spec = pod.spec
     # A pod from before classes acted has only the name.
     return (
@@ -147,7 +149,7 @@ def is_critical(pod: core_pb2.Pod) -> bool:
 
 
 def was_created_with_node(pod: core_pb2.Pod) -> bool:
-    """Whether it must be treated as a pod whose creator has named its node.
+    """Return whether it must be treated as a pod whose creator has named its node.
 
     Where that is not known, the harmless answer counts. A pod without a controller stays, because nothing
     would bring it back. One with a controller may be evicted, because it is replaced."""
@@ -160,7 +162,7 @@ def was_created_with_node(pod: core_pb2.Pod) -> bool:
 
 
 def known_as_created_with_node(pod: core_pb2.Pod) -> bool | None:
-    """Whether it had its `nodeName` from the start; None if that can no longer be told.
+    """Return whether it had its `nodeName` from the start; None if that can no longer be told.
 
     Versions up to 0.4.0 did not record it. There, a binding and an edit both count as a generation, so only
     a pod whose spec has never changed is certain to have come with its node."""
@@ -174,41 +176,41 @@ def known_as_created_with_node(pod: core_pb2.Pod) -> bool | None:
 
 
 def is_pinned(pod: core_pb2.Pod) -> bool:
-    """Whether its controller has created it with its node."""
+    """Return whether its controller has created it with its node."""
     return was_created_with_node(pod) and any(each.controller for each in pod.metadata.owner_references)
 
 
 def is_terminal(pod: core_pb2.Pod) -> bool:
-    """Whether its containers have ended for good."""
+    """Return whether its containers have ended for good."""
     return pod.status.phase in (SUCCEEDED, FAILED)
 
 
 def is_active(pod: core_pb2.Pod) -> bool:
-    """Whether it counts as a replica: neither ended nor being deleted."""
+    """Return whether it counts as a replica: neither ended nor being deleted."""
     return not is_terminal(pod) and not pod.metadata.HasField("deletion_timestamp")
 
 
 def is_deleted_for_good(pod: core_pb2.Pod) -> bool:
-    """Whether nobody is to stop it any more: it only waits for finalizers."""
+    """Return whether nobody is to stop it any more: it only waits for finalizers."""
     metadata = pod.metadata
     return metadata.HasField("deletion_timestamp") and metadata.deletion_grace_period_seconds == 0
 
 
 def has_own_resources(spec: core_pb2.PodSpec) -> bool:
-    """Whether it has requests or limits as a whole, which go before those of its containers."""
+    """Return whether it has requests or limits as a whole, which go before those of its containers."""
     return spec.HasField("resources") and spec.resources.ByteSize() > 0
 
 
 def ignores_own_limits(node: core_pb2.Node) -> bool:
-    """Whether its howbelet is too old for the limits of a pod as a whole."""
+    """Return whether its howbelet is too old for the limits of a pod as a whole."""
     status = node.status
     return bool(status.node_info.kubelet_version) and OWN_RESOURCES_FEATURE not in status.declared_features
 
 
 def cpu_and_memory_requests(pod: core_pb2.Pod) -> Resources:
-    """What it asks of a node: its own requests, or else its containers' together with its sidecars, or what
-    one of its init containers asks beside the sidecars started before it, whichever is more. A limit stands
-    in for a container's request that is not given. Raises InvalidError if a quantity is none."""
+    """Return what it asks of a node: its own requests, or else its containers' together with its sidecars, or
+    what one of its init containers asks beside the sidecars started before it, whichever is more. A limit
+    stands in for a container's request that is not given. Raises InvalidError if a quantity is none."""
     together = _containers_cpu_and_memory(pod)
     if not pod.spec.HasField("resources"):
         return together
@@ -288,17 +290,17 @@ FILE_FIELD_PATHS = (
 
 
 def is_field_path(path: str) -> bool:
-    """Whether an environment variable can take its value from this field of its pod."""
+    """Return whether an environment variable can take its value from this field of its pod."""
     return path in FIELD_PATHS or _MAP_ENTRY.fullmatch(path) is not None
 
 
 def is_file_field_path(path: str) -> bool:
-    """Whether a file of a downwardAPI volume can show this field of its pod."""
+    """Return whether a file of a downwardAPI volume can show this field of its pod."""
     return path in FILE_FIELD_PATHS or _MAP_ENTRY.fullmatch(path) is not None
 
 
 def field_value(pod: core_pb2.Pod, path: str) -> str:
-    """The text of one of the pod's own fields, "" where it is not set. Raises InvalidError on any
+    """Return the text of one of the pod's own fields, "" where it is not set. Raises InvalidError on any
     path but `FIELD_PATHS`."""
     entry = _MAP_ENTRY.fullmatch(path)
     if entry:
@@ -327,7 +329,7 @@ def field_value(pod: core_pb2.Pod, path: str) -> str:
 
 
 def file_field_value(pod: core_pb2.Pod, path: str) -> str:
-    """What a file of a downwardAPI volume shows of a field. Raises InvalidError on any path but
+    """Return what a file of a downwardAPI volume shows of a field. Raises InvalidError on any path but
     `FILE_FIELD_PATHS`."""
     match path:
         case "metadata.labels":
@@ -340,30 +342,30 @@ def file_field_value(pod: core_pb2.Pod, path: str) -> str:
 
 
 def _lines(entries: Mapping[str, str]) -> str:
-    """A line `key="value"` each, sorted; what would break a line is escaped."""
+    """Return a line `key="value"` each, sorted; what would break a line is escaped."""
     quoted = {key: json.dumps(value, ensure_ascii=False) for key, value in entries.items()}
     return "\n".join(f"{key}={value}" for key, value in sorted(quoted.items()))
 
 
 def resource_requests(pod: core_pb2.Pod) -> ResourceList:
-    """The pod's own requests, and for other resources its containers'. Raises InvalidError if a quantity is
-    none."""
+    """Return the pod's own requests, and for other resources its containers'. Raises InvalidError if a
+    quantity is none."""
     return containers_requests(pod.spec) | parse_resource_list(pod.spec.resources.requests)
 
 
 def resource_limits(pod: core_pb2.Pod) -> ResourceList:
-    """The limits, in the same way."""
+    """Return the limits, in the same way."""
     return containers_limits(pod.spec) | parse_resource_list(pod.spec.resources.limits)
 
 
 def containers_requests(spec: core_pb2.PodSpec) -> ResourceList:
-    """The containers' requests together with the sidecars', or what one init container asks beside the
+    """Return the containers' requests together with the sidecars', or what one init container asks beside the
     sidecars started before it, whichever is more. Raises InvalidError if a quantity is none."""
     return _total(spec, lambda container: container.resources.requests)
 
 
 def containers_limits(spec: core_pb2.PodSpec) -> ResourceList:
-    """The limits, added up in the same way."""
+    """Return the limits, added up in the same way."""
     return _total(spec, lambda container: container.resources.limits)
 
 
@@ -402,7 +404,7 @@ class References(NamedTuple):
 
 
 def references(pod: core_pb2.Pod) -> References:
-    """All ConfigMaps and Secrets that the pod refers to."""
+    """Return all ConfigMaps and Secrets that the pod refers to."""
     found = references_in(all_containers(pod), pod.spec.volumes)
     found.secrets.update(secret.name for secret in pod.spec.image_pull_secrets if secret.name)
     return found
@@ -414,8 +416,8 @@ def references_in(
     *,
     optional: bool = True,
 ) -> References:
-    """Those that the containers' variables and the volumes' files come from. `optional`: with those that may
-    be missing."""
+    """Return those that the containers' variables and the volumes' files come from. `optional`: with those
+    that may be missing."""
     pairs: list[tuple[Any, Any]] = []
     secrets = set()
     for container in containers:
@@ -439,19 +441,20 @@ def references_in(
 
 
 def as_container(ephemeral: core_pb2.EphemeralContainer) -> core_pb2.Container:
-    """A copy of an ephemeral container as a Container, which has all of its fields but the target."""
+    """Return a copy of an ephemeral container as a Container, which has all of its fields but the target."""
     container = core_pb2.Container.FromString(ephemeral.SerializeToString())
     container.DiscardUnknownFields()
     return container
 
 
 def unscheduled_message(pod: core_pb2.Pod) -> str:
-    """The message of the pod's condition PodScheduled while it is False; else ""."""
+    """Return the message of the pod's condition PodScheduled while it is False; else ""."""
     condition = conditions.get(pod.status.conditions, "PodScheduled")
     return condition.message if condition is not None and condition.status == "False" else ""
 
 
 def is_unschedulable(pod: core_pb2.Pod) -> bool:
-    """Whether a scheduler has tried the pod and found no node. One that was only gated has not been tried."""
+    """Return whether a scheduler has tried the pod and found no node. One that was only gated has not been
+    tried."""
     condition = conditions.get(pod.status.conditions, "PodScheduled")
     return condition is not None and condition.status == "False" and condition.reason != conditions.GATED

@@ -23,25 +23,25 @@ DEFERRED, INFEASIBLE = "Deferred", "Infeasible"
 
 
 def containers(pod: core_pb2.Pod) -> tuple[core_pb2.Container, ...]:
-    """Those that have resources: all but the ephemeral ones."""
+    """Return those that have resources: all but the ephemeral ones."""
     # Slicing a repeated field is quicker than iterating it, which ends with an exception.
     spec = pod.spec
     return (*spec.init_containers[:], *spec.containers[:])
 
 
 def statuses(pod: core_pb2.Pod) -> tuple[core_pb2.ContainerStatus, ...]:
-    """The statuses of `containers`."""
+    """Return the statuses of `containers`."""
     status = pod.status
     return (*status.init_container_statuses[:], *status.container_statuses[:])
 
 
 def asked(pod: core_pb2.Pod) -> dict[str, ResourceRequirements]:
-    """The resources in the spec, by container."""
+    """Return the resources in the spec, by container."""
     return {container.name: container.resources for container in containers(pod)}
 
 
 def with_resources(pod: core_pb2.Pod, resources: Mapping[str, ResourceRequirements]) -> core_pb2.Pod:
-    """A copy whose containers have these resources, by name; the pod itself if they do."""
+    """Return a copy whose containers have these resources, by name; the pod itself if they do."""
     if all(resources.get(each.name, each.resources) == each.resources for each in containers(pod)):
         return pod
     changed = copy.deepcopy(pod)
@@ -52,8 +52,8 @@ def with_resources(pod: core_pb2.Pod, resources: Mapping[str, ResourceRequiremen
 
 
 def written(live: core_pb2.Pod, sent: core_pb2.Pod) -> core_pb2.Pod:
-    """A copy of `live` with what a write to the subresource takes from `sent`. That includes other names of
-    containers and other policies, which validation refuses."""
+    """Return a copy of `live` with what a write to the subresource takes from `sent`. That includes other
+    names of containers and other policies, which validation refuses."""
     new = copy.deepcopy(live)
     for own, given in (
         (new.spec.init_containers, sent.spec.init_containers),
@@ -71,8 +71,8 @@ def written(live: core_pb2.Pod, sent: core_pb2.Pod) -> core_pb2.Pod:
 
 
 def at_its_largest(pod: core_pb2.Pod) -> core_pb2.Pod:
-    """The pod with the most of what is asked for, granted and in force: a resize frees nothing until it is
-    done. The pod itself if none is under way. Raises InvalidError if a quantity is none."""
+    """Return the pod with the most of what is asked for, granted and in force: a resize frees nothing until
+    it is done. The pod itself if none is under way. Raises InvalidError if a quantity is none."""
     wanted, largest = asked(pod), {}
     for status in statuses(pod):
         own = wanted.get(status.name)

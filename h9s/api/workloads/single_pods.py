@@ -13,12 +13,12 @@ WRITER_LABEL = "writer.h9s.io/"
 
 
 def runs_once(pod: core_pb2.Pod) -> bool:
-    """Whether it is a member of a StatefulSet, or a stack's only writer."""
+    """Return whether it is a member of a StatefulSet, or a stack's only writer."""
     return any(key == POD_NAME_LABEL or key.startswith(WRITER_LABEL) for key in pod.metadata.labels)
 
 
 def has_writer_label(labels: Mapping[str, str]) -> bool:
-    """Whether these are the labels of a stack's only writer, or of its template."""
+    """Return whether these are the labels of a stack's only writer, or of its template."""
     return any(key.startswith(WRITER_LABEL) for key in labels)
 
 
@@ -32,5 +32,5 @@ def is_kept_apart(pod: core_pb2.Pod, labels: Mapping[str, str]) -> bool:
 
 
 def may_be_replaced(pod: core_pb2.Pod) -> bool:
-    """Whether a controller may start another pod as soon as this one is gone."""
+    """Return whether a controller may start another pod as soon as this one is gone."""
     return bool(pod.metadata.owner_references) or runs_once(pod)

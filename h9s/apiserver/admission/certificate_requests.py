@@ -37,7 +37,7 @@ def admit_new(new: CertificateSigningRequest, context: Context) -> None:
 
 
 def without_effect(request: CertificateSigningRequest) -> list[IgnoredField]:
-    """What h9s will not do for an admitted request."""
+    """Return what h9s will not do for an admitted request."""
     spec, found = request.spec, []
     if spec.signer_name != CLIENT_SIGNER:
         fate = (

@@ -167,7 +167,7 @@ class Admission:
             service_accounts.fit_token_to_node(new, self._keys.peek(_NODE, "", node_name))
 
     def unmet_priority(self, new: ApiObject, old: ApiObject | None, index: int) -> list[IgnoredField]:
-        """The fields about priority that do not act as they say, without those that `old` had."""
+        """Return the fields about priority that do not act as they say, without those that `old` had."""
         if isinstance(new, core_pb2.Pod) or controller_of(new) is not None:
             return self._unmet_priorities.get(index, [])
         level = self._cluster_level()
@@ -335,7 +335,7 @@ def _is_terminating(namespace: bytes) -> bool:
 
 @bounded_cache(1024)
 def _decode_once(kind: Kind, value: bytes) -> Any:
-    """The object of stored bytes, from a cache: do not change it."""
+    """Return the object of stored bytes, from a cache: do not change it."""
     return decode(kind, value, 0)
 
 

@@ -62,7 +62,7 @@ class CustomResources(KindSteps):
         self._serialized: dict[tuple[str, str], bytes] = {}
 
     def kind(self, group: str, name: str, index: int) -> CustomKind:
-        """The kind after the operations so far. Raises InvalidError."""
+        """Return the kind after the operations so far. Raises InvalidError."""
         kind = self._written.get((group, name)) or self._stored.by_name(group, name)
         if kind is None or self._keys.read_object(DEFINITION, "", kind.resource, index).value is None:
             raise InvalidError(unknown_kind(f"{name}.{group}"))
@@ -219,11 +219,11 @@ class CustomResources(KindSteps):
             raise errors.invalid(kind, new.metadata.name, field_errors)
 
     def in_version_of(self, kind: Kind, stored: ApiObject, sent: ApiObject) -> CustomObject:
-        """The stored object as the client has read it: in its version, pruned and with defaults."""
+        """Return the stored object as the client has read it: in its version, pruned and with defaults."""
         return self._in_version(kind, _custom(stored), _custom(sent).api_version)
 
     def to_store(self, kind: Kind, new: ApiObject) -> CustomObject:
-        """The normalized object in the storage version."""
+        """Return the normalized object in the storage version."""
         obj = _custom(new)
         return obj if obj.api_version == kind.api_version else self._in_version(kind, obj, kind.api_version)
 
@@ -243,14 +243,14 @@ class CustomResources(KindSteps):
         return CustomObject.FromString(renamed)
 
     def _serialize(self, kind: Kind, version: CustomResourceDefinitionVersion | None = None) -> bytes:
-        """A version of the kind; without one, its definition."""
+        """Return a version of the kind; without one, its definition."""
         key = kind.resource, "" if version is None else version.name
         if key not in self._serialized:
             self._serialized[key] = (_definition(kind) if version is None else version).SerializeToString()
         return self._serialized[key]
 
     def _status_from(self, kind: Kind, content: bytes, source: bytes) -> bytes:
-        """The content with the status of another."""
+        """Return the content with the status of another."""
         return self._on_json(kind, objects.with_status, content, source)
 
     def _on_json(self, kind: Kind, function: Callable[..., T], *arguments: bytes) -> T:

@@ -75,7 +75,7 @@ def check_eviction(pod: Pod, keys: ReadWriteSet, context: Context, index: int) -
 def _unfinished(
     guard: Pod, records: Sequence[ReplicatedVolume], keys: ReadWriteSet, now: int, *, is_ready: bool
 ) -> str:
-    """What the drain has yet to wait for, during which the other copy may be lost; "" if nothing."""
+    """Return what the drain has yet to wait for, during which the other copy may be lost; "" if nothing."""
     name = guard.spec.node_name
     members = [pod for pod in _pods_on(name, keys) if not pods.is_terminal(pod)]
     daemons = [pod for pod in members if (owner := controller_of(pod)) and owner.kind == "DaemonSet"]

@@ -27,7 +27,7 @@ _MAX_LENGTH = 2000
 
 
 def ingress_warnings(new: Ingress, old: Ingress | None, keys: ReadWriteSet) -> list[IgnoredField]:
-    """The reasons why `new` gets no requests, without those that `old` had."""
+    """Return the reasons why `new` gets no requests, without those that `old` had."""
     classes, names = _classes(keys)
     known = [] if old is None else list(why_unserved(old, classes, names))
     return [
@@ -36,7 +36,7 @@ def ingress_warnings(new: Ingress, old: Ingress | None, keys: ReadWriteSet) -> l
 
 
 def closed_warning(new: Ingress, old: Ingress | None, keys: ReadWriteSet) -> str:
-    """Why howbe-ingress refuses all requests of `new`, unless `old` had the same reason; or ""."""
+    """Return why howbe-ingress refuses all requests of `new`, unless `old` had the same reason; or ""."""
     found = _why_closed(new, keys)
     return "" if found and old is not None and found == _why_closed(old, keys) else found
 
@@ -51,7 +51,7 @@ def _why_closed(ingress: Ingress, keys: ReadWriteSet) -> str:
 
 
 def service_warning(new: Service, old: Service | None, keys: ReadWriteSet) -> str:
-    """A warning if a change of the Service's annotations closes Ingresses that lead to it; or ""."""
+    """Return a warning if a change of the Service's annotations closes Ingresses that lead to it; or ""."""
     asked = protections.protections_of_service(new)
     if not asked or (old is not None and asked == protections.protections_of_service(old)):
         return ""
@@ -67,7 +67,7 @@ def service_warning(new: Service, old: Service | None, keys: ReadWriteSet) -> st
 
 
 def _classes(keys: ReadWriteSet) -> tuple[list[IngressClass], set[str]]:
-    """The IngressClasses, and the names that machines serve without one."""
+    """Return the IngressClasses, and the names that machines serve without one."""
     classes = [IngressClass.FromString(value) for _, value in keys.scan_unguarded(kind_of(IngressClass), "")]
     mention = NODE_CLASSES_PREFIX.encode()
     nodes = (

@@ -24,11 +24,11 @@ class KindSteps:
         """Make a mutated object fit its schema, in place."""
 
     def has_other_content(self, _mutated: ApiObject, _given: ApiObject, /) -> bool:
-        """Whether a mutation has changed what `normalize` looks at."""
+        """Return whether a mutation has changed what `normalize` looks at."""
         return False
 
     def in_version_of(self, _kind: Kind, stored: ApiObject, _sent: ApiObject, /) -> ApiObject:
-        """The stored object as the client has read it."""
+        """Return the stored object as the client has read it."""
         return stored
 
     def prepare(self, kind: Kind, sent: ApiObject, stored: ApiObject | None) -> None:
@@ -40,7 +40,7 @@ class KindSteps:
     def with_status(
         self, _kind: Kind, stored: ApiObject, sent: ApiObject, keep_liveness: bool, /
     ) -> ApiObject:
-        """A copy of `stored` with the status of `sent`."""
+        """Return a copy of `stored` with the status of `sent`."""
         return object_metadata.with_status(stored, sent, keep_liveness=keep_liveness)
 
     def check_object(
@@ -49,5 +49,5 @@ class KindSteps:
         """Raise InvalidError unless the object fits its schema."""
 
     def to_store(self, _kind: Kind, new: ApiObject, /) -> ApiObject:
-        """The object in the storage version."""
+        """Return the object in the storage version."""
         return new

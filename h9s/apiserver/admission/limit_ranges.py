@@ -58,7 +58,7 @@ def _fill(target: MutableMapping[str, str], given: Mapping[str, str]) -> None:
 
 
 def violations(message: ApiObject, ranges: LimitRanges) -> list[str]:
-    """How a valid pod or claim violates the limits."""
+    """Return how a valid pod or claim violates the limits."""
     if isinstance(message, core_pb2.Pod):
         return _violations_of_pod(message, ranges)
     if isinstance(message, volumes_pb2.PersistentVolumeClaim) and not quotas.is_free(message):

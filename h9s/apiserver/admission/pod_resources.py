@@ -16,7 +16,7 @@ _UPGRADE = "until every replica has been started with this version of h9s: see `
 
 
 def is_resize(new: ApiObject, old: ApiObject | None) -> bool:
-    """Whether an update changes the resources of a pod's containers."""
+    """Return whether an update changes the resources of a pod's containers."""
     if not isinstance(new, core_pb2.Pod) or not isinstance(old, core_pb2.Pod):
         return False
     return resize.asked(new) != resize.asked(old)

@@ -70,7 +70,7 @@ def keep_priority(new: core_pb2.Pod, old: core_pb2.Pod, keys: ReadWriteSet) -> N
 
 
 def unmet_fields(obj: ApiObject, keys: ReadWriteSet, cluster_level: int) -> Iterator[IgnoredField]:
-    """What will not act as it says: in a class, a workload, or a pod before `set_priority`."""
+    """Yield what will not act as it says: in a class, a workload, or a pod before `set_priority`."""
     if isinstance(obj, PriorityClass) and obj.global_default:
         other = _default_class(keys, but=obj.metadata.name).metadata.name
         if obj.metadata.name in SYSTEM_CLASSES:
@@ -126,7 +126,7 @@ def _grant(spec: core_pb2.PodSpec, namespace: str, keys: ReadWriteSet) -> _Grant
 
 
 def _default_class(keys: ReadWriteSet, *, but: str = "") -> PriorityClass:
-    """An empty one if there is none."""
+    """Return an empty one if there is none."""
     classes = (PriorityClass.FromString(value) for _, value in keys.scan_unguarded(_CLASS, ""))
     return default_class(one for one in classes if one.metadata.name != but)
 

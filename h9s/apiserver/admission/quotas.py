@@ -39,14 +39,14 @@ def difference(
 
 
 def may_add(before: ApiObject, after: ApiObject | None) -> bool:
-    """Whether an object may use more of some quota after an update."""
+    """Return whether an object may use more of some quota after an update."""
     if quotas.is_free(before):
         return True
     return isinstance(after, _GROWING) and after.spec != before.spec  # type: ignore[union-attr]
 
 
 def count(quota: config_pb2.ResourceQuota, objects: Iterable[ApiObject]) -> ResourceList:
-    """The usage of these objects, for everything that the quota limits."""
+    """Return the usage of these objects, for everything that the quota limits."""
     total = dict.fromkeys(quota.spec.hard, _NOTHING)
     for message in objects:
         for name, amount in quotas.charged(quota, message).items():
@@ -55,7 +55,7 @@ def count(quota: config_pb2.ResourceQuota, objects: Iterable[ApiObject]) -> Reso
 
 
 def is_counted(quota: config_pb2.ResourceQuota) -> bool:
-    """Whether the status has the usage of everything that the spec limits."""
+    """Return whether the status has the usage of everything that the spec limits."""
     return quota.spec.hard.keys() == quota.status.used.keys() and quota.spec.hard == quota.status.hard
 
 
@@ -114,7 +114,7 @@ def drop_unlimited(quota: config_pb2.ResourceQuota) -> None:
 
 
 def _text(name: str, amount: Fraction) -> str:
-    """The quantity for a status: at most the largest one."""
+    """Return the quantity for a status: at most the largest one."""
     return quantity.format_amount(name, min(amount, Fraction(quantity.MAXIMUM)))
 
 

@@ -72,7 +72,7 @@ def _require_dispensable(name: str, keys: ReadWriteSet, index: int) -> None:
 
 
 def claim_warning(claim: PersistentVolumeClaim, keys: ReadWriteSet, cluster_level: int) -> str:
-    """Why a new claim of a replicated class will get no volume; "" if nothing is known against it."""
+    """Return why a new claim of a replicated class will get no volume; "" if nothing is known against it."""
     why = replication.refusal(claim)
     if not why and cluster_level < REPLICATION_LEVEL:
         why = "replicated volumes need this version of h9s on every server: see `howbectl cluster status`"

@@ -42,8 +42,8 @@ _MAX_NAME_LENGTH = 64
 
 
 def role_warnings(obj: ApiObject, keys: ReadWriteSet) -> list[FieldError]:
-    """The first warnings about a valid role or binding, after all operations of its transaction. If there
-    are more, the last one says so."""
+    """Return the first warnings about a valid role or binding, after all operations of its transaction. If
+    there are more, the last one says so."""
     found: Iterator[FieldError] = iter(())
     if isinstance(obj, rbac_pb2.RoleBinding | rbac_pb2.ClusterRoleBinding):
         found = _of_binding(obj, keys)

@@ -14,13 +14,13 @@ SERVICE_ACCOUNT = kind_of(config_pb2.ServiceAccount)
 
 
 def default_account(namespace: str, *, uid: str, now: Timestamp) -> config_pb2.ServiceAccount:
-    """The service account that every new namespace gets."""
+    """Return the service account that every new namespace gets."""
     metadata = meta_pb2.ObjectMeta(name=DEFAULT, namespace=namespace, uid=uid, creation_timestamp=now)
     return config_pb2.ServiceAccount(metadata=metadata)
 
 
 def account_name(pod: core_pb2.Pod) -> str:
-    """The name of the service account that the pod runs under."""
+    """Return the name of the service account that the pod runs under."""
     return pod.spec.service_account_name or pod.spec.service_account or DEFAULT
 
 
@@ -67,5 +67,6 @@ def keep_account(new: ApiObject, old: ApiObject) -> None:
 
 
 def may_be_missing(name: str) -> bool:
-    """Whether pods are admitted without the account: `default` is created and deleted with the namespace."""
+    """Return whether pods are admitted without the account: `default` is created and deleted with the
+    namespace."""
     return name == DEFAULT

@@ -59,8 +59,8 @@ def _of_autoscaler(
 
 
 def _is_sole_writer(deployment: Deployment, keys: ReadWriteSet) -> bool:
-    """Whether its pods keep each other off a machine: by their template, or because admission gives them the
-    claim for the VOLUMEs of their image."""
+    """Return whether its pods keep each other off a machine: by their template, or because admission gives
+    them the claim for the VOLUMEs of their image."""
     if has_writer_label(deployment.spec.template.metadata.labels):
         return True
     claim = deployment.metadata.annotations.get(IMAGE_VOLUMES)
@@ -68,7 +68,7 @@ def _is_sole_writer(deployment: Deployment, keys: ReadWriteSet) -> bool:
 
 
 def _keeps_data(new: Deployment, old: Deployment) -> bool:
-    """Whether the new pods mount a claim, a host path or a share that the old ones had."""
+    """Return whether the new pods mount a claim, a host path or a share that the old ones had."""
     places = {_place(each) for each in old.spec.template.spec.volumes} - {None}
     return any(_place(each) in places for each in new.spec.template.spec.volumes)
 

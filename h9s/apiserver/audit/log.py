@@ -152,8 +152,8 @@ class AuditLog:
                 self._writer.append(head + notes + self._tail(operation, results[index] if results else None))
 
     def _head(self, caller: Identity | None, error: H9sError | None) -> bytes:
-        """The beginning of a line: when, who, and the outcome. Every write passes here, so parts that repeat
-        are encoded once."""
+        """Return the beginning of a line: when, who, and the outcome. Every write passes here, so parts that
+        repeat are encoded once."""
         second, fraction = divmod(self._clock.wall(), 1)
         if caller is not self._last_caller:
             self._last_caller, self._who = caller, b"" if caller is None else _who(caller)
@@ -164,7 +164,7 @@ class AuditLog:
         return b'{"time":"%b.%03dZ"%b%b' % (_time_of(second), fraction * 1000, self._who, outcome)
 
     def _tail(self, operation: api_pb2.Operation, stored: tuple[str, bytes, int, int] | None) -> bytes:
-        """The end of a line: what the operation does to which object, if it makes sense."""
+        """Return the end of a line: what the operation does to which object, if it makes sense."""
         try:
             kind, namespace, name = operand_of(operation)
         except InvalidError:

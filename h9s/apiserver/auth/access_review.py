@@ -41,7 +41,8 @@ _KINDS = {(kind.group, kind.plural): kind for kind in KINDS} | {
 
 
 def denial_of(caller: Identity, access: Attributes, view: View, definitions: Definitions) -> str:
-    """Why the caller does not have this access; "" if it has. With "*", all that it stands for is needed."""
+    """Return why the caller does not have this access; "" if it has. With "*", all that it stands for is
+    needed."""
     if caller.role == ROLE_ADMIN and access.group != OWN_GROUP:
         return ""
     # The group "*" does not stand for h9s' own kinds.
@@ -68,7 +69,7 @@ def denial_of(caller: Identity, access: Attributes, view: View, definitions: Def
 
 
 def rules_of(caller: Identity, namespace: str, view: View) -> list[PolicyRule]:
-    """What the caller may do with all objects of each built-in kind."""
+    """Return what the caller may do with all objects of each built-in kind."""
     rules = []
     for kind in KINDS:
         for subresource in ("", "status") if kind.has_status else ("",):
@@ -111,5 +112,5 @@ def _authorize(caller: Identity, verb: str, kind: Kind, access: Attributes, view
 
 
 def _current(kind: Kind, access: Attributes, view: View) -> ApiObject:
-    """The named object, or else one that belongs to nobody."""
+    """Return the named object, or else one that belongs to nobody."""
     return find(view, kind, access.namespace if kind.namespaced else "", access.name) or kind.message()

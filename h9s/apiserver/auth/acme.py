@@ -18,7 +18,7 @@ _ANNOTATIONS = (acme.ISSUED_ANNOTATION, acme.HOSTS_ANNOTATION)
 
 
 def is_secret_of_node(caller: Identity, operation: api_pb2.Operation, kind: Kind) -> bool:
-    """Whether a node sends a Secret that claims to be an account or an issued certificate. Then
+    """Return whether a node sends a Secret that claims to be an account or an issued certificate. Then
     `authorize_secret` decides; its other Secrets are refused before anything is read."""
     if caller.role != ROLE_NODE or kind is not _SECRET or operation.verb not in _VERBS:
         return False
@@ -61,8 +61,8 @@ def authorize_secret(
 
 
 def _rest_of(secret: config_pb2.Secret) -> tuple[object, ...]:
-    """What a node must not set beside a certificate: pods may take other entries as variables or files, and
-    controllers act on labels and annotations."""
+    """Return what a node must not set beside a certificate: pods may take other entries as variables or
+    files, and controllers act on labels and annotations."""
     metadata = secret.metadata
     return (
         {name: value for name, value in secret.data.items() if name not in _TLS_ENTRIES},
@@ -74,7 +74,8 @@ def _rest_of(secret: config_pb2.Secret) -> tuple[object, ...]:
 
 
 def _is_wanted(namespace: str, name: str, view: View) -> bool:
-    """Whether Ingresses of the namespace have their certificate in this Secret, and all leave it to h9s."""
+    """Return whether Ingresses of the namespace have their certificate in this Secret, and all leave it to
+    h9s."""
     mention = name.encode()
     ingresses = (
         networking_pb2.Ingress.FromString(found.value)

@@ -33,14 +33,14 @@ class Attributes(NamedTuple):
     def of_kind(
         cls, verb: str, kind: Kind, namespace: str = "", name: str = "", subresource: str = ""
     ) -> Attributes:
-        """A verb on the objects of a kind."""
+        """Return a verb on the objects of a kind."""
         if not kind.namespaced:
             namespace = _own_namespace(verb, kind.group, kind.plural, name)
         return cls(verb, kind.group, kind.plural, subresource, namespace, name)
 
     @classmethod
     def of_request(cls, request: RequestInfo) -> Attributes:
-        """A REST request."""
+        """Return a REST request."""
         verb, group, resource, name = request.verb, request.api_group, request.resource, request.name
         if not resource:
             return cls(verb, path=request.path)
@@ -67,7 +67,7 @@ def _own_namespace(verb: str, group: str, resource: str, name: str) -> str:
 
 
 def refusal(user: str, attributes: Attributes) -> str:
-    """The message that names the missing permission."""
+    """Return the message that names the missing permission."""
     cannot = f"User {quoted(user)} cannot {attributes.verb}"
     if attributes.path:
         return f"forbidden: {cannot} path {quoted(attributes.path)}"
@@ -85,5 +85,5 @@ def forbidden(attributes: Attributes, reason: str) -> str:
 
 
 def quoted(text: str) -> str:
-    """The text in double quotes, with control characters escaped."""
+    """Return the text in double quotes, with control characters escaped."""
     return json.dumps(text, ensure_ascii=False)

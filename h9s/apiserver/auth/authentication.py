@@ -50,7 +50,7 @@ _SYSTEM_CLOCK = SystemClock()
 
 
 def author_of(caller: Identity) -> str:
-    """The caller's name in the history: `admin/alice`, `component/scheduler`, `node/n1`,
+    """Return the caller's name in the history: `admin/alice`, `component/scheduler`, `node/n1`,
     `sync/home@3f9c2d1a7b`."""
     if caller.sync:
         return f"sync/{caller.sync}"
@@ -68,7 +68,7 @@ class CertificateHolders:
         self.newest: dict[Identity, tuple[CertificateInfo, float]] = {}
 
     def identify(self, context: _Context) -> Identity:
-        """Who is at the other end of the connection, and where. Raises UnauthenticatedError."""
+        """Return who is at the other end of the connection, and where. Raises UnauthenticatedError."""
         key = certificate_pem, peer = certificate_of(context), context.peer()
         known = self._known.get(key)
         if known is None:
@@ -77,7 +77,7 @@ class CertificateHolders:
         return known
 
     def identify_certificate(self, certificate_pem: bytes) -> Identity:
-        """The identity of a verified certificate. Raises UnauthenticatedError."""
+        """Return the identity of a verified certificate. Raises UnauthenticatedError."""
         known = self._certificates.get(certificate_pem)
         if known is not None:
             return known
@@ -144,7 +144,7 @@ class Authenticator:
         return Identity(name="", role="", request=request, source=source, gateway=gateway.name)
 
     async def renewed(self, caller: Identity) -> Identity:
-        """The caller of an open stream, authenticated anew. Raises as `authenticate` does."""
+        """Return the caller of an open stream, authenticated anew. Raises as `authenticate` does."""
         if caller.impersonator is not None:
             caller = replace(caller, impersonator=await self.renewed(caller.impersonator))
             self._require_impersonation(caller)
@@ -162,8 +162,8 @@ class Authenticator:
         self._require_impersonation(caller)
 
     async def _bearer(self, context: _Context) -> Identity:
-        """The user of the call's ID token, or the account of a sync. The cluster's other tokens work only
-        through gateways: a session must not do what needs an administrator's certificate."""
+        """Return the user of the call's ID token, or the account of a sync. The cluster's other tokens work
+        only through gateways: a session must not do what needs an administrator's certificate."""
         metadata: Iterable[Any] = context.invocation_metadata() or ()
         scheme, _, token = dict(tuple(metadata)).get(AUTHORIZATION_KEY, "").partition(" ")
         user = await self._provider.user_of(token) if scheme.lower() == "bearer" else None
@@ -177,7 +177,7 @@ class Authenticator:
         return user
 
     async def _named_by(self, gateway: Identity, delegation: Delegation) -> Identity:
-        """The user for whom a gateway calls."""
+        """Return the user for whom a gateway calls."""
         if gateway.role != ROLE_GATEWAY:
             raise _no_gateway(gateway)
         name, role = delegation.name, delegation.role
@@ -223,7 +223,7 @@ class Authenticator:
 async def verify_token(
     text: str, tokens: Tokens, provider: CurrentProvider, audiences: Sequence[str] = (ISSUER,)
 ) -> Token:
-    """A token of the cluster, or an ID token of its provider, which is for the API only. Raises
+    """Return a token of the cluster, or an ID token of its provider, which is for the API only. Raises
     UnauthenticatedError."""
     try:
         return tokens.verify(text, audiences)
@@ -234,12 +234,12 @@ async def verify_token(
 
 
 def address_of_peer(peer: str) -> str:
-    """The IP address in gRPC's `ipv4:10.0.0.1:1234` or `ipv6:%5B::1%5D:1234`."""
+    """Return the IP address in gRPC's `ipv4:10.0.0.1:1234` or `ipv6:%5B::1%5D:1234`."""
     return unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")
 
 
 def certificate_of(context: _Context) -> bytes:
-    """The client certificate of a call, in PEM. Raises UnauthenticatedError."""
+    """Return the client certificate of a call, in PEM. Raises UnauthenticatedError."""
     certificates: Iterable[bytes] = context.auth_context().get("x509_pem_cert", ())
     for certificate_pem in certificates:
         return certificate_pem
@@ -260,8 +260,8 @@ def _only_impersonates(delegation: Delegation) -> bool:
 
 
 def _delegation_of(metadata: Iterable[Any]) -> Delegation | None:
-    """The Delegation in a call's metadata, or the user that a gateway of the previous version names. Raises
-    UnauthenticatedError."""
+    """Return the Delegation in a call's metadata, or the user that a gateway of the previous version names.
+    Raises UnauthenticatedError."""
     found = sorted((key, value) for key, value in metadata if key in _KEYS)
     if not found:
         return None

@@ -115,7 +115,7 @@ _PRIVILEGED_KINDS = frozenset(
 
 
 def is_through_gateway(caller: Identity) -> bool:
-    """Whether a gateway makes the call for the caller."""
+    """Return whether a gateway makes the call for the caller."""
     return bool(caller.gateway) or caller.request is not None
 
 
@@ -164,12 +164,12 @@ def authorize_renewal(caller: Identity, holder: Identity) -> None:
 
 
 def may_read_join_tokens(caller: Identity) -> bool:
-    """Whether the caller may read join tokens."""
+    """Return whether the caller may read join tokens."""
     return caller.role in _UNRESTRICTED
 
 
 def hidden_kinds(caller: Identity) -> Sequence[Kind]:
-    """The kinds that are left out when the caller reads all kinds at once.
+    """Return the kinds that are left out when the caller reads all kinds at once.
 
     Components that need Secrets request that kind. So a Secret that cannot be decrypted does not stop the
     others.
@@ -186,13 +186,13 @@ def hidden_kinds(caller: Identity) -> Sequence[Kind]:
 
 
 def may_read_custom_objects(caller: Identity) -> bool:
-    """Whether a list or watch of all kinds may have custom objects."""
+    """Return whether a list or watch of all kinds may have custom objects."""
     return (caller.role in _WRITERS and not is_notifier(caller)) or caller.role == ROLE_USER
 
 
 def sees_only_metadata(caller: Identity, kind: Kind | None) -> bool:
-    """Whether the caller gets objects of this kind without their content, whatever it asks for. The notifier
-    gets a little more: see `notifier_role.visible_part`."""
+    """Return whether the caller gets objects of this kind without their content, whatever it asks for. The
+    notifier gets a little more: see `notifier_role.visible_part`."""
     return kind is _SECRET_KIND and permissions_of(caller) is not None and not is_notifier(caller)
 
 
@@ -219,7 +219,7 @@ def authorize_collection(caller: Identity, kind: Kind | None) -> None:
 
 
 def needs_reference(caller: Identity, kind: Kind | None) -> bool:
-    """Whether the caller may only read objects of this kind that its pods refer to."""
+    """Return whether the caller may only read objects of this kind that its pods refer to."""
     return kind in _READ_BY_REFERENCE and caller.role not in _WRITERS and caller.role != ROLE_USER
 
 
@@ -333,7 +333,7 @@ def authorize_image_upload(caller: Identity) -> None:
 
 
 def may_see_certificates(caller: Identity) -> bool:
-    """Whether the caller may read when the certificates of others expire."""
+    """Return whether the caller may read when the certificates of others expire."""
     return caller.role in _UNRESTRICTED or is_notifier(caller)
 
 
@@ -356,7 +356,7 @@ def authorize_unknown(caller: Identity, verb: str, resource: str) -> None:
 
 
 def _may_write(caller: Identity, verb: api_pb2.Operation.Verb.ValueType, kind: Kind, name: str) -> bool:
-    """Whether a caller that may write most kinds may write this one."""
+    """Return whether a caller that may write most kinds may write this one."""
     if kind is _ALLOCATION_KIND:
         return caller.role == SYSTEM.role
     if kind in _BACKUP_KINDS and verb not in (api_pb2.Operation.DELETE, api_pb2.Operation.UPDATE_OWNERS):
@@ -396,7 +396,7 @@ def _node_may_write(
 
 
 def _is_for_an_ingress(namespace: str, name: str, view: View) -> bool:
-    """Whether an Ingress of the namespace has its certificate or its passwords in this Secret."""
+    """Return whether an Ingress of the namespace has its certificate or its passwords in this Secret."""
     mention = name.encode()
     return any(
         mention in found.value and name in secrets_of(networking_pb2.Ingress.FromString(found.value))
@@ -405,7 +405,8 @@ def _is_for_an_ingress(namespace: str, name: str, view: View) -> bool:
 
 
 def _is_being_deleted_on(volume: volumes_pb2.PersistentVolume, node_name: str) -> bool:
-    """Whether the volume is being deleted and has its directory on this node, which then removes it."""
+    """Return whether the volume is being deleted and has its directory on this node, which then removes
+    it."""
     metadata = volume.metadata
     return (
         metadata.HasField("deletion_timestamp")
@@ -415,7 +416,7 @@ def _is_being_deleted_on(volume: volumes_pb2.PersistentVolume, node_name: str) -
 
 
 def _is_for_control_plane(caller: Identity, kind: Kind) -> bool:
-    """Whether the kind is one that the caller, a node or a replica, has no use for."""
+    """Return whether the kind is one that the caller, a node or a replica, has no use for."""
     return caller.role not in _WRITERS and (kind is _USER_KIND or kind.is_custom)
 
 
@@ -424,5 +425,5 @@ def _is_join_token(kind: Kind) -> bool:
 
 
 def forbidden(caller: Identity, action: str) -> ForbiddenError:
-    """The refusal of a fixed role."""
+    """Return the refusal of a fixed role."""
     return ForbiddenError(f"{caller.role} {caller.name!r} may not {action}")

@@ -83,20 +83,21 @@ class Authorizer:
         self.definitions = definitions or Definitions(store)
 
     def snapshot(self, state: FixedState) -> Authorizer:
-        """An authorizer for another thread, which decides on `state`. That must be the present one."""
+        """Return an authorizer for another thread, which decides on `state`. That must be the present one."""
         roles = RoleIndex(state, in_turns=False)
         return Authorizer(state, roles=roles, definitions=self.definitions.snapshot())
 
     # Questions
 
     def allows(self, caller: Identity, attributes: Attributes) -> bool:
-        """Whether the caller, of any role, has the permission. The gateway's request does not count."""
+        """Return whether the caller, of any role, has the permission. The gateway's request does not
+        count."""
         if caller.role != ROLE_USER:
             return not self.denial(caller, attributes)
         return MASTERS in caller.groups or self.grants(caller, attributes.namespace).allows(attributes)
 
     def denial(self, caller: Identity, attributes: Attributes) -> str:
-        """Why the caller does not have the permission; "" if it has."""
+        """Return why the caller does not have the permission; "" if it has."""
         if caller.role != ROLE_USER:
             return access_review.denial_of(caller, attributes, self._store.view(), self.definitions)
         if self.allows(caller, attributes):
@@ -105,11 +106,11 @@ class Authorizer:
         return refusal(caller.name, attributes) + (f": RBAC: {', '.join(missing)}" if missing else "")
 
     def grants(self, user: Identity, namespace: str) -> Grants:
-        """The rules of a user in a namespace; "": those for the whole cluster."""
+        """Return the rules of a user in a namespace; "": those for the whole cluster."""
         return self._roles.grants(user, namespace)
 
     def rules_of(self, caller: Identity, namespace: str) -> list[rbac_pb2.PolicyRule]:
-        """All that the caller, of any role, may do in the namespace."""
+        """Return all that the caller, of any role, may do in the namespace."""
         if caller.role == ROLE_ADMIN or MASTERS in caller.groups:
             return list(EVERYTHING)
         if caller.role == ROLE_USER:
@@ -125,8 +126,8 @@ class Authorizer:
         return self._store.revision if namespace is None else namespace.create_revision - 1
 
     async def confirmed(self, caller: Identity, decide: Callable[[], T], *, timeout: float) -> T:
-        """The result of `decide`. If it refuses a user, or does not know a kind, this replica may only be
-        behind: then it is asked again behind a read barrier. Raises UnavailableError without a leader."""
+        """Return the result of `decide`. If it refuses a user, or does not know a kind, this replica may only
+        be behind: then it is asked again behind a read barrier. Raises UnavailableError without a leader."""
         try:
             return decide()
         except ForbiddenError:
@@ -361,7 +362,7 @@ class Authorizer:
 
 
 def operation_attributes(operation: api_pb2.Operation, kind: Kind, namespace: str, name: str) -> Attributes:
-    """An operation in Kubernetes' terms."""
+    """Return an operation in Kubernetes' terms."""
     verb = operation.verb
     update = "patch" if operation.patch else "update"
     if verb == _Op.UPDATE:

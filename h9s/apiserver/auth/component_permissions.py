@@ -35,7 +35,7 @@ class Permissions:
     pod_access: frozenset[str] = frozenset()
 
     def may_write(self, kind: Kind, verb: int) -> bool:
-        """Whether the verb is allowed for the kind."""
+        """Return whether the verb is allowed for the kind."""
         return verb in (self.writes or {}).get(kind, self.others)
 
 
@@ -78,5 +78,5 @@ def permissions_of(caller: Identity) -> Permissions | None:
 
 
 def is_notifier(caller: Identity) -> bool:
-    """Whether the caller is the notifier of a server."""
+    """Return whether the caller is the notifier of a server."""
     return caller.role == ROLE_COMPONENT and permissions_of(caller) is _PERMISSIONS[NOTIFIER]

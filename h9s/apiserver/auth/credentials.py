@@ -68,20 +68,20 @@ class Credentials:
     def certificate(
         self, caller: Identity, request: access_pb2.IssueCertificateRequest
     ) -> access_pb2.IssueCertificateResponse:
-        """A certificate that names the User and its uid."""
+        """Return a certificate that names the User and its uid."""
         user = self._user(caller, certificate_attributes(request))
         seconds = _lifetime(request.expiration_seconds, _CERTIFICATE_SECONDS, _MAX_CERTIFICATE_SECONDS)
         holder = Identity(name=request.user, role=ROLE_USER, uid=user.metadata.uid)
         return self._sign(request.certificate_signing_request_pem, holder, seconds)
 
     def front_proxy_certificate(self, caller: Identity, csr: bytes) -> access_pb2.IssueCertificateResponse:
-        """A certificate for a gateway, with a name that no user and no node can have."""
+        """Return a certificate for a gateway, with a name that no user and no node can have."""
         if caller.role != ROLE_GATEWAY:
             raise forbidden(caller, "have the certificate of the front proxy")
         return self._sign(csr, Identity(name=FRONT_PROXY_NAME, role=ROLE_FRONT_PROXY), _FRONT_PROXY_SECONDS)
 
     def metrics_certificate(self, caller: Identity, csr: bytes) -> access_pb2.IssueCertificateResponse:
-        """A certificate for the address of a node. No client can use it."""
+        """Return a certificate for the address of a node. No client can use it."""
         node_metrics.authorize_serving(caller)
         node_metrics.authorize_address(caller, self._store.status(), self._store.view())
         return self._sign(
@@ -89,13 +89,13 @@ class Credentials:
         )
 
     def bearer_certificate(self, csr: bytes) -> access_pb2.IssueCertificateResponse:
-        """A certificate without rights, for somebody who has signed in at the provider."""
+        """Return a certificate without rights, for somebody who has signed in at the provider."""
         return self._sign(csr, Identity(name=BEARER_NAME, role=ROLE_USER), _CERTIFICATE_SECONDS)
 
     def token(
         self, caller: Identity, request: access_pb2.CreateTokenRequest
     ) -> access_pb2.CreateTokenResponse:
-        """A token for a ServiceAccount or User. Also raises ConflictError."""
+        """Return a token for a ServiceAccount or User. Also raises ConflictError."""
         attributes = token_attributes(request)
         others: list[ApiObject] = []
         if not request.namespace:
@@ -149,7 +149,8 @@ class Credentials:
         )
 
     def _user(self, caller: Identity, attributes: Attributes) -> access_pb2.User:
-        """The User. Whoever gets its credential acts as it, and so needs the permission to impersonate it."""
+        """Return the User. Whoever gets its credential acts as it, and so needs the permission to impersonate
+        it."""
         self._authorize(caller, attributes)
         user = cast("access_pb2.User", self._get("User", "", attributes.name))
         # An impersonated user has only the groups that were asked for, its credential would have all.
@@ -185,7 +186,7 @@ class Credentials:
             raise forbidden(node, f"have a token for {min(others)!r}: no volume of the pod has this audience")
 
     def _bound_objects(self, request: access_pb2.CreateTokenRequest) -> list[ApiObject]:
-        """The bound object; after a pod, its node."""
+        """Return the bound object; after a pod, its node."""
         bound = request.bound_object
         if bound.kind not in ("Pod", "Secret", "Node"):
             raise _invalid("spec.boundObjectRef.kind", "a token can be bound to a Pod, a Secret or a Node")
@@ -206,12 +207,12 @@ class Credentials:
 
 
 def certificate_attributes(request: access_pb2.IssueCertificateRequest) -> Attributes:
-    """The request in Kubernetes' terms."""
+    """Return the request in Kubernetes' terms."""
     return Attributes.of_kind("create", KINDS["User"], "", request.user, "certificate")
 
 
 def token_attributes(request: access_pb2.CreateTokenRequest) -> Attributes:
-    """The request in Kubernetes' terms."""
+    """Return the request in Kubernetes' terms."""
     kind = KINDS["ServiceAccount" if request.namespace else "User"]
     return Attributes.of_kind("create", kind, request.namespace, request.name, "token")
 

@@ -66,7 +66,8 @@ def refuse_escalation(
 
 
 def has_same_effect(new: ApiObject, old: ApiObject) -> bool:
-    """Whether only metadata differ, and not the labels: they decide where a ClusterRole is aggregated."""
+    """Return whether only metadata differ, and not the labels: they decide where a ClusterRole is
+    aggregated."""
     return _effective_parts(new) == _effective_parts(old)
 
 
@@ -106,8 +107,8 @@ def _too_large(user: Identity, limit: int, target: Attributes) -> ForbiddenError
 
 
 def _to_compare(held: Grants, rules: Iterable[rbac_pb2.PolicyRule]) -> Iterator[Rule | None]:
-    """The single permissions in the rules; one None for a rule that is plainly held. Nothing for one that the
-    user has as it is: an aggregated role can have hundreds."""
+    """Yield the single permissions in the rules; one None for a rule that is plainly held. Nothing for one
+    that the user has as it is: an aggregated role can have hundreds."""
     same = frozenset(held.rules)
     for rule in map(Rule.of, rules):
         if rule in same:

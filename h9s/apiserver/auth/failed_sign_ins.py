@@ -25,7 +25,8 @@ class FailedSignIns:
         self._debts: dict[tuple[str, int], tuple[float, bool]] = {}
 
     def count(self, source: str, error: UnauthenticatedError) -> UnauthenticatedError:
-        """The error to answer with: `error`, or TooManyFailuresError, which is not for the audit log."""
+        """Return the error to answer with: `error`, or TooManyFailuresError, which is not for the audit
+        log."""
         # By cause too: a neighbour's guesses must not keep a client from hearing that its token has expired.
         key, now = (network_of(source), hash(error.message)), self._clock.monotonic()
         until, is_logged = self._debts.pop(key, (now, False))

@@ -43,7 +43,7 @@ _STORED_GROUPS = {
 
 
 def needs(request: Attributes, call: Attributes) -> bool:
-    """Whether the request needs the call."""
+    """Return whether the request needs the call."""
     if request.path or call.path:
         return False
     if request.group == METRICS_GROUP and call.group == METRICS_GROUP:

@@ -70,7 +70,7 @@ def _may_become(old: PinnedImage, new: PinnedImage) -> bool:
 
 
 def is_needed_to_stand_by(node_name: str, namespace: str, secret: str, view: View) -> bool:
-    """Whether the node has yet to pull an image with this Secret."""
+    """Return whether the node has yet to pull an image with this Secret."""
     found = view.get(object_key(kind_of(StandbyImageSet), "", node_name))
     return found is not None and any(
         wanted.namespace == namespace and secret in wanted.pull_secrets and report.state != image_pins.PRESENT

@@ -13,13 +13,13 @@ _GROUP = "authentication.k8s.io"
 
 
 def user_of(info: UserInfo) -> Identity:
-    """The user with exactly these groups. Whatever its name is, only role bindings give it rights."""
+    """Return the user with exactly these groups. Whatever its name is, only role bindings give it rights."""
     extra = tuple((each.key, tuple(each.values)) for each in info.extra)
     return Identity(name=info.username, role=ROLE_USER, uid=info.uid, groups=tuple(info.groups), extra=extra)
 
 
 def impersonated(wanted: UserInfo) -> Identity:
-    """Who the caller becomes. Raises InvalidError."""
+    """Return who the caller becomes. Raises InvalidError."""
     if not wanted.username:
         raise InvalidError("to impersonate groups, a uid or extra values, name a user too")
     account = _service_account(wanted.username)
@@ -31,7 +31,7 @@ def impersonated(wanted: UserInfo) -> Identity:
 
 
 def permissions_for(wanted: UserInfo) -> list[Attributes]:
-    """What the caller needs to become this user."""
+    """Return what the caller needs to become this user."""
     if account := _service_account(wanted.username):
         needed = [Attributes(_VERB, "", "serviceaccounts", namespace=account[0], name=account[1])]
     else:

@@ -124,7 +124,7 @@ class _Bindings(_Collection):
         self._subjects: dict[str, set[_Subject]] = {}
 
     def roles_of(self, user: Identity) -> Iterator[_RoleRef]:
-        """The roles that are bound to the user or its groups, each once."""
+        """Return the roles that are bound to the user or its groups, each once."""
         subjects = _subjects_for(user)
         roles = itertools.chain.from_iterable(self._roles.get(each, {}).values() for each in subjects)
         return iter(dict.fromkeys(roles))
@@ -156,7 +156,7 @@ class RoleIndex:
         self._grants: dict[tuple[str, tuple[str, ...], str], tuple[list[int], Grants]] = {}
 
     def grants(self, user: Identity, namespace: str) -> Grants:
-        """What the user may do in the namespace; "": in the whole cluster.
+        """Return what the user may do in the namespace; "": in the whole cluster.
 
         Raises UnavailableError for a moment when thousands of roles or bindings are new to this replica.
         """
@@ -201,12 +201,12 @@ class RoleIndex:
 
 
 def missing_role(kind: str, name: str) -> str:
-    """What a refusal says of a role that does not exist."""
+    """Return what a refusal says of a role that does not exist."""
     return f"{kind.lower()}.{RBAC_GROUP} {quoted(name)} not found"
 
 
 def may_concern(user: Identity, change: Change) -> bool:
-    """Whether the change of a role or a binding can change what the user may do."""
+    """Return whether the change of a role or a binding can change what the user may do."""
     kind, namespace, _ = parse_key(change.key)
     if kind in (ROLE, CLUSTER_ROLE):
         return True

@@ -25,19 +25,19 @@ class Rule(NamedTuple):
 
     @classmethod
     def of(cls, rule: PolicyRule) -> Rule:
-        """The sets of a message."""
+        """Return the sets of a message."""
         lists = (rule.verbs, rule.api_groups, rule.resources, rule.resource_names, rule.non_resource_urls)
         return cls(*map(frozenset, lists))
 
     def message(self) -> PolicyRule:
-        """The message, with sorted lists."""
+        """Return the message, with sorted lists."""
         verbs, groups, resources, names, paths = map(sorted, self)
         return PolicyRule(
             verbs=verbs, api_groups=groups, resources=resources, resource_names=names, non_resource_urls=paths
         )
 
     def matches(self, verb: str, group: str, resource: str, subresource: str) -> bool:
-        """Whether the rule allows this for its names."""
+        """Return whether the rule allows this for its names."""
         if not (verb in self.verbs or ANY in self.verbs) or not (group in self.groups or ANY in self.groups):
             return False
         resources = self.resources
@@ -48,13 +48,13 @@ class Rule(NamedTuple):
         return f"{resource}/{subresource}" in resources or f"{ANY}/{subresource}" in resources
 
     def matches_path(self, verb: str, path: str) -> bool:
-        """Whether the rule allows the verb on a path that names no resource."""
+        """Return whether the rule allows the verb on a path that names no resource."""
         return (verb in self.verbs or ANY in self.verbs) and any(
             path == each or (each.endswith(ANY) and path.startswith(each.rstrip(ANY))) for each in self.paths
         )
 
     def includes(self, other: Rule) -> bool:
-        """Whether this rule alone plainly allows all that the other does."""
+        """Return whether this rule alone plainly allows all that the other does."""
         return (
             (ANY in self.resources or other.resources <= self.resources)
             and (ANY in self.verbs or other.verbs <= self.verbs)
@@ -76,14 +76,14 @@ class Grants:
         self._names: dict[tuple[object, ...], frozenset[str] | None] = {}
 
     def allows(self, attributes: Attributes) -> bool:
-        """Whether a rule allows it."""
+        """Return whether a rule allows it."""
         if attributes.path:
             return any(rule.matches_path(attributes.verb, attributes.path) for rule in self.rules)
         names = self.allowed_names(attributes)
         return names is None or attributes.name in names
 
     def allowed_names(self, attributes: Attributes) -> frozenset[str] | None:
-        """The names of the objects on which the verb is allowed; None: all."""
+        """Return the names of the objects on which the verb is allowed; None: all."""
         key = attributes[:4]
         try:
             return self._names[key]

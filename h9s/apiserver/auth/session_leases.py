@@ -31,28 +31,29 @@ _KIND = kind_of(Lease)
 
 
 def name_for(code: str) -> str:
-    """The name of the Lease of a link."""
+    """Return the name of the Lease of a link."""
     return _PREFIX + _digest(code.encode())
 
 
 def is_reserved(kind: Kind, namespace: str, name: str) -> bool:
-    """Whether only apiservers may create the object: a copy of a deleted Lease would be an unused link."""
+    """Return whether only apiservers may create the object: a copy of a deleted Lease would be an unused
+    link."""
     return kind is _KIND and namespace == NAMESPACE and _NAME.fullmatch(name) is not None
 
 
 def find(view: View, name: str) -> Lease | None:
-    """The Lease of this name."""
+    """Return the Lease of this name."""
     return stored_objects.find(view, Lease, NAMESPACE, name)
 
 
 def all_in(view: View) -> list[Lease]:
-    """The Leases of all links and sessions."""
+    """Return the Leases of all links and sessions."""
     leases = map(_decode, view.scan(collection_prefix(_KIND, NAMESPACE) + _PREFIX))
     return [lease for lease in leases if LABEL in lease.metadata.labels]
 
 
 def for_link(name: str, *, holder: str, signed_link: str, now: int, expires_at: int) -> Lease:
-    """The Lease of a new link."""
+    """Return the Lease of a new link."""
     lease = Lease()
     lease.metadata.namespace, lease.metadata.name = NAMESPACE, name
     lease.metadata.labels[LABEL] = "link"
@@ -64,7 +65,7 @@ def for_link(name: str, *, holder: str, signed_link: str, now: int, expires_at: 
 
 
 def redeemed(link: Lease, attempt: bytes, *, now: int, expires_at: int) -> Lease:
-    """The Lease of the session that a link becomes. As an update, it fails if the link has changed."""
+    """Return the Lease of the session that a link becomes. As an update, it fails if the link has changed."""
     lease = Lease()
     lease.CopyFrom(link)
     lease.metadata.labels[LABEL] = "session"
@@ -74,18 +75,19 @@ def redeemed(link: Lease, attempt: bytes, *, now: int, expires_at: int) -> Lease
 
 
 def is_unused(view: View, lease: Lease) -> bool:
-    """Whether the Lease was never changed. So restoring its first content does not make a link new again."""
+    """Return whether the Lease was never changed. So restoring its first content does not make a link new
+    again."""
     found = view.get(object_key(_KIND, NAMESPACE, lease.metadata.name))
     return found is not None and found.mod_revision == found.create_revision
 
 
 def is_redeemed_by(lease: Lease, attempt: bytes) -> bool:
-    """Whether this attempt has used the link."""
+    """Return whether this attempt has used the link."""
     return lease.metadata.annotations.get(_ATTEMPT) == _digest(attempt)
 
 
 def end_of(lease: Lease) -> int:
-    """When the link or the session expires, in seconds since 1970."""
+    """Return when the link or the session expires, in seconds since 1970."""
     return lease.spec.renew_time.seconds + lease.spec.lease_duration_seconds
 
 

@@ -72,8 +72,8 @@ class Sessions:
         self._rng = rng
 
     async def create_link(self, caller: Identity, *, valid_until: float, timeout: float) -> Issued:
-        """A link for the caller, whose certificate ends at `valid_until`. Neither the link nor its session
-        lasts longer. Raises ForbiddenError, UnauthenticatedError, UnsupportedError."""
+        """Return a link for the caller, whose certificate ends at `valid_until`. Neither the link nor its
+        session lasts longer. Raises ForbiddenError, UnauthenticatedError, UnsupportedError."""
         authorize_sign_in_link(caller)
         if valid_until <= int(self._clock.wall()):
             raise UnauthenticatedError(f"the certificate of {caller.name!r} has expired")
@@ -83,7 +83,7 @@ class Sessions:
         return await self._create_link(caller, valid_until=valid_until, timeout=timeout)
 
     async def create_provider_link(self, user: Identity, provider: str, *, timeout: float) -> Issued:
-        """A link for a user who has just signed in at the provider whose setting has this uid."""
+        """Return a link for a user who has just signed in at the provider whose setting has this uid."""
         return await self._create_link(user, provider, valid_until=math.inf, timeout=timeout)
 
     async def _create_link(
@@ -116,7 +116,7 @@ class Sessions:
         return Issued(code, caller, link.lease_name, link.expires_at)
 
     async def sign_in(self, code: str, attempt: bytes, *, timeout: float) -> Issued:
-        """The session of a link. `attempt`: a secret that only the retries of this call have too.
+        """Return the session of a link. `attempt`: a secret that only the retries of this call have too.
 
         Raises UnauthenticatedError with a message for the person who has opened the link.
         """

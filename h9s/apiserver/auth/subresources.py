@@ -23,7 +23,7 @@ _RESERVED = {"Pod": ("binding", "ephemeralcontainers"), "Namespace": ("finalize"
 
 
 def reserved_changes(kind: Kind, new: Any, old: Any) -> list[str]:
-    """The subresources with a permission of their own whose fields an update changes."""
+    """Return the subresources with a permission of their own whose fields an update changes."""
     reserved = _RESERVED.get(kind.built_in_name, ())
     fields = ((subresource, _FIELDS[kind.kind, subresource]) for subresource in reserved)
     return [each for each, field in fields if getattr(new.spec, field) != getattr(old.spec, field)]
@@ -51,7 +51,7 @@ def require_within(subresource: str, kind: Kind, new: ApiObject, old: ApiObject)
 
 
 def changes_other_fields(kind: Kind, subresource: str) -> InvalidError:
-    """The error of an update that is not within its subresource."""
+    """Return the error of an update that is not within its subresource."""
     return InvalidError(
         f"an update of {kind.plural}/{subresource} cannot change other fields of the {kind.kind}"
     )
@@ -74,7 +74,7 @@ def _spec_without(obj: Any, field: str) -> object:
 
 
 def _metadata(obj: ApiObject, subresource: str) -> list[object]:
-    """The parts that clients write. A Binding brings annotations."""
+    """Return the parts that clients write. A Binding brings annotations."""
     metadata = obj.metadata
     annotations = {} if subresource == "binding" else dict(metadata.annotations)
     return [dict(metadata.labels), annotations, list(metadata.finalizers), list(metadata.owner_references)]

@@ -79,25 +79,25 @@ class Tokens:
     def sign(
         self, owner: ApiObject, others: Sequence[ApiObject], *, audiences: Sequence[str], seconds: int
     ) -> tuple[str, int]:
-        """A token for a User or ServiceAccount, and when it expires. `others`: the object that it is bound
-        to, and a pod's node. Raises InvalidError if it would be too long."""
+        """Return a token for a User or ServiceAccount, and when it expires. `others`: the object that it is
+        bound to, and a pod's node. Raises InvalidError if it would be too long."""
         now = int(self._clock.wall())
         claims = {**_subject_claims(owner, others), "aud": list(audiences), "exp": now + seconds}
         return self._sign(claims, now), now + seconds
 
     def sign_for_secret(self, account: ApiObject, secret: ApiObject) -> str:
-        """A token for the API that does not expire: it ends only with the account or the Secret."""
+        """Return a token for the API that does not expire: it ends only with the account or the Secret."""
         return self._sign({**_subject_claims(account, [secret]), "aud": [ISSUER]}, int(self._clock.wall()))
 
     def sign_for_sync(self, account: ApiObject, lease: ApiObject, origin: str, *, seconds: int) -> str:
-        """A token with which a sync deploys one commit. It ends with the Lease."""
+        """Return a token with which a sync deploys one commit. It ends with the Lease."""
         now, metadata = int(self._clock.wall()), lease.metadata
         own = {"origin": origin, "lease": [metadata.namespace, metadata.name, metadata.uid]}
         claims = {**_subject_claims(account, ()), _SYNC_CLAIM: own, "aud": [ISSUER], "exp": now + seconds}
         return self._sign(claims, now)
 
     def sign_session(self, link: Link, lease: ApiObject) -> str:
-        """A token for the API with the rights of the link's owner. It ends with the Lease."""
+        """Return a token for the API with the rights of the link's owner. It ends with the Lease."""
         metadata = lease.metadata
         bound = {"namespace": metadata.namespace, "name": metadata.name, "uid": metadata.uid}
         session = {**_owner_claims(link), "lease": bound}
@@ -110,7 +110,7 @@ class Tokens:
         return self._sign(claims, int(self._clock.wall()))
 
     def sign_link(self, link: Link) -> str:
-        """The proof that an apiserver has made the link. It is no secret, and no token."""
+        """Return the proof that an apiserver has made the link. It is no secret, and no token."""
         claims = {
             "iss": _LINK_ISSUER,
             "sub": link.owner.name,
@@ -120,7 +120,7 @@ class Tokens:
         return self._sign(claims, int(self._clock.wall()))
 
     def verify_link(self, text: str) -> Link:
-        """What `sign_link` has signed, expired or not. Raises UnauthenticatedError."""
+        """Return what `sign_link` has signed, expired or not. Raises UnauthenticatedError."""
         claims = _verified_claims(text, self._current().public, _LINK_ISSUER)
         session = claims[_SESSION_CLAIM]
         owner = Identity(claims["sub"], session["role"], session["uid"], tuple(session.get("groups", ())))
@@ -163,8 +163,8 @@ class Tokens:
         return token
 
     def verify(self, text: str, audiences: Sequence[str] = (ISSUER,)) -> Token:
-        """The content of a token of this cluster for one of the audiences. Raises UnauthenticatedError,
-        whose message has no part of the token."""
+        """Return the content of a token of this cluster for one of the audiences. Raises
+        UnauthenticatedError, whose message has no part of the token."""
         keys = self._current()
         token = keys.verified.get(text)
         if token is None:
@@ -184,7 +184,7 @@ class Tokens:
         return token
 
     def key_set(self) -> bytes:
-        """The keys that verify tokens, as a JSON Web Key Set."""
+        """Return the keys that verify tokens, as a JSON Web Key Set."""
         from jwt.algorithms import ECAlgorithm
 
         keys = [
@@ -220,7 +220,7 @@ class _Keys:
 
 
 def service_account_groups(namespace: str) -> tuple[str, ...]:
-    """The groups of every ServiceAccount in a namespace."""
+    """Return the groups of every ServiceAccount in a namespace."""
     return "system:serviceaccounts", f"system:serviceaccounts:{namespace}"
 
 

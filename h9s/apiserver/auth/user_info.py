@@ -20,7 +20,7 @@ def with_implied_groups(name: str, groups: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def user_info(caller: Identity) -> UserInfo:
-    """The caller's user name and groups."""
+    """Return the caller's user name and groups."""
     if caller.role == ROLE_USER:
         name, groups = caller.name, caller.groups
     elif caller.role == ROLE_ADMIN:

@@ -66,7 +66,7 @@ class Users:
         self._facts: dict[str, _Facts] = {}
 
     async def admit(self, claimed: Identity) -> Identity:
-        """The user that a verified certificate or token names, with its groups.
+        """Return the user that a verified certificate or token names, with its groups.
 
         Raises UnauthenticatedError, and UnavailableError or TimeoutExpiredError without a leader.
         """
@@ -108,7 +108,7 @@ class Users:
             )
 
     def _require_objects(self, user: Identity) -> _Facts:
-        """The facts of the first object."""
+        """Return the facts of the first object."""
         assert user.validity is not None
         view, now = self._store.view(), self._clock.wall()
         found = []

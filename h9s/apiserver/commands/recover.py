@@ -129,7 +129,7 @@ def _time(report: DataReport) -> str:
 
 
 def _losses(comparison: LogComparison, most_up_to_date: ReplicaLog) -> list[str]:
-    """What continuing with the most up-to-date log would cost."""
+    """Return what continuing with the most up-to-date log would cost."""
     lines = []
     for survivor in comparison.replicas:
         count = comparison.uncommitted(survivor)

@@ -51,7 +51,8 @@ def restore(file: Path, config_path: Path) -> None:
 
 
 def read_state_snapshot(file: Path) -> tuple[StateSnapshot, StateSnapshotSummary]:
-    """The state with which the new cluster begins. Raises UsageError, DamagedError, UnsupportedError."""
+    """Return the state with which the new cluster begins. Raises UsageError, DamagedError,
+    UnsupportedError."""
     with usage_error_from_os(f"cannot read {file}"), file.open("rb") as opened:
         reader = StateSnapshotReader(opened, name=str(file))
         return decode(reader), reader.summary

@@ -46,7 +46,7 @@ def read_summary(file: Path) -> StateSnapshotSummary:
 
 
 def described(summary: StateSnapshotSummary) -> str:
-    """What a state snapshot holds, in half a sentence."""
+    """Return what a state snapshot holds, in half a sentence."""
     header = summary.header
     made = datetime.datetime.fromtimestamp(header.made_at_ms / 1000, tz=datetime.UTC)
     keys = "and the cluster's keys, " if summary.has_keys else ""

@@ -73,7 +73,8 @@ class TransactionBuilder:
         return list(map(weight_of, operations, repeat(view)))
 
     def build(self, commit: PendingCommit) -> Prepared:
-        """The transaction of a commit, for the state that is applied now. Raises AnswerPendingError."""
+        """Return the transaction of a commit, for the state that is applied now. Raises
+        AnswerPendingError."""
         view = self._store.view()
         return run_steps(self._steps(commit.request.operations, view, self._context(commit, view)))
 

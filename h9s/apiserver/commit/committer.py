@@ -196,7 +196,7 @@ class Committer:
             self._flow_control.run(Priority.LEASES, 1, partial(self._prepare, commit))
 
     def _check(self, request: api_pb2.CommitRequest) -> H9sError | None:
-        """What is wrong with the request, without looking at its operations."""
+        """Return what is wrong with the request, without looking at its operations."""
         if self._leadership.role != "leader":
             return not_leader(self._leadership)
         if request.ByteSize() > MAX_REQUEST_BYTES:
@@ -373,7 +373,7 @@ class Committer:
 
 
 def _result_of(task: asyncio.Task[T]) -> T | H9sError:
-    """The result of a task that is done, or its error."""
+    """Return the result of a task that is done, or its error."""
     if task.cancelled():
         return UnavailableError("the replica is stopping")
     error = task.exception()

@@ -58,7 +58,7 @@ class Creates:
         draft.results.append((kind, key))
 
     def _new_object(self, index: int, operation: api_pb2.Operation) -> tuple[Kind, ApiObject, bool]:
-        """The complete and valid object; and whether its name was generated."""
+        """Return the complete and valid object; and whether its name was generated."""
         draft = self._draft
         new = from_any(operation.object)
         kind = draft.kind_of(new, index)
@@ -134,8 +134,8 @@ class Creates:
         return mutated
 
     def _copy_replica(self, index: int, operation: api_pb2.Operation) -> tuple[Kind, ApiObject, bool] | None:
-        """A copy of the pod before, if the operation is the same. A ReplicaSet creates its pods in this way:
-        defaults, validation and admission run once for all of them."""
+        """Return a copy of the pod before, if the operation is the same. A ReplicaSet creates its pods in
+        this way: defaults, validation and admission run once for all of them."""
         draft = self._draft
         template = self._replica_template
         if template is None or template.last_index != index - 1 or template.operation != operation:
@@ -148,7 +148,8 @@ class Creates:
         return object_metadata.POD, new, True
 
     def _free_key(self, kind: Kind, new: ApiObject, index: int, *, generated: bool) -> TrackedKey:
-        """The key of the new object. Raises AlreadyExistsError; a generated name is replaced instead."""
+        """Return the key of the new object. Raises AlreadyExistsError; a generated name is replaced
+        instead."""
         draft = self._draft
         metadata = new.metadata
         for attempt in range(1, GENERATED_NAME_ATTEMPTS + 1):

@@ -55,7 +55,7 @@ class DeferredCalls:
         return bool(self._pending)
 
     def answer(self, key: Hashable, call: Callable[[], Awaitable[T]]) -> T:
-        """What the call returned. `key` stands for all of its input.
+        """Return what the call returned. `key` stands for all of its input.
 
         Raises the call's error, and AnswerPendingError if it has not been made.
         """

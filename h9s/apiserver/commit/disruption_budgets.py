@@ -28,7 +28,8 @@ _BUDGET, _NODE, _POD = kind_of(policy_pb2.PodDisruptionBudget), kind_of(core_pb2
 
 
 def protects(budget: policy_pb2.PodDisruptionBudget, pod: core_pb2.Pod) -> bool:
-    """Whether the budget selects the pod. Without a selector it selects none, with an empty one all."""
+    """Return whether the budget selects the pod. Without a selector it selects none, with an empty one
+    all."""
     if not budget.spec.HasField("selector") or budget.metadata.namespace != pod.metadata.namespace:
         return False
     return Selector.from_label_selector(budget.spec.selector).matches(pod.metadata.labels)
@@ -92,7 +93,7 @@ def _require_allowed_disruption(budget: policy_pb2.PodDisruptionBudget, pod: cor
 def _other_healthy_pods(
     budget: policy_pb2.PodDisruptionBudget, pod: core_pb2.Pod, keys: ReadWriteSet
 ) -> Iterator[str]:
-    """The keys of the budget's healthy pods, without this one."""
+    """Yield the keys of the budget's healthy pods, without this one."""
     # A pod of a lost node is still marked as ready until the controller manager has seen the loss.
     is_lost = functools.cache(functools.partial(_is_lost, keys))
     selector = Selector.from_label_selector(budget.spec.selector)

@@ -106,16 +106,16 @@ class Draft:
         )
 
     def kind_of(self, sent: ApiObject, index: int) -> Kind:
-        """The kind of an object; a custom one with its definition. Raises InvalidError."""
+        """Return the kind of an object; a custom one with its definition. Raises InvalidError."""
         kind = kind_of(sent)
         return self.custom.kind(kind.group, kind.kind, index) if kind.is_custom else kind
 
     def steps(self, kind: Kind) -> KindSteps:
-        """What a write does to an object of this kind and not to all."""
+        """Return what a write does to an object of this kind and not to all."""
         return self.custom if kind.is_custom else _BUILT_IN_STEPS
 
     def generate_name(self, base: str, index: int, attempt: int) -> str:
-        """A name that begins with `base`, and is the same in every build of this Commit."""
+        """Return a name that begins with `base`, and is the same in every build of this Commit."""
         return generated_name(base, seed=self.context.seed, operation=index, attempt=attempt)
 
     def authorize_change(
@@ -181,7 +181,7 @@ class Draft:
                 new.status.observed_generation = new.metadata.generation + is_changed
 
     def stored_form(self, kind: Kind, new: ApiObject) -> bytes:
-        """The bytes to store for a valid object."""
+        """Return the bytes to store for a valid object."""
         if isinstance(new, CustomResourceDefinition):
             self.custom.add_definition(new)
         return encode(self.steps(kind).to_store(kind, new))

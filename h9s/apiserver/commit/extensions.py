@@ -41,7 +41,8 @@ class Extensions(NamedTuple):
     converter: Converter
 
     def snapshot(self) -> Extensions:
-        """The same for another thread. A build does not call workers and the converter: it notes calls."""
+        """Return the same for another thread. A build does not call workers and the converter: it notes
+        calls."""
         return self._replace(definitions=self.definitions.snapshot(), admission=self.admission.snapshot())
 
 
@@ -119,11 +120,11 @@ class AdmissionCalls:
         self._warnings = warnings
 
     def may_mutate(self, change: Change) -> bool:
-        """Whether the rules of a mutating one match the change."""
+        """Return whether the rules of a mutating one match the change."""
         return self._matches(change)[0]
 
     def mutate(self, change: Change) -> ApiObject | None:
-        """The new object after all mutations. Raises AnswerPendingError."""
+        """Return the new object after all mutations. Raises AnswerPendingError."""
         key, request = self._request("mutate", change)
         mutated, warnings = answer_of(self._calls, key, partial(self._admission.mutate, request))
         self._warn(change.index, warnings)
@@ -146,7 +147,7 @@ class AdmissionCalls:
         return self._admission.matches(change.kind, verb, subresource, self._caller)
 
     def _request(self, phase: str, change: Change) -> tuple[Hashable, AdmissionRequest]:
-        """The request, with copies of the objects, and the key of its answer."""
+        """Return the request, with copies of the objects, and the key of its answer."""
         index, operation, new, old = change.index, change.operation, change.new, change.old
         values = [None if each is None else encode(each) for each in (new, old)]
         new, old = copy.deepcopy(new), copy.deepcopy(old)

@@ -48,7 +48,7 @@ class Priority(Enum):
 
 
 def priority_of(caller: Identity, operations: Sequence[api_pb2.Operation]) -> Priority:
-    """The priority of a Commit: by the caller's role, and by what it writes."""
+    """Return the priority of a Commit: by the caller's role, and by what it writes."""
     if len(operations) == 1 and operations[0].object.type_url == _LEASE:
         return Priority.LEASES
     if caller.role == ROLE_ADMIN or (caller.role == ROLE_USER and not caller.name.startswith("system:")):
@@ -104,7 +104,7 @@ class FlowControl:
         self._seconds_per_operation = 0.0002
 
     def check(self, priority: Priority) -> UnavailableError | None:
-        """The error for a new write of this priority, if its queue is too long."""
+        """Return the error for a new write of this priority, if its queue is too long."""
         if not self._queued:
             return None
         seconds = self._expected_wait(priority)

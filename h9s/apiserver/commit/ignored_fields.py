@@ -24,7 +24,7 @@ _MAX_LISTED_FIELDS = 20
 
 
 def found_in(new: ApiObject, old: ApiObject | None) -> list[IgnoredField]:
-    """The fields without effect that `new` has and `old` does not have."""
+    """Return the fields without effect that `new` has and `old` does not have."""
     if controller_of(new) is not None:
         return []
     found = ignored_fields(new)
@@ -35,7 +35,7 @@ def found_in(new: ApiObject, old: ApiObject | None) -> list[IgnoredField]:
 
 
 def field_errors(found: Sequence[IgnoredField]) -> list[FieldError]:
-    """The fields as errors."""
+    """Return the fields as errors."""
     return [
         FieldError(path, f"a whole kind that {reason}" if path == WHOLE_KIND else f"has no effect: {reason}")
         for path, reason in found
@@ -43,13 +43,13 @@ def field_errors(found: Sequence[IgnoredField]) -> list[FieldError]:
 
 
 def warnings(found: Sequence[IgnoredField], operation: int) -> list[api_pb2.Warning]:
-    """The fields as warnings in the answer to a Commit, about its operation of this index."""
+    """Return the fields as warnings in the answer to a Commit, about its operation of this index."""
     return [api_pb2.Warning(operation=operation, path=path, message=reason) for path, reason in found]
 
 
 def warnings_of_creates(operations: Sequence[api_pb2.Operation]) -> list[api_pb2.Warning]:
-    """The warnings of a retried Commit about the objects that it created. Those about updates are lost: the
-    old versions are not known any more."""
+    """Return the warnings of a retried Commit about the objects that it created. Those about updates are
+    lost: the old versions are not known any more."""
     result: list[api_pb2.Warning] = []
     for index, operation in enumerate(operations):
         if operation.verb == api_pb2.Operation.CREATE:
@@ -61,14 +61,14 @@ def warnings_of_creates(operations: Sequence[api_pb2.Operation]) -> list[api_pb2
 
 
 def event_prefix(about: ApiObject) -> str:
-    """The prefix of the event's name."""
+    """Return the prefix of the event's name."""
     return f"{about.metadata.name[: LONGEST_PREFIX - 1].rstrip('.-')}."
 
 
 def event(
     about: ApiObject, found: Sequence[IgnoredField], *, name: str, uid: str, now: Timestamp
 ) -> core_pb2.Event:
-    """The event for those who look at the object later."""
+    """Return the event for those who look at the object later."""
     message = "accepted, but not fully acted on: "
     message += "; ".join(f"{path}: {reason}" for path, reason in found[:_MAX_LISTED_FIELDS])
     message += f"; and {len(found) - _MAX_LISTED_FIELDS} more" if len(found) > _MAX_LISTED_FIELDS else ""

@@ -20,11 +20,11 @@ class KeyQueues:
         self._queues: dict[str, deque[Callable[[], None]]] = {}
 
     def __bool__(self) -> bool:
-        """Whether any key has a queue."""
+        """Return whether any key has a queue."""
         return bool(self._queues)
 
     def first_queued(self, keys: Iterable[str]) -> str:
-        """The first of `keys` that has a queue; "" if none has."""
+        """Return the first of `keys` that has a queue; "" if none has."""
         return next((key for key in keys if key in self._queues), "")
 
     def enqueue(self, key: str, start: Callable[[], None]) -> None:

@@ -57,14 +57,14 @@ GENERATED_NAME_ATTEMPTS = 8
 
 
 def new_uid(rng: random.Random) -> str:
-    """A version 4 UUID."""
+    """Return a version 4 UUID."""
     bits = rng.getrandbits(128) & ~(0xF000 << 64 | 0xC000 << 48) | (0x4000 << 64 | 0x8000 << 48)
     digits = f"{bits:032x}"
     return f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
 
 
 def generated_name(base: str, *, seed: bytes, operation: int, attempt: int) -> str:
-    """The name of an object with generateName `base`; `attempt` counts from 0.
+    """Return the name of an object with generateName `base`; `attempt` counts from 0.
 
     It depends on the request's seed and the index of the operation alone. So a request gets the same names
     whenever its transaction is built again, and a retry finds the objects of the first attempt.
@@ -152,7 +152,7 @@ def _keep_managed_fields(metadata: meta_pb2.ObjectMeta, before: meta_pb2.ObjectM
 
 
 def _clears_managed_fields(metadata: meta_pb2.ObjectMeta) -> bool:
-    """Whether they are `[{}]`, Kubernetes' way to ask for none."""
+    """Return whether they are `[{}]`, Kubernetes' way to ask for none."""
     return len(metadata.managed_fields) == 1 and not metadata.managed_fields[0].ByteSize()
 
 
@@ -235,7 +235,7 @@ def with_owners(old: ApiObject, new: ApiObject) -> ApiObject:
 def warning_event(
     about: ApiObject, reason: str, message: str, *, name: str, uid: str, now: Timestamp
 ) -> core_pb2.Event:
-    """The apiserver's warning about an object. That about a cluster-scoped one is in `default`."""
+    """Return the apiserver's warning about an object. That about a cluster-scoped one is in `default`."""
     namespace = about.metadata.namespace or "default"
     return core_pb2.Event(
         metadata=meta_pb2.ObjectMeta(namespace=namespace, name=name, uid=uid, creation_timestamp=now),
@@ -317,7 +317,8 @@ def request_deletion(
 
 
 def is_gone(target: ApiObject) -> bool:
-    """Whether the object is being deleted and nothing delays that: no finalizer and no grace period."""
+    """Return whether the object is being deleted and nothing delays that: no finalizer and no grace
+    period."""
     metadata = target.metadata
     if not metadata.HasField("deletion_timestamp") or metadata.finalizers:
         return False
@@ -327,13 +328,13 @@ def is_gone(target: ApiObject) -> bool:
 
 
 def lacks_pod_range(target: ApiObject) -> bool:
-    """Whether it is a Node without a pod CIDR."""
+    """Return whether it is a Node without a pod CIDR."""
     return isinstance(target, core_pb2.Node) and not target.spec.pod_cidr
 
 
 def _grace_seconds(target: ApiObject, operation: api_pb2.Operation) -> int:
-    """The grace period of a deletion: only for a pod on a node that has not ended yet. After that no howbelet
-    is needed to end it, and a lost node would delay the deletion for ever.
+    """Return the grace period of a deletion: only for a pod on a node that has not ended yet. After that no
+    howbelet is needed to end it, and a lost node would delay the deletion for ever.
 
     0 removes the pod without a word from its node, where it may go on running. So unlike in Kubernetes, a pod
     that may be replaced gets 0 only from a DELETE that asks for it, which kubectl sends only with `--force`.

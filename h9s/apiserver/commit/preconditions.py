@@ -32,7 +32,7 @@ def require_revision(kind: Kind, target: ApiObject, key: TrackedKey, revision: i
 
 
 def parse_revision(metadata: meta_pb2.ObjectMeta) -> int | None:
-    """The revision that `metadata.resourceVersion` asks for, if any. Raises InvalidError."""
+    """Return the revision that `metadata.resourceVersion` asks for, if any. Raises InvalidError."""
     text = metadata.resource_version
     if not text:
         return None

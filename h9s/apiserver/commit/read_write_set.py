@@ -46,7 +46,7 @@ class TrackedKey:
         self.is_client_guard, self.operation = True, index
 
     def decode(self, kind: Kind) -> ApiObject | None:
-        """The object after the operations so far."""
+        """Return the object after the operations so far."""
         return None if self.value is None else decode(kind, self.value, 0)
 
 
@@ -63,7 +63,8 @@ class ReadWriteSet:
         return bool(self._keys)
 
     def read(self, key: str, index: int) -> TrackedKey:
-        """The key, guarded from now on; read for operation `index` if it is read for the first time."""
+        """Return the key, guarded from now on; read for operation `index` if it is read for the first
+        time."""
         tracked = self._keys.get(key)
         if tracked is None:
             tracked = self._keys[key] = TrackedKey(self._view.get(key), index)
@@ -75,17 +76,17 @@ class ReadWriteSet:
         return self.read(object_key(kind, namespace, name), index)
 
     def peek(self, kind: Kind, namespace: str, name: str) -> bytes | None:
-        """The object's value after the operations so far. Adds no guard."""
+        """Return the object's value after the operations so far. Adds no guard."""
         key = object_key(kind, namespace, name)
         tracked = self._keys.get(key) or self._view.get(key)
         return None if tracked is None else tracked.value
 
     def exists(self, kind: Kind, namespace: str, name: str) -> bool:
-        """Whether there is such an object after the operations so far. Adds no guard."""
+        """Return whether there is such an object after the operations so far. Adds no guard."""
         return self.peek(kind, namespace, name) is not None
 
     def scan_unguarded(self, kind: Kind, namespace: str) -> Iterator[tuple[str, bytes]]:
-        """The keys and values of a kind in a namespace after the operations so far.
+        """Yield the keys and values of a kind in a namespace after the operations so far.
 
         Adds no guard: a caller that depends on an object calls `read` for it. Objects that others add
         meanwhile are the caller's problem.
@@ -100,7 +101,7 @@ class ReadWriteSet:
                 yield key, tracked.value
 
     def any_key(self, kind: Kind) -> str | None:
-        """The key of some object of the kind, in any namespace, after the operations so far. Adds no
+        """Return the key of some object of the kind, in any namespace, after the operations so far. Adds no
         guard."""
         tracked = {key: each.value for key, each in self._keys.items() if key.startswith(kind.key_prefix)}
         stored = {

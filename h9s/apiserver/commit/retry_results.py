@@ -44,7 +44,7 @@ class RetryResults:
         self._encryption = encryption
 
     def recent(self, commit: PendingCommit, revision: int) -> Committed:
-        """The result of a revision that is in memory."""
+        """Return the result of a revision that is in memory."""
         _authorize(commit.request.operations, commit.caller)
         store, encryption = self._store, self._encryption
         changes = {key: encryption.decrypt_change(each) for key, each in _changes_at(store, revision).items()}
@@ -56,7 +56,7 @@ class RetryResults:
         return self._visible(commit, revision, _results(commit, revision, changes, as_of))
 
     async def archived(self, commit: PendingCommit, revision: int) -> Committed:
-        """The same from the whole history; without objects if the revision is compacted."""
+        """Return the same from the whole history; without objects if the revision is compacted."""
         _authorize(commit.request.operations, commit.caller)
         results = await self._store.read_history(lambda past: self._read_archive(past, commit, revision))
         return self._visible(commit, revision, results)
@@ -116,7 +116,7 @@ def _results(
 
 
 def _changes_at(store: Store, revision: int) -> dict[str, Change]:
-    """The changes of the revision, by key; empty if it is the last one that is not in memory."""
+    """Return the changes of the revision, by key; empty if it is the last one that is not in memory."""
     if revision <= store.oldest_recent_revision:
         return {}
     ((_, changes),) = store.changes(revision - 1, limit=1)
@@ -124,7 +124,7 @@ def _changes_at(store: Store, revision: int) -> dict[str, Change]:
 
 
 def _as_of(store: Store, revision: int, changes: dict[str, Change], key: str) -> KeyValue | None:
-    """The key's value at `revision`.
+    """Return the key's value at `revision`.
 
     A view of an old revision costs time for every revision since, and after a failover there are thousands of
     retries. So it is used only for keys that the request has not changed, and others have changed since.

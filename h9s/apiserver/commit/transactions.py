@@ -74,7 +74,7 @@ def build_transaction(operations: Sequence[api_pb2.Operation], view: View, conte
 def needs_pauses(
     operations: Sequence[api_pb2.Operation], weights: Sequence[int] = (), *, has_calls: bool
 ) -> bool:
-    """Whether building all of them at once could stop the event loop for too long."""
+    """Return whether building all of them at once could stop the event loop for too long."""
     if (weight := sum(weights)) > HEAVY and (weight > STEP_WEIGHT or max(weights) > HEAVY):
         return True
     if len(operations) > (_STEP_OPERATIONS_WITH_CALLS if has_calls else _MAX_UNINTERRUPTED_OPERATIONS):
@@ -166,7 +166,7 @@ def _add(draft: Draft, creates: Creates, index: int, operation: api_pb2.Operatio
 
 
 def _finish(draft: Draft) -> PreparedTransaction:
-    """The transaction and its results."""
+    """Return the transaction and its results."""
     draft.admission.finish()
     transaction = log_pb2.Transaction()
     draft.keys.write_to(transaction)

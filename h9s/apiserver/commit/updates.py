@@ -106,7 +106,7 @@ def add_update(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
 def _read_updated(
     draft: Draft, index: int, operation: api_pb2.Operation, kind: Kind, sent: ApiObject
 ) -> tuple[TrackedKey, ApiObject]:
-    """The stored object, if the caller may update it and its preconditions hold."""
+    """Return the stored object, if the caller may update it and its preconditions hold."""
     metadata = sent.metadata
     caller = draft.context.caller
     if not metadata.name:
@@ -146,7 +146,8 @@ def _updated(
     *,
     has_revision: bool,
 ) -> ApiObject:
-    """What the operation takes from `sent`, with the rest of `old` and with defaults. May be `sent`."""
+    """Return what the operation takes from `sent`, with the rest of `old` and with defaults. May be
+    `sent`."""
     if operation.verb == _UPDATE_STATUS:
         keep_liveness = draft.context.caller.role == ROLE_NODE
         new = draft.steps(kind).with_status(kind, old, sent, keep_liveness)

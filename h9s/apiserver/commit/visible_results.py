@@ -33,7 +33,7 @@ def visible_results(
     *,
     replayed_in: View | None = None,
 ) -> Sequence[OperationResult]:
-    """The results without what the caller may not see.
+    """Return the results without what the caller may not see.
 
     As in Kubernetes, whoever creates or updates an object sees it. Other results need the permission `get`,
     and so do all that are replayed: their operations need not be those that succeeded. For these it raises

@@ -44,7 +44,7 @@ def _weight(value: bytes) -> int:
 
 
 def count_parts(whole: Message, *, enough: float = math.inf) -> int:
-    """The messages in its lists, at any depth. Stops counting when they are more than `enough`."""
+    """Return the messages in its lists, at any depth. Stops counting when they are more than `enough`."""
     count, waiting = 0, [whole]
     while waiting:
         for field, value in waiting.pop().ListFields():

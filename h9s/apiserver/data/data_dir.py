@@ -40,7 +40,7 @@ class DataIdentity(NamedTuple):
 
 
 def new_incarnation(rng: random.Random) -> int:
-    """A random number that no incarnation of a replica had before."""
+    """Return a random number that no incarnation of a replica had before."""
     return rng.getrandbits(62) + 1
 
 
@@ -84,7 +84,7 @@ def write(data_dir: Path, identity: DataIdentity) -> None:
 
 
 def read(data_dir: Path) -> DataIdentity:
-    """The identity of the folder. Raises UsageError if there is none."""
+    """Return the identity of the folder. Raises UsageError if there is none."""
     path = data_dir / FILE_NAME
     try:
         document = yaml.safe_load(path.read_text(encoding="utf-8"))
@@ -107,7 +107,8 @@ def read(data_dir: Path) -> DataIdentity:
 
 
 def require(data_dir: Path, *, cluster_id: str, replica_id: str) -> DataIdentity:
-    """The folder's identity. Raises UsageError unless it is this replica's, and if that was removed."""
+    """Return the folder's identity. Raises UsageError unless it is this replica's, and if that was
+    removed."""
     identity = read(data_dir)
     if (identity.cluster_id, identity.replica_id) != (cluster_id, replica_id):
         raise UsageError(

@@ -26,12 +26,12 @@ _NEW = "recovered"
 
 
 def former_configuration(settings: Settings, report: DataReport) -> Configuration:
-    """The members before the loss: those in the data, or of the settings if they never changed."""
+    """Return the members before the loss: those in the data, or of the settings if they never changed."""
     return report.configuration if report.configuration is not None else founding_configuration(settings)
 
 
 def reachable_voters(replica_id: str, configuration: Configuration) -> tuple[list[str], bool]:
-    """The other voters that accept connections, and whether they are a majority together with this
+    """Return the other voters that accept connections, and whether they are a majority together with this
     replica."""
     others = [member for member in configuration.members if member.voter and member.id != replica_id]
     reachable = [

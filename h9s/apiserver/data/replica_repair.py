@@ -57,7 +57,7 @@ def timestamp(clock: Clock) -> str:
 def open_journal(
     settings: Settings, incarnation: int, *, clock: Clock, rng: random.Random
 ) -> tuple[Journal, int]:
-    """The replica's journal and its incarnation, a new one if the end of the journal was damaged.
+    """Return the replica's journal and its incarnation, a new one if the end of the journal was damaged.
 
     Raises DamagedError where only an administrator can decide.
     """
@@ -85,7 +85,7 @@ def open_journal(
 
 
 def is_needed(settings: Settings, *, incarnation: int) -> bool:
-    """Whether the other replicas are no majority without this one, as far as its data can be read.
+    """Return whether the other replicas are no majority without this one, as far as its data can be read.
 
     Raises JournalCorruptError, SnapshotCorruptError where the newest snapshot is damaged.
     """
@@ -100,7 +100,7 @@ def is_needed(settings: Settings, *, incarnation: int) -> bool:
 
 
 def founding_configuration(settings: Settings) -> Configuration:
-    """The members of a cluster whose configuration was never changed: those of the settings."""
+    """Return the members of a cluster whose configuration was never changed: those of the settings."""
     return Configuration.of(
         Member(id=replica.id, api_address=replica.api_address, peer_address=replica.peer_address)
         for replica in settings.replicas
@@ -117,7 +117,7 @@ def explain_damage(settings: Settings) -> Iterator[None]:
 
 
 def open_snapshots(settings: Settings) -> SnapshotFiles:
-    """The replica's snapshots."""
+    """Return the replica's snapshots."""
     return SnapshotFiles(FileStorage(settings.data_dir / SNAPSHOTS), identity=settings.cluster_id)
 
 

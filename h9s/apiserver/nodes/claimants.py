@@ -113,7 +113,7 @@ class Claimants:
         return new.task
 
     def _ports(self, name: str, holder: _Holder) -> list[tuple[str, str]]:
-        """A server also answers while its howbelet restarts, or waits for Docker."""
+        """Return a server also answers while its howbelet restarts, or waits for Docker."""
         ports = {holder.address: holder.server_name}
         for each in self._store.status().replicas:
             if each.id == name and host_of(each.api_address) == host_of(each.peer_address) == holder.host:
@@ -121,7 +121,7 @@ class Claimants:
         return list(ports.items())
 
     def _is_of(self, name: str, certificate: bytes) -> bool:
-        """A restored cluster takes over the names of the machines that it replaces."""
+        """Return a restored cluster takes over the names of the machines that it replaces."""
         is_own = generations.of_certificate(certificate) == self._generation
         return is_own and pki.Identity.of_certificate(certificate).name == name
 

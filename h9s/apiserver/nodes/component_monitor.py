@@ -91,7 +91,7 @@ def _without_ingress(found: KeyValue) -> api_pb2.Operation:
 def changed_conditions(
     states: Mapping[str, tuple[str, str]], reported: Mapping[str, _Report], *, now: float, fresh: bool
 ) -> list[meta_pb2.Condition]:
-    """The conditions of a node that change. Pure.
+    """Return the conditions of a node that change. Pure.
 
     `states`: by component, the status and message of its condition. `reported`: by component, its last
     report. `fresh`: the leader is new, so a missing report means nothing yet.

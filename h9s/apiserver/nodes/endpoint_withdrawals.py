@@ -90,11 +90,11 @@ class EndpointWithdrawals:
         self._proxies[name] = _Proxy(applied_revision, now, problem)
 
     def problem(self, name: str) -> str:
-        """The problem in the last report of an active proxy."""
+        """Return the problem in the last report of an active proxy."""
         return self._proxies[name].problem
 
     def active_proxies(self, *, now: float) -> Mapping[str, int]:
-        """The applied revision of each active proxy. Forgets all others."""
+        """Return the applied revision of each active proxy. Forgets all others."""
         for name in [name for name, proxy in self._proxies.items() if now >= self._expires_at(proxy)]:
             del self._proxies[name]
         return {name: proxy.applied_revision for name, proxy in self._proxies.items()}
@@ -102,8 +102,8 @@ class EndpointWithdrawals:
     # -- withdrawn pods
 
     def withdrawn(self, uids: Iterable[str], *, now: float) -> dict[str, int]:
-        """Those of the pods that are withdrawn, with the revision since which they are not ready; 0: no known
-        slice ever had the pod as ready."""
+        """Return those of the pods that are withdrawn, with the revision since which they are not ready; 0:
+        no known slice ever had the pod as ready."""
         applied = min(self.active_proxies(now=now).values(), default=None)
         found = {}
         for uid in uids:

@@ -55,8 +55,8 @@ class HowbeletChannels:
         self._retired.add(channels.values())
 
     def to(self, address: str, *, bulk: bool = False) -> grpc.aio.Channel:
-        """The channel to "host:port"; it connects when it is used. `bulk`: the one for sending files, which
-        waits longer for a busy machine."""
+        """Return the channel to "host:port"; it connects when it is used. `bulk`: the one for sending files,
+        which waits longer for a busy machine."""
         channel = self._channels.get((address, bulk))
         if channel is None:
             options = BULK_OPTIONS if bulk else ()

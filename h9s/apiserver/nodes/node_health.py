@@ -161,7 +161,7 @@ class NodeHealth:
             del self._nodes[gone]
 
     def nodes_to_probe(self, *, now: float) -> list[str]:
-        """The nodes that must be probed now."""
+        """Return the nodes that must be probed now."""
         silent = {
             name: node
             for name, node in self._nodes.items()
@@ -203,8 +203,8 @@ class NodeHealth:
             )
 
     def next_condition(self, name: str, ready: tuple[str, str], *, now: float) -> ReadyCondition | None:
-        """The new condition Ready of a node, or None if it does not change. `ready`: the status and reason of
-        the stored one, "" if there is none."""
+        """Return the new condition Ready of a node, or None if it does not change. `ready`: the status and
+        reason of the stored one, "" if there is none."""
         node = self._nodes.get(name)
         if ready == _READY and node is not None and node.is_alive and now < node.deadline:
             # Nearly always, of nearly all: quick.
@@ -222,7 +222,7 @@ class NodeHealth:
         return now - self._node(name, now).last_heartbeat
 
     def count_alive(self) -> int:
-        """How many nodes have sent a heartbeat within their grace period, as of the last check."""
+        """Return how many nodes have sent a heartbeat within their grace period, as of the last check."""
         return sum(node.has_heartbeat for node in self._nodes.values())
 
     def _condition(self, name: str, ready: tuple[str, str], now: float) -> ReadyCondition | None:

@@ -240,7 +240,7 @@ class NodeMonitor:
 def set_conditions(
     found: KeyValue, changes: Iterable[meta_pb2.Condition], now: Timestamp
 ) -> api_pb2.Operation:
-    """The operation that sets the conditions, if the node has not changed since it was read."""
+    """Return the operation that sets the conditions, if the node has not changed since it was read."""
     node = core_pb2.Node.FromString(found.value)
     node.metadata.resource_version = str(found.mod_revision)
     for change in changes:

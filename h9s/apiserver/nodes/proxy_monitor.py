@@ -90,11 +90,11 @@ class ProxyMonitor:
         return self._others.lag(namespace, now=self._clock.monotonic())
 
     def active_proxies(self) -> Mapping[str, int]:
-        """The applied revision of each active proxy."""
+        """Return the applied revision of each active proxy."""
         return self._withdrawals.active_proxies(now=self._clock.monotonic())
 
     def problems(self) -> Mapping[str, str]:
-        """What is wrong with each active proxy, as it says itself; "" if nothing."""
+        """Return what is wrong with each active proxy, as it says itself; "" if nothing."""
         return {name: self._withdrawals.problem(name) for name in self.active_proxies()}
 
     async def wait_until_withdrawn(self, uid: str) -> int:

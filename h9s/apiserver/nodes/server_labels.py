@@ -70,7 +70,7 @@ def _next_step(node: Node, view: View, clock: Clock) -> Operation | None:
 
 
 def _displaced(view: View, node: Node, labeled: Node) -> str:
-    """The first workload that matches the node only without the label, or ""."""
+    """Return the first workload that matches the node only without the label, or ""."""
     label = CONTROL_PLANE_LABEL.encode()
     for cls in (DaemonSet, Deployment, StatefulSet, CronJob, Pod):
         kind = kind_of(cls)

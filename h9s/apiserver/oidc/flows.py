@@ -44,7 +44,7 @@ class Grant(NamedTuple):
 async def authorize(
     provider: Provider, redirect_uri: str, *, offline: bool, rng: random.Random
 ) -> AskProviderResponse:
-    """Where to send the browser. `offline`: ask for a refresh token."""
+    """Return where to send the browser. `offline`: ask for a refresh token."""
     state, verifier = _text(rng.randbytes(16)), _text(rng.randbytes(32))
     scopes = await scopes_of(provider, offline=offline)
     query = {
@@ -67,7 +67,7 @@ async def authorize(
 
 
 async def redeem(provider: Provider, code: str, *, verifier: str, redirect_uri: str) -> Grant:
-    """The tokens for the code that the browser has brought back."""
+    """Return the tokens for the code that the browser has brought back."""
     form = {"code": code, "code_verifier": verifier, "redirect_uri": redirect_uri}
     answer = await provider.post(_TOKEN_ENDPOINT, {"grant_type": "authorization_code", **form})
     grant = await _grant(provider, answer)
@@ -77,7 +77,7 @@ async def redeem(provider: Provider, code: str, *, verifier: str, redirect_uri: 
 
 
 async def begin_device(provider: Provider, *, rng: random.Random) -> AskProviderResponse:
-    """A code for the person to enter on another machine, and one for `poll`."""
+    """Return a code for the person to enter on another machine, and one for `poll`."""
     if problem := await _device_problem(provider):
         raise ProviderError(problem)
     form, verifier = {"scope": " ".join(await scopes_of(provider, offline=True))}, ""
@@ -107,7 +107,7 @@ async def begin_device(provider: Provider, *, rng: random.Random) -> AskProvider
 
 
 async def poll(provider: Provider, device_code: str, verifier: str = "") -> Grant | str:
-    """The tokens, or why there are none yet: "authorization_pending" or "slow_down"."""
+    """Return the tokens, or why there are none yet: "authorization_pending" or "slow_down"."""
     form = {"grant_type": "urn:ietf:params:oauth:grant-type:device_code", "device_code": device_code}
     answer = await provider.post(_TOKEN_ENDPOINT, form | ({"code_verifier": verifier} if verifier else {}))
     if answer.refuses_client:
@@ -145,7 +145,7 @@ async def try_client(provider: Provider) -> list[str]:
 
 
 async def scopes_of(provider: Provider, *, offline: bool) -> list[str]:
-    """Those of the setting, or the usual ones. Some providers refuse a scope that they do not have."""
+    """Return those of the setting, or the usual ones. Some providers refuse a scope that they do not have."""
     supported = (await provider.metadata()).get("scopes_supported")
     supported = supported if isinstance(supported, list) else ["email", "profile", _OFFLINE]
     wanted = provider.setting.scopes or [each for each in _USUAL_SCOPES if each in supported]

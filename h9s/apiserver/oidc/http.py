@@ -40,7 +40,7 @@ class Http(Protocol):
     async def request(
         self, url: str, form: Mapping[str, str] | None = None, *, authorization: str = ""
     ) -> Answer:
-        """A GET, or a POST of the form. Raises ProviderError."""
+        """Return a GET, or a POST of the form. Raises ProviderError."""
         ...
 
 
@@ -54,7 +54,7 @@ class Https:
     async def request(
         self, url: str, form: Mapping[str, str] | None = None, *, authorization: str = ""
     ) -> Answer:
-        """A GET, or a POST of the form. Raises ProviderError."""
+        """Return a GET, or a POST of the form. Raises ProviderError."""
         if self._context is None:
             self._context = await asyncio.to_thread(self._prepare)
         import aiohttp

@@ -44,7 +44,7 @@ class Key(NamedTuple):
 
 
 def keys_in(key_set: Mapping[str, Any]) -> list[Key]:
-    """The keys of a JSON Web Key Set that can sign ID tokens. Providers also publish others."""
+    """Return the keys of a JSON Web Key Set that can sign ID tokens. Providers also publish others."""
     import jwt
 
     listed, keys = key_set.get("keys"), []
@@ -75,8 +75,8 @@ def issuer_of(text: str) -> object:
 
 
 def verified_claims(text: str, keys: Sequence[Key], setting: Oidc) -> dict[str, Any]:
-    """The claims of an ID token that one of the keys has signed for the cluster, expired or not. Raises
-    UnauthenticatedError."""
+    """Return the claims of an ID token that one of the keys has signed for the cluster, expired or not.
+    Raises UnauthenticatedError."""
     import jwt
 
     if len(text) > MAX_TOKEN_BYTES:
@@ -120,7 +120,7 @@ def _checked(claims: dict[str, Any], setting: Oidc) -> dict[str, Any]:
 
 
 def user_of(claims: Mapping[str, Any], setting: Oidc, *, uid: str) -> Identity:
-    """The user of verified claims. `uid`: of the setting's Secret. Raises UnauthenticatedError."""
+    """Return the user of verified claims. `uid`: of the setting's Secret. Raises UnauthenticatedError."""
     name = claims.get(setting.username_claim)
     if not _is_name(name):
         raise UnauthenticatedError(
@@ -175,7 +175,7 @@ def missing_claims(claims: Mapping[str, Any], setting: Oidc) -> set[str]:
 
 
 def setting_object(uid: str) -> tuple[str, str, str, str]:
-    """The setting, as one of `Validity.objects`."""
+    """Return the setting, as one of `Validity.objects`."""
     return "Secret", NAMESPACE, SECRET_NAME, uid
 
 

@@ -62,7 +62,7 @@ class Provider:
         self._requests = 0
 
     def has_verified(self, text: str) -> bool:
-        """Whether the token is known to be this provider's."""
+        """Return whether the token is known to be this provider's."""
         return text in self._verified
 
     async def verify(self, text: str) -> IdToken:
@@ -97,7 +97,7 @@ class Provider:
         return self._token_of(claims | added)._replace(has_user_info=any(added.values()))
 
     async def metadata(self) -> Mapping[str, Any]:
-        """The provider's discovery document. Its endpoints are https:// URLs. Raises ProviderError."""
+        """Return the provider's discovery document. Its endpoints are https:// URLs. Raises ProviderError."""
         await self._keep_current()
         if not self._metadata and self._age() >= PAUSE_SECONDS:
             await asyncio.shield(self._fetching())

@@ -51,7 +51,7 @@ class CurrentProvider:
         return self._known[1]
 
     async def user_of(self, token: str) -> Identity | None:
-        """The user of an ID token; None if the token does not claim to be from the provider. Raises
+        """Return the user of an ID token; None if the token does not claim to be from the provider. Raises
         UnauthenticatedError, and UnavailableError or TimeoutExpiredError without a leader."""
         issuer: object
         if self._known is not None and self._known[1].has_verified(token):

@@ -78,8 +78,9 @@ class ReadAccess:
         return read
 
     async def begin_history(self, caller: Identity, namespace: str, *, timeout: float) -> list[Read]:
-        """The reads of the history of each kind that the caller may list in the namespace ("": everywhere);
-        one without a kind if it may list all. Raises ForbiddenError if it may not read the history there."""
+        """Return the reads of the history of each kind that the caller may list in the namespace ("":
+        everywhere); one without a kind if it may list all. Raises ForbiddenError if it may not read the
+        history there."""
         if caller.role != ROLE_USER or caller.request is not None:
             return [await self.begin(caller, "list", api_pb2.ObjectKey(), is_history=True, timeout=timeout)]
         authorizer = self._authorizer
@@ -107,7 +108,7 @@ class ReadAccess:
             self._authorizer.authorize(caller, _history_of(read))
 
     def oldest_revision(self, read: Read) -> int:
-        """The oldest revision that the caller may see.
+        """Return the oldest revision that the caller may see.
 
         A user without the permission for the history sees the recent revisions, as in Kubernetes. One whose
         permission is for a namespace does not see an earlier namespace of that name.
@@ -121,7 +122,7 @@ class ReadAccess:
         return oldest
 
     def may_look_back(self, read: Read, revision: int) -> bool:
-        """Whether the revision is a recent one, or the caller has the permission for the history."""
+        """Return whether the revision is a recent one, or the caller has the permission for the history."""
         is_recent = revision >= self._store.oldest_recent_revision
         return is_recent or self._authorizer.allows(read.caller, _history_of(read))
 
@@ -133,7 +134,8 @@ class ReadAccess:
             )
 
     def hides_past_secrets(self, caller: Identity, namespace: str) -> bool:
-        """Whether the caller is a user who may not read past values of Secrets there ("": everywhere)."""
+        """Return whether the caller is a user who may not read past values of Secrets there ("":
+        everywhere)."""
         return caller.role == ROLE_USER and not self._authorizer.allows(caller, secret_history(namespace))
 
     def authorize_past_secrets(self, caller: Identity, namespace: str) -> None:
@@ -152,7 +154,7 @@ class ReadAccess:
 
 
 def secret_history(namespace: str) -> Attributes:
-    """The permission for past values of Secrets."""
+    """Return the permission for past values of Secrets."""
     return Attributes("get", OWN_GROUP, "secrethistory", namespace=namespace)
 
 

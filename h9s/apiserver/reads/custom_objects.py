@@ -96,7 +96,7 @@ class CustomObjectFilter:
         self._cost = _OBJECT_COST + _REQUIREMENT_COST * (len(labels.requirements) + len(fields.requirements))
 
     async def selected(self, found: KeyValue | None) -> KeyValue | None:
-        """The value if it is selected, in a turn that has time to copy it. Raises the errors of
+        """Return the value if it is selected, in a turn that has time to copy it. Raises the errors of
         `Workers.run`."""
         if found is None:
             return None

@@ -38,7 +38,7 @@ class ContinueToken(NamedTuple):
     last_key: str
 
     def encode(self) -> str:
-        """The token as text, opaque to clients."""
+        """Return the token as text, opaque to clients."""
         return base64.urlsafe_b64encode(f"{self.revision} {self.last_key}".encode()).decode()
 
     @classmethod
@@ -64,7 +64,7 @@ class PagedListViews:
         self._kept: dict[tuple[int, KeyRange], View] = {}
 
     async def at(self, revision: int, keys: KeyRange) -> View:
-        """The state of `keys` at `revision`.
+        """Return the state of `keys` at `revision`.
 
         Raises CompactedError, HistoryNotHeldError, FutureRevisionError.
         """
@@ -146,7 +146,7 @@ def write_object(target: api_pb2.Object, found: KeyValue) -> None:
 
 
 async def revision_at(store: Store, at_ms: int) -> int:
-    """The last revision that is not newer than `at_ms` (milliseconds since 1970).
+    """Return the last revision that is not newer than `at_ms` (milliseconds since 1970).
 
     Raises InvalidError, HistoryNotHeldError, and CompactedError if there was none yet or it is compacted.
     """

@@ -7,7 +7,7 @@ from h9s.api.kinds import ApiObject
 
 
 def metadata_only(obj: ApiObject) -> ApiObject:
-    """An object of the same type with only the metadata."""
+    """Return an object of the same type with only the metadata."""
     bare = type(obj)(metadata=obj.metadata)
     if isinstance(bare, config_pb2.Secret):
         # `kubectl apply` keeps the whole Secret in an annotation, and managed fields name its keys.

@@ -25,8 +25,8 @@ class PresentSecrets:
         self._began_at = store.revision
 
     def present(self, found: KeyValue) -> KeyValue | None:
-        """The version that is stored now, for the later pages of a list. A watch from the list's revision
-        sends it again."""
+        """Return the version that is stored now, for the later pages of a list. A watch from the list's
+        revision sends it again."""
         return self._store.view().get(found.key) if found.key.startswith(SECRET.key_prefix) else found
 
     def require_present(self, found: KeyValue) -> KeyValue:
@@ -38,7 +38,7 @@ class PresentSecrets:
         return found
 
     def is_past(self, stored: api_pb2.Object) -> bool:
-        """Whether it is a version of a Secret that has been replaced or deleted."""
+        """Return whether it is a version of a Secret that has been replaced or deleted."""
         if stored.value.type_url != SECRET.type_url:
             return False
         metadata = _decoded(stored).metadata

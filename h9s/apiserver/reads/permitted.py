@@ -55,8 +55,8 @@ class PermittedReads:
         self._reads = self._permitted()
 
     def for_list(self, revision: int) -> Selection | None:
-        """The objects of the one kind that the caller may see at `revision` (0: now). None: its permissions
-        allow none. Writes the audit log."""
+        """Return the objects of the one kind that the caller may see at `revision` (0: now). None: its
+        permissions allow none. Writes the audit log."""
         access = self._access
         reads = [read for read in self._reads if not revision or access.may_look_back(read, revision)]
         if not reads:
@@ -66,7 +66,7 @@ class PermittedReads:
         return _Collections(self._kinds[0].key_prefix, visible)
 
     def for_watch(self, after_revision: int) -> Selection:
-        """The objects of all kinds. Writes the audit log. Raises CompactedError, UnavailableError."""
+        """Return the objects of all kinds. Writes the audit log. Raises CompactedError, UnavailableError."""
         if after_revision > self._decided_at:
             # The watch would skip the changes of permissions in between.
             raise UnavailableError(f"this replica has not applied revision {after_revision} yet")

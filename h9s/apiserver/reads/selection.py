@@ -43,7 +43,7 @@ class ObjectCache:
         self._bytes = 0
 
     def of(self, found: KeyValue) -> ApiObject:
-        """The message, without `metadata.resource_version`."""
+        """Return the message, without `metadata.resource_version`."""
         key = (found.key, found.mod_revision)
         entry = self._cached.get(key)
         if entry is None:
@@ -109,7 +109,8 @@ class Selection:
         return KeyRange.only(self.prefix) if self.exact else KeyRange.under(self.prefix)
 
     def covers(self, key: str) -> bool:
-        """Whether the key may be selected and read by the caller. If not, its value need not be decrypted."""
+        """Return whether the key may be selected and read by the caller. If not, its value need not be
+        decrypted."""
         if self.exact:
             return key == self.prefix
         if self._hides_custom and is_custom_key(key):
@@ -117,7 +118,7 @@ class Selection:
         return key.startswith(self.prefix) and not key.startswith(self._hidden)
 
     def shown(self, found: KeyValue) -> KeyValue:
-        """What the caller gets of a decrypted value."""
+        """Return what the caller gets of a decrypted value."""
         return shown_part(found, metadata_only=self.metadata_only, for_notifier=self.for_notifier)
 
 
@@ -150,8 +151,8 @@ def select(
     kind: Kind | None = None,
     metadata_only: bool = False,
 ) -> Selection:
-    """The selection of a List or Watch that is authorized. `kind`: that of the key, if it may be a custom
-    one. Raises InvalidError."""
+    """Return the selection of a List or Watch that is authorized. `kind`: that of the key, if it may be a
+    custom one. Raises InvalidError."""
     label_selector, field_selector = Selector.parse(labels), FieldSelector.parse(fields)
     kind = kind or (kind_by(key.group, key.kind) if key.kind else None)
     predicate = _predicate(label_selector, field_selector, objects, kind)
@@ -188,7 +189,7 @@ def select(
 
 
 def is_custom_key(key: str) -> bool:
-    """Whether a custom object is stored under this key."""
+    """Return whether a custom object is stored under this key."""
     return not key.startswith(_BUILT_IN_PREFIXES)
 
 
@@ -213,12 +214,12 @@ _KINDS: dict[str, tuple[Kind, str]] = {}
 
 
 def kind_of_key(key: str) -> Kind:
-    """The kind whose object is stored under this key."""
+    """Return the kind whose object is stored under this key."""
     return _kind_and_url(key)[0]
 
 
 def type_url_of_key(key: str) -> str:
-    """The Any type URL of the value stored under this key."""
+    """Return the Any type URL of the value stored under this key."""
     return _kind_and_url(key)[1]
 
 
@@ -232,7 +233,7 @@ def _kind_and_url(key: str) -> tuple[Kind, str]:
 
 
 def _node_name(fields: FieldSelector) -> str:
-    """The node of a selector `spec.nodeName=...`, as howbelets use it."""
+    """Return the node of a selector `spec.nodeName=...`, as howbelets use it."""
     return next(
         (each.value for each in fields.requirements if each.equal and each.path == "spec.nodeName"), ""
     )

@@ -79,7 +79,7 @@ class Watcher:
         self._woken: asyncio.Future[None] | None = None
 
     async def next(self) -> api_pb2.WatchResponse:
-        """The next events, or a bookmark. Raises CompactedError, and UnavailableError if the watch
+        """Return the next events, or a bookmark. Raises CompactedError, and UnavailableError if the watch
         requires a leader and the replica has lost it. After the last events of a custom kind whose definition
         is deleted, raises the InvalidError of an unknown kind.
 
@@ -271,7 +271,7 @@ class WatchHub:
         return self._leaderless_periods > 1 and not self.store.leadership().leader_id
 
     def __len__(self) -> int:
-        """The number of watchers."""
+        """Return the number of watchers."""
         return self._count
 
     @contextmanager
@@ -421,7 +421,7 @@ class CurrentVersionFilter:
 
 
 def _nodes_of(change: Change) -> set[str]:
-    """The nodes of the pod, before and after the change."""
+    """Return the nodes of the pod, before and after the change."""
     versions = (change.previous, change.current)
     return {_node_name(version.value) for version in versions if version is not None} - {""}
 

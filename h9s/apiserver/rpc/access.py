@@ -50,14 +50,14 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
     async def Identify(
         self, _request: access_pb2.IdentifyRequest, caller: Identity, _context: ServicerContext
     ) -> access_pb2.UserInfo:
-        """The caller. `grpc_method` has authorized its REST request."""
+        """Return the caller. `grpc_method` has authorized its REST request."""
         return user_info(caller)
 
     @grpc_method
     async def IssueCertificate(
         self, request: access_pb2.IssueCertificateRequest, caller: Identity, context: ServicerContext
     ) -> access_pb2.IssueCertificateResponse:
-        """A certificate for a User."""
+        """Return a certificate for a User."""
         # Always: a User of this name may have been replaced a moment ago.
         await self.store.read_barrier(timeout=self.timeout(context))
         response = self.credentials.certificate(caller, request)
@@ -71,7 +71,7 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
         caller: Identity,
         _context: ServicerContext,
     ) -> access_pb2.IssueCertificateResponse:
-        """The certificate with which a gateway calls the services of APIServices."""
+        """Return the certificate with which a gateway calls the services of APIServices."""
         response = self.credentials.front_proxy_certificate(caller, request.certificate_signing_request_pem)
         issued = Attributes("create", OWN_GROUP, "certificates", name=FRONT_PROXY_NAME)
         self.audit.record(caller, issued, method="IssueFrontProxyCertificate")
@@ -81,7 +81,7 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
     async def CreateToken(
         self, request: access_pb2.CreateTokenRequest, caller: Identity, context: ServicerContext
     ) -> access_pb2.CreateTokenResponse:
-        """A token for a ServiceAccount or a User."""
+        """Return a token for a ServiceAccount or a User."""
         _require_short(request.ByteSize())
         await self.store.read_barrier(timeout=self.timeout(context))
         if self.store.cluster_level() < EXTENSIONS_LEVEL:
@@ -99,7 +99,7 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
     async def ReviewToken(
         self, request: access_pb2.ReviewTokenRequest, caller: Identity, context: ServicerContext
     ) -> access_pb2.ReviewTokenResponse:
-        """The user of a token, or why it has none."""
+        """Return the user of a token, or why it has none."""
         await self._authorize(caller, Attributes("create", _AUTHENTICATION, "tokenreviews"), context)
         _require_short(sum(map(len, request.audiences)) + len(request.audiences))
         wanted = list(request.audiences) or [ISSUER]
@@ -130,7 +130,7 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
     async def IssueMetricsCertificate(
         self, request: access_pb2.IssueMetricsCertificateRequest, caller: Identity, _context: ServicerContext
     ) -> access_pb2.IssueCertificateResponse:
-        """The certificate with which a node serves its metrics."""
+        """Return the certificate with which a node serves its metrics."""
         response = self.credentials.metrics_certificate(caller, request.certificate_signing_request_pem)
         issued = Attributes("create", OWN_GROUP, "certificates", name=caller.name)
         self.audit.record(caller, issued, method="IssueMetricsCertificate")
@@ -140,7 +140,7 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
     async def TokenKeys(
         self, _request: access_pb2.TokenKeysRequest, _caller: Identity, _context: ServicerContext
     ) -> access_pb2.TokenKeysResponse:
-        """The public keys of the trusted CAs, which every caller has anyway."""
+        """Return the public keys of the trusted CAs, which every caller has anyway."""
         return access_pb2.TokenKeysResponse(key_set_json=self.tokens.key_set())
 
     @grpc_method
@@ -166,7 +166,7 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
     async def ReviewRules(
         self, request: access_pb2.ReviewRulesRequest, caller: Identity, context: ServicerContext
     ) -> access_pb2.ReviewRulesResponse:
-        """The caller's rules in a namespace."""
+        """Return the caller's rules in a namespace."""
         _require_short(request.ByteSize())
         if caller.role == ROLE_USER:
             await self.store.read_barrier(timeout=self.timeout(context))
@@ -180,7 +180,7 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
     async def Discover(
         self, request: access_pb2.DiscoverRequest, _caller: Identity, context: ServicerContext
     ) -> access_pb2.DiscoverResponse:
-        """What discovery and OpenAPI show of the custom kinds."""
+        """Return what discovery and OpenAPI show of the custom kinds."""
         _require_short(request.ByteSize())
         await self.store.read_barrier(timeout=self.timeout(context))
         response, wanted = access_pb2.DiscoverResponse(), set(request.with_schemas)

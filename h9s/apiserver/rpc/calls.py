@@ -53,11 +53,11 @@ class CallAuthenticator(Validator, Protocol):
         ...
 
     async def renewed(self, caller: Identity) -> Identity:
-        """The caller of an open stream, authenticated anew. Raises as `authenticate` does."""
+        """Return the caller of an open stream, authenticated anew. Raises as `authenticate` does."""
         ...
 
     def origin(self, context: ServicerContext) -> Identity | None:
-        """Where a refused call came from, if through a gateway."""
+        """Return where a refused call came from, if through a gateway."""
         ...
 
 
@@ -91,13 +91,13 @@ class Service:
     request_timeout: float
 
     def timeout(self, context: ServicerContext) -> float:
-        """How many seconds the call may take."""
+        """Return how many seconds the call may take."""
         remaining = context.time_remaining()
         return self.request_timeout if remaining is None else remaining
 
     async def current_view(self, context: ServicerContext) -> View:
-        """The state behind a read barrier. A stream, which may have a long deadline, waits no longer for it
-        than other calls."""
+        """Return the state behind a read barrier. A stream, which may have a long deadline, waits no longer
+        for it than other calls."""
         await self.store.read_barrier(timeout=min(self.request_timeout, self.timeout(context)))
         return self.store.view()
 

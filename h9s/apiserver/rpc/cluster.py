@@ -81,7 +81,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
     async def Status(
         self, request: cluster_pb2.ClusterStatusRequest, _caller: Identity, _context: ServicerContext
     ) -> cluster_pb2.ClusterStatusResponse:
-        """The status as this replica knows it."""
+        """Return the status as this replica knows it."""
         response = self.store.status()
         response.cluster_id = self.cluster_id
         response.looks_for_successor = self.succession.is_looking
@@ -125,7 +125,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
     async def CreateJoinToken(
         self, request: cluster_pb2.CreateJoinTokenRequest, caller: Identity, context: ServicerContext
     ) -> cluster_pb2.CreateJoinTokenResponse:
-        """A new token. Only the answer contains its secret; the store has a hash. Leader only."""
+        """Return a new token. Only the answer contains its secret; the store has a hash. Leader only."""
         authorize_join_tokens(caller)
         if not self.join_addresses:
             raise UnsupportedError("no apiserver of this cluster has a joinAddress in its configuration")
@@ -149,7 +149,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
     async def RenewCertificate(
         self, request: cluster_pb2.RenewCertificateRequest, caller: Identity, context: ServicerContext
     ) -> cluster_pb2.RenewCertificateResponse:
-        """A certificate for a new key, otherwise like the one that the caller uses."""
+        """Return a certificate for a new key, otherwise like the one that the caller uses."""
         present = certificate_of(context)
         authorize_renewal(caller, Identity.of_certificate(present))
         pki = self.identity.current
@@ -171,7 +171,8 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
     async def Certificates(
         self, _request: cluster_pb2.CertificatesRequest, caller: Identity, _context: ServicerContext
     ) -> cluster_pb2.CertificatesResponse:
-        """The trusted CAs; for admins and notifiers also the certificates of this replica and its callers."""
+        """Return the trusted CAs; for admins and notifiers also the certificates of this replica and its
+        callers."""
         pki = self.identity.current
         response = cluster_pb2.CertificatesResponse(trusted_ca_pem=pki.ca.certificate)
         if may_see_certificates(caller):
@@ -189,7 +190,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
     async def AnnounceGateway(
         self, request: cluster_pb2.AnnounceGatewayRequest, caller: Identity, _context: ServicerContext
     ) -> cluster_pb2.AnnounceGatewayResponse:
-        """A gateway serves, or stops. Leader only."""
+        """Return a gateway serves, or stops. Leader only."""
         authorize_announcement(caller)
         host, _, port = request.address.rpartition(":")
         if not is_address(request.address) or not (address := await resolve(host)):
@@ -202,7 +203,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
     async def KeepAlive(
         self, request: cluster_pb2.KeepAliveRequest, caller: Identity, _context: ServicerContext
     ) -> cluster_pb2.KeepAliveResponse:
-        """The holder of an identity lease still runs. Leader only."""
+        """Return the holder of an identity lease still runs. Leader only."""
         authorize_keep_alive(caller, request.lease)
         return cluster_pb2.KeepAliveResponse(held=self.identity_leases.keep_alive(request.lease))
 
@@ -210,7 +211,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
     async def ReviewSelf(
         self, request: cluster_pb2.ReviewSelfRequest, caller: Identity, _context: ServicerContext
     ) -> cluster_pb2.ReviewSelfResponse:
-        """Who the caller is, and which of the accesses it is denied."""
+        """Return who the caller is, and which of the accesses it is denied."""
         if len(request.accesses) > _MAX_ACCESSES:
             raise InvalidError(f"a review has at most {_MAX_ACCESSES} accesses")
         response = cluster_pb2.ReviewSelfResponse(name=caller.name, role=caller.role)
@@ -221,7 +222,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
         return response
 
     def _exists(self, holder: Identity) -> bool:
-        """Whether the holder still exists. That is known only for nodes and users."""
+        """Return whether the holder still exists. That is known only for nodes and users."""
         if holder.role == ROLE_USER:
             found = self.store.view().get(object_key(kind_of(User), "", holder.name))
             return found is not None and User.FromString(found.value).metadata.uid == holder.uid
@@ -274,7 +275,7 @@ def _delete(name: str) -> api_pb2.Operation:
 async def _snapshot_records(
     store: Store, header: backup_pb2.BackupHeader, *, revision: int
 ) -> AsyncIterator[bytes]:
-    """The records of a state snapshot at `revision` (0: the latest); the header gets what is missing.
+    """Yield the records of a state snapshot at `revision` (0: the latest); the header gets what is missing.
 
     Raises CompactedError, HistoryNotHeldError, FutureRevisionError.
     """

@@ -31,7 +31,7 @@ _MAX_STATUS_LENGTH = 800
 
 
 def detail_of(error: H9sError) -> api_pb2.ErrorDetail:
-    """What travels beside the status."""
+    """Return what travels beside the status."""
     detail = api_pb2.ErrorDetail(reason=error.reason, message=error.message, operation=error.operation)
     detail.details.update(error.details)
     if isinstance(error, InvalidError | AdmissionError):
@@ -50,9 +50,9 @@ def detail_of(error: H9sError) -> api_pb2.ErrorDetail:
 
 
 def within_headers(detail: api_pb2.ErrorDetail) -> api_pb2.ErrorDetail:
-    """What fits into a call's trailing headers: clients take 8 KiB of them, and show nothing of an error that
-    is longer. Long values are cut out of the messages first, so that every field's name stays; then the last
-    problems go."""
+    """Return what fits into a call's trailing headers: clients take 8 KiB of them, and show nothing of an
+    error that is longer. Long values are cut out of the messages first, so that every field's name stays;
+    then the last problems go."""
     if detail.ByteSize() <= _MAX_DETAIL_BYTES:
         return detail
     message = detail.message
@@ -78,7 +78,7 @@ def within_headers(detail: api_pb2.ErrorDetail) -> api_pb2.ErrorDetail:
 
 
 def _cut_inside(text: str) -> str:
-    """A problem names the value first and the rule last."""
+    """Return a problem names the value first and the rule last."""
     if len(text) <= _MAX_PROBLEM_LENGTH:
         return text
     half = _MAX_PROBLEM_LENGTH // 2
@@ -86,7 +86,7 @@ def _cut_inside(text: str) -> str:
 
 
 def _cut(text: str, limit: int) -> str:
-    """The beginning, of at most so many bytes, and how much more there is."""
+    """Return the beginning, of at most so many bytes, and how much more there is."""
     encoded = text.encode()
     if len(encoded) <= limit:
         return text

@@ -46,7 +46,7 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
     async def Resolve(
         self, request: history_pb2.ResolveRequest, _caller: Identity, context: ServicerContext
     ) -> history_pb2.ResolveResponse:
-        """A revision with its time. Raises CompactedError, HistoryNotHeldError."""
+        """Return a revision with its time. Raises CompactedError, HistoryNotHeldError."""
         self.store.require_current()
         if not request.stale_ok:
             await self.store.read_barrier(timeout=self.timeout(context))
@@ -59,7 +59,7 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
     async def Revisions(
         self, request: history_pb2.RevisionsRequest, caller: Identity, context: ServicerContext
     ) -> history_pb2.RevisionsResponse:
-        """A page of revisions."""
+        """Return a page of revisions."""
         selection, oldest = await self._select(request, caller, context)
         _require_not_negative(request.after_revision, request.up_to_revision, request.limit)
         if request.HasField("filter") and not request.newest_first:
@@ -78,7 +78,7 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
     async def Diff(
         self, request: history_pb2.DiffRequest, caller: Identity, context: ServicerContext
     ) -> history_pb2.DiffResponse:
-        """A page of differences."""
+        """Return a page of differences."""
         selection, oldest = await self._select(request, caller, context)
         first, last, after = request.from_revision, request.to_revision, ""
         if request.continue_token:
@@ -115,7 +115,7 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
         caller: Identity,
         context: ServicerContext,
     ) -> tuple[Selection, int]:
-        """The selection, and the oldest revision that the caller may see. Raises ForbiddenError."""
+        """Return the selection, and the oldest revision that the caller may see. Raises ForbiddenError."""
         key = request.key
         if request.HasField("filter"):
             return await self._select_readable(key, request.filter, caller, context)
@@ -210,7 +210,7 @@ def _revisions(
 def _walk(
     past: HistoryView, keys: KeyRange, after: int, up_to: int, *, newest_first: bool
 ) -> Iterator[RevisionRecord]:
-    """The revisions of a range, a few at a time."""
+    """Yield the revisions of a range, a few at a time."""
     while True:
         records = past.records(
             keys, after=after, up_to=up_to, limit=_READ_REVISIONS, newest_first=newest_first

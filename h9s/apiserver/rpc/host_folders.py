@@ -139,7 +139,7 @@ async def _claims_of_others(view: View, request: FindFoldersRequest) -> list[Per
 
 
 def _has_adopted(claim: PersistentVolumeClaim, view: View) -> bool:
-    """Whether the files of the claim's folder have been moved into its volume.
+    """Return whether the files of the claim's folder have been moved into its volume.
 
     Any editor can write a claim that says so, and get it bound. So its volume must confirm it. Moves up to
     0.4.0 did not mark the volume: such a claim counts if the pods of its namespace may use host folders.

@@ -38,7 +38,7 @@ class _Receiver:
         self._call = images_pb2_grpc.ImagesStub(channels.to(self._address, bulk=True)).UploadImage()
 
     async def exchange(self, request: UploadImageRequest | None) -> UploadImageResponse | H9sError:
-        """The answer to a request; to None, the first one."""
+        """Return the answer to a request; to None, the first one."""
         try:
             async with (
                 time_limit(_CHECK_SECONDS if request and request.end else _CHUNK_SECONDS),

@@ -51,7 +51,7 @@ class AnonymousAuthenticator:
     """Callers have no certificate: all get the same identity, which has no rights."""
 
     async def authenticate(self, _context: ServicerContext) -> Identity:
-        """The anonymous identity."""
+        """Return the anonymous identity."""
         return _ANONYMOUS
 
     def origin(self, _context: ServicerContext) -> None:
@@ -83,7 +83,7 @@ class JoinService(Service, cluster_pb2_grpc.JoinServicer):
     async def Introduce(
         self, request: cluster_pb2.IntroduceRequest, _caller: Identity, _context: ServicerContext
     ) -> cluster_pb2.IntroduceResponse:
-        """The trusted CAs, with a proof for holders of each token."""
+        """Return the trusted CAs, with a proof for holders of each token."""
         if len(request.nonce) < _SHORTEST_NONCE:
             raise InvalidError(f"nonce: expected at least {_SHORTEST_NONCE} bytes")
         tokens, ca = self._require_tokens(), self.identity.current.ca.certificate
@@ -99,7 +99,7 @@ class JoinService(Service, cluster_pb2_grpc.JoinServicer):
     async def JoinServer(
         self, request: cluster_pb2.JoinServerRequest, _caller: Identity, context: ServicerContext
     ) -> cluster_pb2.JoinServerResponse:
-        """The cluster's keys and members, for a new replica with this name.
+        """Return the cluster's keys and members, for a new replica with this name.
 
         Raises UnauthenticatedError unless the token is that for servers, InvalidError for a bad name,
         AlreadyExistsError if another machine with this name is connected.
@@ -130,7 +130,7 @@ class JoinService(Service, cluster_pb2_grpc.JoinServicer):
     async def Join(
         self, request: cluster_pb2.JoinRequest, _caller: Identity, context: ServicerContext
     ) -> cluster_pb2.JoinResponse:
-        """A certificate for node `node_name`.
+        """Return a certificate for node `node_name`.
 
         Raises UnauthenticatedError for an unknown or expired token, InvalidError for a bad name or request,
         AlreadyExistsError for the name of a node that is ready.
@@ -179,7 +179,7 @@ class JoinService(Service, cluster_pb2_grpc.JoinServicer):
         return self.token_file
 
     def _current_api_addresses(self) -> Sequence[str]:
-        """The members' current addresses, or those of the configuration if there are none."""
+        """Return the members' current addresses, or those of the configuration if there are none."""
         members = [replica.api_address for replica in self.store.status().replicas if replica.api_address]
         return members or self.api_addresses
 
@@ -190,8 +190,8 @@ def _require_valid_name(name: str) -> None:
 
 
 def is_expired(token: cluster_pb2.JoinToken, now: float) -> bool:
-    """Whether the token is expired. One that is valid for longer than any may be was created by a fast clock,
-    and counts as expired too."""
+    """Return whether the token is expired. One that is valid for longer than any may be was created by a fast
+    clock, and counts as expired too."""
     return not now < token.spec.expires_at.seconds <= now + MAX_TTL_SECONDS + _CLOCK_SKEW_SECONDS
 
 

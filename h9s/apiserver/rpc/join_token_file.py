@@ -36,7 +36,7 @@ def load_tokens(path: Path) -> JoinTokens:
 
 
 def format_tokens(tokens: JoinTokens) -> bytes:
-    """The content of the file."""
+    """Return the content of the file."""
     return yaml.safe_dump(vars(tokens), sort_keys=False).encode()
 
 
@@ -53,7 +53,7 @@ class JoinTokenFile:
         self._lock = asyncio.Lock()
 
     def load(self) -> JoinTokens:
-        """The tokens that the file contains now.
+        """Return the tokens that the file contains now.
 
         Raises RefusedError if it cannot be read: the old ones may have been replaced because somebody else
         knows them.
@@ -72,7 +72,7 @@ class JoinTokenFile:
         return self._tokens
 
     async def prove(self, role: str, *, nonce: bytes, ca: bytes) -> bytes:
-        """The proof for holders of this role's token; empty if there is none."""
+        """Return the proof for holders of this role's token; empty if there is none."""
         token = self.load().of(role)
         if not token:
             return b""

@@ -31,7 +31,7 @@ class MetricsService(Service, api_pb2_grpc.MetricsServicer):
     async def Usage(
         self, request: api_pb2.UsageRequest, caller: Identity, context: ServicerContext
     ) -> api_pb2.UsageResponse:
-        """What nodes and pods use. Raises NotFoundError for a node that there is not.
+        """Return what nodes and pods use. Raises NotFoundError for a node that there is not.
 
         A user gets the pods, the nodes or both, as its permissions are.
         """
@@ -82,7 +82,7 @@ class MetricsService(Service, api_pb2_grpc.MetricsServicer):
     async def UsageHistory(
         self, request: api_pb2.UsageHistoryRequest, caller: Identity, context: ServicerContext
     ) -> api_pb2.UsageHistoryResponse:
-        """What one node, or pods on it, have used in the last hour."""
+        """Return what one node, or pods on it, have used in the last hour."""
         decide = partial(self._authorize_history, caller, request)
         await self.authorizer.confirmed(caller, decide, timeout=self.timeout(context))
         self.store.require_current()

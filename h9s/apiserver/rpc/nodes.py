@@ -59,6 +59,6 @@ class NodesService(Service, api_pb2_grpc.NodesServicer):
     async def ReportHeartbeats(
         self, request: api_pb2.HeartbeatReport, caller: Identity, _context: ServicerContext
     ) -> api_pb2.HeartbeatReportResponse:
-        """The heartbeats that another replica has received. Raises NotLeaderError."""
+        """Return the heartbeats that another replica has received. Raises NotLeaderError."""
         authorize_heartbeat_report(caller)
         return api_pb2.HeartbeatReportResponse(missing=self.monitor.report(request))

@@ -95,7 +95,7 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
     async def List(
         self, request: api_pb2.ListRequest, caller: Identity, context: ServicerContext
     ) -> api_pb2.ListResponse:
-        """A page of a collection."""
+        """Return a page of a collection."""
         if request.key.name:
             raise InvalidError("a list has no name: use the field selector metadata.name")
         if request.limit < 0:
@@ -282,8 +282,8 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
     async def _revision(
         self, request: api_pb2.GetRequest | api_pb2.ListRequest, revision: int, context: ServicerContext
     ) -> int:
-        """The revision to read at, once this replica has applied it; 0: the latest. Raises UnavailableError,
-        and CompactedError or HistoryNotHeldError for a time that is too long ago."""
+        """Return the revision to read at, once this replica has applied it; 0: the latest. Raises
+        UnavailableError, and CompactedError or HistoryNotHeldError for a time that is too long ago."""
         if revision < 0:
             raise InvalidError(f"revision {revision} is negative")
         if request.revision and request.at_ms:
@@ -296,7 +296,7 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         return revision or (await revision_at(store, request.at_ms) if request.at_ms else 0)
 
     async def _view(self, read: Read, revision: int, keys: KeyRange) -> View:
-        """The state of `keys`. Raises CompactedError, HistoryNotHeldError, FutureRevisionError."""
+        """Return the state of `keys`. Raises CompactedError, HistoryNotHeldError, FutureRevisionError."""
         if not revision:
             return self.store.view()
         self._access.require_visible(read, revision)

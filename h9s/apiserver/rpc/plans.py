@@ -86,7 +86,7 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
     async def _make(
         self, request: PlanRequest, view: View, caller: Identity, nodes: int
     ) -> list[PlanResponse]:
-        """The answer of each process that shares the losses of so many nodes."""
+        """Return the answer of each process that shares the losses of so many nodes."""
         stored = []
         for part in copied(view):
             stored += part
@@ -105,7 +105,7 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
         return list(map(PlanResponse.FromString, await asyncio.gather(*jobs)))
 
     async def _relevant(self, request: PlanRequest, caller: Identity) -> PlanRequest:
-        """The request without operations on what no copy has. Raises ForbiddenError, InvalidError."""
+        """Return the request without operations on what no copy has. Raises ForbiddenError, InvalidError."""
         if len(request.operations) > MAX_OPERATIONS or len(request.without_nodes) > MAX_NODES:
             raise TooLargeError(f"a plan takes at most {MAX_OPERATIONS:,} operations and {MAX_NODES} nodes")
         if request.any_node and request.without_nodes:

@@ -110,8 +110,8 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
     async def InspectNode(
         self, request: api_pb2.InspectNodeRequest, caller: Identity, context: ServicerContext
     ) -> api_pb2.InspectNodeResponse:
-        """What a howbelet says about itself. Raises RefusedError if it does not answer: callers would take
-        UnavailableError for a problem of this replica."""
+        """Return what a howbelet says about itself. Raises RefusedError if it does not answer: callers would
+        take UnavailableError for a problem of this replica."""
         if caller.role == ROLE_USER:
             await self.authorize(caller, _needed_to_inspect(request), context)
         else:
@@ -258,7 +258,8 @@ def _node(view: View, pod: core_pb2.Pod) -> core_pb2.Node:
 
 
 def choose_container(pod: core_pb2.Pod, wanted: str) -> str:
-    """The container that a call is for. Raises InvalidError if the pod has several and none is named."""
+    """Return the container that a call is for. Raises InvalidError if the pod has several and none is
+    named."""
     names = [container.name for container in pod.spec.containers]
     if not wanted and len(names) > 1:
         raise InvalidError(
@@ -293,7 +294,7 @@ def require_started(pod: core_pb2.Pod, container: str) -> None:
 
 
 def container_state(pod: core_pb2.Pod, container: str) -> core_pb2.ContainerState | None:
-    """What the pod's status says about the container."""
+    """Return what the pod's status says about the container."""
     for status in pods.container_statuses(pod.status):
         if status.name == container:
             return status.state

@@ -25,7 +25,7 @@ class ProxiesService(Service, network_pb2_grpc.ProxiesServicer):
     async def Report(
         self, requests: AsyncIterator[network_pb2.ProxyReport], caller: Identity, _context: ServicerContext
     ) -> network_pb2.ProxyReportResponse:
-        """The reports of one proxy. Raises NotLeaderError, also in the middle of the stream."""
+        """Return the reports of one proxy. Raises NotLeaderError, also in the middle of the stream."""
         authorize_proxies(caller)
         self.monitor.require_leader()
         async for report in requests:

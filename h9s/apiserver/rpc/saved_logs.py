@@ -48,7 +48,7 @@ class SavedLogsService(Service, saved_logs_pb2_grpc.SavedLogsServicer):
     async def FindSavedLogs(
         self, request: FindSavedLogsRequest, caller: Identity, context: ServicerContext
     ) -> FindSavedLogsResponse:
-        """The logs that match, on all nodes that answer. The answer names the other nodes."""
+        """Return the logs that match, on all nodes that answer. The answer names the other nodes."""
         view = await self._admit(request, caller, context)
         Selector.parse(request.label_selector)
         nodes = [core_pb2.Node.FromString(found.value) for found in view.scan(collection_prefix(NODE))]
@@ -75,8 +75,8 @@ class SavedLogsService(Service, saved_logs_pb2_grpc.SavedLogsServicer):
     async def ReadSavedLog(
         self, request: ReadSavedLogRequest, caller: Identity, context: ServicerContext
     ) -> ReadSavedLogResponse:
-        """The lines of one log. Raises NotFoundError, and RefusedError if the node does not answer: callers
-        would take UnavailableError for a problem of this replica."""
+        """Return the lines of one log. Raises NotFoundError, and RefusedError if the node does not answer:
+        callers would take UnavailableError for a problem of this replica."""
         node = require(await self._admit(request, caller, context), core_pb2.Node, "", request.node_name)
         try:
             address = address_of(node)

@@ -33,7 +33,8 @@ class SessionsService(Service, access_pb2_grpc.SessionsServicer):
     async def CreateSignInLink(
         self, _request: access_pb2.CreateSignInLinkRequest, caller: Identity, context: ServicerContext
     ) -> access_pb2.CreateSignInLinkResponse:
-        """A link for the owner of the call's certificate. No gateway passes this on, so no token gets one."""
+        """Return a link for the owner of the call's certificate. No gateway passes this on, so no token gets
+        one."""
         valid_until = CertificateInfo.of(certificate_of(context)).not_after
         link = await self.sessions.create_link(caller, valid_until=valid_until, timeout=self.timeout(context))
         expires_at = Timestamp(seconds=link.expires_at)
@@ -44,7 +45,7 @@ class SessionsService(Service, access_pb2_grpc.SessionsServicer):
     async def SignIn(
         self, request: access_pb2.SignInRequest, caller: Identity, context: ServicerContext
     ) -> access_pb2.SignInResponse:
-        """The token of a link's session, or why there is none."""
+        """Return the token of a link's session, or why there is none."""
         authorize_browser_call(caller)
         if len(request.attempt) < _SHORTEST_ATTEMPT:
             raise InvalidError(f"attempt: expected at least {_SHORTEST_ATTEMPT} bytes")
@@ -80,5 +81,5 @@ class SessionsService(Service, access_pb2_grpc.SessionsServicer):
 
 
 def behind(gateway: Identity, request: access_pb2.RequestInfo, user: Identity) -> Identity:
-    """The user, with where its request came from."""
+    """Return the user, with where its request came from."""
     return replace(user, request=request, source=request.source_address, gateway=gateway.name)

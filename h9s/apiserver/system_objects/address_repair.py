@@ -39,7 +39,7 @@ _SLICE = 100
 
 
 def lacks_addresses(message: ApiObject, ranges: Ranges, uid_of: Callable[[str], str]) -> bool:
-    """Whether a Service or Node lacks an address. `uid_of`: the uid of an Allocation's owner."""
+    """Return whether a Service or Node lacks an address. `uid_of`: the uid of an Allocation's owner."""
     claims = required_allocations(message)
     if isinstance(message, core_pb2.Node):
         empty = not message.spec.pod_cidr
@@ -115,7 +115,7 @@ class AddressRepair:
 
 
 def _update_unchanged(kind: Kind, stored: KeyValue) -> api_pb2.Operation:
-    """An update without a change: admission allocates what is missing."""
+    """Return an update without a change: admission allocates what is missing."""
     message = decode(kind, stored.value, stored.mod_revision)
     return api_pb2.Operation(verb=api_pb2.Operation.UPDATE, object=to_any(message))
 

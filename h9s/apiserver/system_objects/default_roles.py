@@ -138,7 +138,7 @@ def _roles_for_programs() -> Iterator[ClusterRole]:
 
 
 def _schedulers() -> Iterator[ClusterRole]:
-    """The manifests of other schedulers bind these."""
+    """Yield the manifests of other schedulers bind these."""
     yield _role(
         "system:kube-scheduler",
         _rule(_READ, "", "namespaces nodes persistentvolumeclaims persistentvolumes pods"),

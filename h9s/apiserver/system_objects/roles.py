@@ -113,7 +113,8 @@ def _completed(current: DefaultObject, wanted: DefaultObject) -> DefaultObject:
 
 
 async def _outdated(stored: Mapping[str, KeyValue]) -> AsyncIterator[ClusterRole]:
-    """The aggregated roles whose rules are not those of the roles that they select, with the right ones."""
+    """Yield the aggregated roles whose rules are not those of the roles that they select, with the right
+    ones."""
     roles: dict[str, ClusterRole] = {}
     for count, (_, found) in enumerate(sorted(stored.items()), 1):
         role = cast("ClusterRole", decode(CLUSTER_ROLE, found.value, found.mod_revision))
@@ -146,8 +147,8 @@ async def _selected_by(role: ClusterRole, roles: Mapping[str, ClusterRole]) -> s
 
 
 def _parts_of(name: str, selected: Mapping[str, set[str]]) -> list[str]:
-    """The roles with rules of their own that an aggregated role selects, also through others. So roles that
-    select each other do not keep a rule alive."""
+    """Return the roles with rules of their own that an aggregated role selects, also through others. So roles
+    that select each other do not keep a rule alive."""
     reached, pending = {name}, [name]
     while pending:
         new = selected.get(pending.pop(), set()) - reached

@@ -54,7 +54,7 @@ _CHECKS_UNTIL_UNREADY = 3
 def desired(
     network: network_pb2.ClusterNetwork, *, replicas: Sequence[ApiEndpoint], gateways: Sequence[ApiEndpoint]
 ) -> list[ApiObject]:
-    """All objects that should exist, with their defaults. Pure."""
+    """Return all objects that should exist, with their defaults. Pure."""
     by_name = {HTTPS_PORT_NAME: gateways, GRPC_PORT_NAME: replicas}
     objects = [_api_service(network, by_name), _dns_service(network)]
     by_port = {
@@ -105,7 +105,7 @@ def _endpoints(by_port: Mapping[tuple[str, int], Sequence[ApiEndpoint]]) -> ApiO
 
 
 def _slice(name: str, port: int, found: Iterable[ApiEndpoint]) -> ApiObject:
-    """The slice for all servers with the same port: a slice has one port for all of its endpoints."""
+    """Return the slice for all servers with the same port: a slice has one port for all of its endpoints."""
     made = services_pb2.EndpointSlice(address_type="IPv4")
     prefix = SLICE_PREFIX if name == HTTPS_PORT_NAME else f"{API_SERVICE}-"
     made.metadata.name, made.metadata.namespace = f"{prefix}{port}", API_NAMESPACE
@@ -119,7 +119,8 @@ def _slice(name: str, port: int, found: Iterable[ApiEndpoint]) -> ApiObject:
 
 
 def corrections(view: View, wanted: Sequence[ApiObject]) -> list[api_pb2.Operation]:
-    """The operations that create or correct the desired objects, and delete other slices of `kubernetes`."""
+    """Return the operations that create or correct the desired objects, and delete other slices of
+    `kubernetes`."""
     found = [_correction(view, each) for each in wanted]
     kind = kind_of(services_pb2.EndpointSlice)
     kept = {each.metadata.name for each in wanted if isinstance(each, services_pb2.EndpointSlice)}
@@ -131,7 +132,7 @@ def corrections(view: View, wanted: Sequence[ApiObject]) -> list[api_pb2.Operati
 
 
 def _stored_objects(view: View) -> list[KeyValue]:
-    """All objects that `corrections` may look at."""
+    """Return all objects that `corrections` may look at."""
     services, slices = kind_of(services_pb2.Service), kind_of(services_pb2.EndpointSlice)
     found = (
         view.get(object_key(services, API_NAMESPACE, API_SERVICE)),
@@ -222,7 +223,7 @@ class SystemServices:
 
 
 async def resolve(host: str) -> str:
-    """An IPv4 address of a host; "" if there is none."""
+    """Return an IPv4 address of a host; "" if there is none."""
     number = number_of(host)
     if number >= 0:
         return host if number else ""

@@ -83,7 +83,7 @@ class _Pool:
         self.expiry: asyncio.TimerHandle | None = None
 
     def take(self, endpoints: list[Endpoint]) -> _Link | None:
-        """An idle connection to one of the endpoints."""
+        """Return an idle connection to one of the endpoints."""
         for link in reversed(list(self.idle)):
             if link.endpoint in endpoints:
                 self.idle.pop(link).cancel()
@@ -119,7 +119,7 @@ class WebhookClient:
     async def post(
         self, name: str, config: webhooks_pb2.WebhookClientConfig, body: bytes, *, seconds: int
     ) -> bytes:
-        """The body of a successful answer of the webhook with this name. Raises CallError."""
+        """Return the body of a successful answer of the webhook with this name. Raises CallError."""
         seconds = min(seconds, MAX_SECONDS)
         location = location_of(config)
         location = location._replace(path=f"{location.path}?timeout={seconds}s")
@@ -179,7 +179,7 @@ class WebhookClient:
     async def _connect_to_any(
         self, pool: _Pool, endpoints: list[Endpoint], ca_bundle: bytes, host: str, seconds: int
     ) -> _Link:
-        """Those that have failed come last. Raises the error of the last one."""
+        """Return those that have failed come last. Raises the error of the last one."""
         if pool.tls is None:
             pool.tls = await asyncio.to_thread(TlsClient, ca_bundle)
         tls = pool.tls

@@ -32,8 +32,8 @@ class Converter:
     async def convert(
         self, definition: CustomResourceDefinition, objects: Sequence[CustomObject], api_version: str
     ) -> list[CustomObject]:
-        """The objects in this version, pruned by its schema. Those that have it already are returned as they
-        are; none is changed.
+        """Return the objects in this version, pruned by its schema. Those that have it already are returned
+        as they are; none is changed.
 
         Raises InvalidError if there is no such version, and AdmissionError if the webhook fails.
         """
@@ -73,7 +73,7 @@ class Converter:
 
 
 def _batches(objects: Sequence[CustomObject], api_version: str) -> Iterator[dict[int, bytes]]:
-    """The objects of other versions, serialized, by their index."""
+    """Yield the objects of other versions, serialized, by their index."""
     batch: dict[int, bytes] = {}
     size = 0
     for index, obj in enumerate(objects):

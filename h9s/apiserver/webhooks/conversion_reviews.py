@@ -21,7 +21,7 @@ _MAX_MESSAGE_LENGTH = 1000
 
 
 def renamed(definition: bytes, objects: Iterable[bytes], api_version: str) -> list[bytes]:
-    """The objects in another version by the strategy None."""
+    """Return the objects in another version by the strategy None."""
     declared = CustomResourceDefinition.FromString(definition)
     return [
         in_version(declared, CustomObject.FromString(each), api_version).SerializeToString()
@@ -30,7 +30,7 @@ def renamed(definition: bytes, objects: Iterable[bytes], api_version: str) -> li
 
 
 def conversion_request(definition: bytes, objects: list[bytes], api_version: str) -> bytes:
-    """The request of a ConversionReview. The objects get the defaults of their own versions first."""
+    """Return the request of a ConversionReview. The objects get the defaults of their own versions first."""
     declared = CustomResourceDefinition.FromString(definition)
     documents = []
     for obj in map(CustomObject.FromString, objects):
@@ -43,7 +43,7 @@ def conversion_request(definition: bytes, objects: list[bytes], api_version: str
 def converted_objects(
     definition: bytes, objects: list[bytes], api_version: str, envelope: Envelope, answer: bytes
 ) -> list[bytes]:
-    """The objects in the webhook's answer, pruned. Of their metadata it can change only labels and
+    """Return the objects in the webhook's answer, pruned. Of their metadata it can change only labels and
     annotations. Raises CallError."""
     response = envelope.unwrap(answer)
     result = field_of(response, "response.result", dict)

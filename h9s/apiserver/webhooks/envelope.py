@@ -44,12 +44,12 @@ class Envelope(NamedTuple):
         return self.api_version.endswith("/v1beta1")
 
     def wrap(self, request: bytes) -> bytes:
-        """The review of a request, which is a JSON object with some fields but without uid."""
+        """Return the review of a request, which is a JSON object with some fields but without uid."""
         head = f'{{"kind":"{self.kind}","apiVersion":"{self.api_version}","request":{{"uid":"{self.uid}",'
         return b"".join((head.encode(), memoryview(request)[1:], b"}"))
 
     def unwrap(self, answer: bytes) -> dict[str, Any]:
-        """The response in a webhook's answer. Raises CallError."""
+        """Return the response in a webhook's answer. Raises CallError."""
         try:
             review = orjson.loads(answer)
         except orjson.JSONDecodeError:
@@ -72,7 +72,8 @@ def require_equal(path: str, found: object, expected: str) -> None:
 
 
 def field_of(parent: dict[str, Any], path: str, cls: type[T]) -> T:
-    """The field of an answer that the end of the path names; empty if it is missing. Raises CallError."""
+    """Return the field of an answer that the end of the path names; empty if it is missing. Raises
+    CallError."""
     value = parent.get(path.rpartition(".")[2])
     if value is None:
         return cls()
@@ -82,16 +83,16 @@ def field_of(parent: dict[str, Any], path: str, cls: type[T]) -> T:
 
 
 def excerpt(answer: bytes) -> str:
-    """The beginning of an answer, quoted."""
+    """Return the beginning of an answer, quoted."""
     return repr(answer[:_EXCERPT_BYTES].decode(errors="replace")) + ("..." if answer[_EXCERPT_BYTES:] else "")
 
 
 def printable(text: str, limit: int) -> str:
-    """The beginning of a webhook's text, without what would control a terminal. Line breaks stay."""
+    """Return the beginning of a webhook's text, without what would control a terminal. Line breaks stay."""
     return _CONTROL_CHARACTERS.sub(" ", text[:limit])
 
 
 def internal_error(cause: str) -> AdmissionError:
-    """The error of a request that fails because a webhook has failed."""
+    """Return the error of a request that fails because a webhook has failed."""
     error = AdmissionError(f"Internal error occurred: {cause}", code=500, status_reason="InternalError")
     return Details(Fault.WEBHOOK_FAILED).on(error)

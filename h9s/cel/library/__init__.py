@@ -32,7 +32,7 @@ for _module in (operators, conversions, strings, lists, network, quantities, ver
 
 @cache
 def dispatcher(name: str) -> Callable[..., Any]:
-    """A function of the Budget and the arguments that calls the overload for their types."""
+    """Return a function of the Budget and the arguments that calls the overload for their types."""
     chosen: dict[tuple[type, ...], Callable[..., Any]] = {}
 
     def dispatch(budget: Budget, *arguments: Any) -> Any:

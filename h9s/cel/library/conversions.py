@@ -22,7 +22,7 @@ _BOOLS = {
 
 
 def double_text(number: float) -> str:
-    """The shortest digits that give the number again, as Go's `%g` writes them."""
+    """Return the shortest digits that give the number again, as Go's `%g` writes them."""
     if not math.isfinite(number):
         return "NaN" if math.isnan(number) else "+Inf" if number > 0 else "-Inf"
     digits = Decimal(repr(number)).normalize()

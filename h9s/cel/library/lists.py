@@ -24,7 +24,7 @@ from h9s.cel.values import (
 
 
 def _linear(name: str, parameters: tuple[type, ...], result: type, call: Callable[..., Any]) -> Overload:
-    """A function that goes through its first argument once."""
+    """Return a function that goes through its first argument once."""
 
     def metered(budget: Budget, items: list[Any], *others: Any) -> Any:
         budget.charge(len(items))

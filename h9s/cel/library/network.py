@@ -48,7 +48,7 @@ TYPE_NAMES.update({URL: "kubernetes.URL", IP: "net.IP", CIDR: "net.CIDR"})
 
 
 def parse_url(text: str) -> URL:
-    """An absolute URL or an absolute path. Raises EvaluationError."""
+    """Return an absolute URL or an absolute path. Raises EvaluationError."""
     match = None if _CONTROL.search(text) else _URL.fullmatch(text)
     if match is None:
         raise EvaluationError(f"URL parse error: {text[:80]!r} is no absolute URL and no absolute path")

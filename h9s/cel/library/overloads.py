@@ -49,7 +49,7 @@ def succeeds(parse: Callable[..., object]) -> Callable[..., bool]:
 
 
 def comparisons(kind: type, key: Callable[[Any], Any]) -> list[Overload]:
-    """The methods that order quantities and versions."""
+    """Return the methods that order quantities and versions."""
     return [
         Overload(".isLessThan", (kind, kind), bool, lambda a, b: key(a) < key(b)),
         Overload(".isGreaterThan", (kind, kind), bool, lambda a, b: key(a) > key(b)),

@@ -139,7 +139,7 @@ async def rebalance(
 
 
 async def _read(client: Client, setting: Rebalancing, namespace: str, timeout: float | None) -> Rebalancer:
-    """The cluster at one revision. With a `timeout`, at one without a move under way."""
+    """Return the cluster at one revision. With a `timeout`, at one without a move under way."""
     listing = await client.list(Pod)
     while timeout is not None and (other := next(filter(rebalancing.is_moving, listing.items), None)):
         click.echo(f"waiting for the move of {_title(other)}", err=True)

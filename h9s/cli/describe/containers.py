@@ -154,7 +154,7 @@ def _part(part: volumes_pb2.VolumeProjection) -> list[str]:
 
 
 def _files(source: volumes_pb2.Volume | volumes_pb2.VolumeProjection) -> list[str]:
-    """The sources that volumes and their projections have in common; nothing for another one."""
+    """Return the sources that volumes and their projections have in common; nothing for another one."""
     if source.HasField("config_map"):
         config = source.config_map
         return [f"configmap {config.name}{_optional(config.optional)}", *_items(config.items)]

@@ -30,8 +30,8 @@ _SLOW_DOWN_SECONDS = 5
 
 
 def with_browser(gateways: Gateways, ports: Sequence[int], *, opens: bool, **fields: str) -> dict[str, Any]:
-    """The provider sends the browser back to the first of the ports that is free. `opens`: start a browser.
-    `fields`: for the last step."""
+    """Return the provider sends the browser back to the first of the ports that is free. `opens`: start a
+    browser. `fields`: for the last step."""
     with _listen(ports) as listener:
         redirect = f"http://localhost:{listener.getsockname()[1]}"
         begun = gateways.ask("begin", redirectUri=redirect)
@@ -47,7 +47,7 @@ def with_browser(gateways: Gateways, ports: Sequence[int], *, opens: bool, **fie
 
 
 def with_device_code(gateways: Gateways, *, clock: Clock, **fields: str) -> dict[str, Any]:
-    """The person signs in on any machine. `fields`: for the last step."""
+    """Return the person signs in on any machine. `fields`: for the last step."""
     begun = gateways.ask("begin-device")
     click.echo(
         f"Open this on any machine. The code is {printable(begun['userCode'])}\n\n  {begun['url']}\n",

@@ -34,7 +34,7 @@ class Gateways:
             raise UsageError("the cluster's CA is not a list of certificates in PEM") from error
 
     def ask(self, step: str, **fields: str) -> dict[str, Any]:
-        """The answer to an AskProviderRequest, from the first gateway that takes a connection. Raises
+        """Return the answer to an AskProviderRequest, from the first gateway that takes a connection. Raises
         UnauthenticatedError if the provider or the cluster refuses the person, else CommandError."""
         problems = []
         for address in self._addresses:

@@ -193,7 +193,7 @@ def _result(step: Step, message: ApiObject) -> Step:
 
 
 def identity_of(message: ApiObject) -> _Identity:
-    """What tells an object from all others: its resource, namespace and name."""
+    """Return what tells an object from all others: its resource, namespace and name."""
     return kind_of(message).resource, message.metadata.namespace, message.metadata.name
 
 

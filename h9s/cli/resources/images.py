@@ -107,6 +107,6 @@ def by_cause(causes: Mapping[str, str]) -> list[str]:
 
 
 def some(names: Sequence[str]) -> str:
-    """The first few, and how many others there are."""
+    """Return the first few, and how many others there are."""
     more = len(names) - _NAMES_SHOWN
     return ", ".join(names[:_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")

@@ -67,7 +67,7 @@ class ClaimListing:
 
 
 def not_written(folder: Path, written: Collection[Path]) -> Leftovers:
-    """What a local folder has beside these paths. Raises InvalidError."""
+    """Return what a local folder has beside these paths. Raises InvalidError."""
     found = Leftovers()
     for name, path, _ in files.walk(folder):
         if path not in written and path.parent in written:

@@ -173,7 +173,7 @@ def _by_identity(objects: Sequence[ApiObject]) -> dict[str, ApiObject]:
 
 
 def _differences(before: dict[str, ApiObject], after: dict[str, ApiObject]) -> list[tuple[ApiObject, str]]:
-    """The events that lead from one list to another. An object with another uid is another object."""
+    """Return the events that lead from one list to another. An object with another uid is another object."""
     kept = {
         key for key in before.keys() & after.keys() if before[key].metadata.uid == after[key].metadata.uid
     }

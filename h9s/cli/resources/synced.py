@@ -64,7 +64,7 @@ def digest_of(obj: ApiObject, *, with_replicas: bool = True) -> str:
 
 
 def has_changed(entry: SyncObject, obj: ApiObject | None) -> bool:
-    """Whether somebody has changed or deleted the object since the sync has deployed it."""
+    """Return whether somebody has changed or deleted the object since the sync has deployed it."""
     return bool(entry.digest) and (
         obj is None or all(entry.digest != digest_of(obj, with_replicas=it) for it in (True, False))
     )

@@ -183,7 +183,7 @@ class Transfer:
         await read_merge_write(self.client, read, write)
 
     async def _grown(self, needed: int) -> tuple[int, str]:
-        """The size when it is enough or cannot become so, and why not."""
+        """Return the size when it is enough or cannot become so, and why not."""
         began = self.client.clock.monotonic()
         while True:
             claim = await self.client.get(PersistentVolumeClaim, self.claim, self.namespace)
@@ -280,13 +280,14 @@ def _unless_whole(place: str, cure: str) -> Iterator[None]:
 
 
 async def helpers_of(client: Client, namespace: str, claims: Collection[str]) -> list[Pod]:
-    """The pods of transfers of these claims: running, or left by a howbectl that was killed."""
+    """Return the pods of transfers of these claims: running, or left by a howbectl that was killed."""
     found = filter(stack_volumes.is_helper, (await client.list(Pod, namespace)).items)
     return [pod for pod in found if next(storage.claim_names(pod), "") in claims]
 
 
 async def wait_for_pod(client: Client, pod: Pod, is_there: Callable[[Pod], bool], *, timeout: float) -> Pod:
-    """The pod when `is_there`. Raises CommandError if it ends, or after `timeout` seconds (0: no limit)."""
+    """Return the pod when `is_there`. Raises CommandError if it ends, or after `timeout` seconds (0: no
+    limit)."""
     began = client.clock.monotonic()
     while not is_there(pod):
         if pods.is_terminal(pod) or (timeout and client.clock.monotonic() - began >= timeout):
@@ -337,7 +338,7 @@ def _add(archive: tarfile.TarFile, root: Path, holes: Collection[Path]) -> None:
 
 
 def _with_numbers(member: tarfile.TarInfo) -> tarfile.TarInfo:
-    """A bind mount knows no names of users either."""
+    """Return a bind mount knows no names of users either."""
     member.uname = member.gname = ""
     member.uid, member.gid = files.SOURCE.get().owner or (member.uid, member.gid)
     return member

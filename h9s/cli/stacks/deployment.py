@@ -149,7 +149,7 @@ class StackDeployment:
             )
 
     def conversion(self, built: Mapping[str, str]) -> Conversion:
-        """What the project becomes in this cluster. `built`: images by service."""
+        """Return what the project becomes in this cluster. `built`: images by service."""
         if self.converted is not None:
             return copy.deepcopy(self.converted)
         stack = self.stack

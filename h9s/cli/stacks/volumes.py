@@ -65,7 +65,7 @@ class StackVolumes:
         return cls(client, stack, *await read_deployed(client, stack), timeout, quiet)
 
     def to_push(self, conversion: Conversion) -> list[Folder]:
-        """The folders whose claims no service has had yet."""
+        """Return the folders whose claims no service has had yet."""
         return [
             folder
             for folder in conversion.folders
@@ -270,7 +270,8 @@ class StackVolumes:
     def _placement(
         self, claim: str, objects: Sequence[ApiObject], manifests: dict[str, PersistentVolumeClaim]
     ) -> PodSpec:
-        """All claims that must meet this one on a machine, and what their services need of that machine."""
+        """Return all claims that must meet this one on a machine, and what their services need of that
+        machine."""
         local = self.claims.keys() | {name for name, each in manifests.items() if not each.spec.volume_name}
         waiting = [each for each in objects if isinstance(each, Workload)]
         running = {service_of(each) for each in self.workloads}
@@ -293,7 +294,7 @@ class StackVolumes:
 
 
 def on_node(name: str) -> PodSpec:
-    """The placement of a transfer on this node."""
+    """Return the placement of a transfer on this node."""
     spec = PodSpec()
     _node_terms(spec).add().match_fields.add(key="metadata.name", operator="In", values=[name])
     return spec

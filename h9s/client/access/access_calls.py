@@ -16,14 +16,14 @@ class Access:
         self._calls = calls
 
     async def identify(self) -> access_pb2.UserInfo:
-        """Who this client is for the apiservers. Raises UnauthenticatedError, and ForbiddenError if the
-        client is delegated for a REST request that its user may not make."""
+        """Return who this client is for the apiservers. Raises UnauthenticatedError, and ForbiddenError if
+        the client is delegated for a REST request that its user may not make."""
         return await self._calls.call_any(methods.IDENTIFY, access_pb2.IdentifyRequest())
 
     async def issue_certificate(
         self, user: str, request_pem: bytes, *, expiration_seconds: int = 0
     ) -> access_pb2.IssueCertificateResponse:
-        """A certificate of an existing User for the key of a signing request (`h9s.pki.make_csr`); by
+        """Return a certificate of an existing User for the key of a signing request (`h9s.pki.make_csr`); by
         default for a year. Raises NotFoundError, InvalidError."""
         request = access_pb2.IssueCertificateRequest(
             user=user, certificate_signing_request_pem=request_pem, expiration_seconds=expiration_seconds
@@ -31,7 +31,7 @@ class Access:
         return await self._calls.call_any(methods.ISSUE_CERTIFICATE, request)
 
     async def issue_front_proxy_certificate(self, request_pem: bytes) -> access_pb2.IssueCertificateResponse:
-        """The certificate that the services of APIServices trust to name users. Gateways only."""
+        """Return the certificate that the services of APIServices trust to name users. Gateways only."""
         request = access_pb2.IssueFrontProxyCertificateRequest(certificate_signing_request_pem=request_pem)
         return await self._calls.call_any(methods.ISSUE_FRONT_PROXY_CERTIFICATE, request)
 
@@ -45,9 +45,9 @@ class Access:
         bound_object: access_pb2.BoundObject | None = None,
         timeout: float | None = None,
     ) -> access_pb2.CreateTokenResponse:
-        """A token of a ServiceAccount, or with the namespace "" of a User; by default for the cluster's API
-        and an hour. Raises NotFoundError, InvalidError, and ConflictError if the bound object has another
-        uid."""
+        """Return a token of a ServiceAccount, or with the namespace "" of a User; by default for the
+        cluster's API and an hour. Raises NotFoundError, InvalidError, and ConflictError if the bound object
+        has another uid."""
         request = access_pb2.CreateTokenRequest(
             namespace=namespace,
             name=name,
@@ -68,13 +68,13 @@ class Access:
         return await self._calls.call_any(methods.REVIEW_SCRAPE, request, timeout=timeout)
 
     async def issue_metrics_certificate(self, request_pem: bytes, *, timeout: float) -> bytes:
-        """A server certificate for the address from which this node calls. Nodes only."""
+        """Return a server certificate for the address from which this node calls. Nodes only."""
         request = access_pb2.IssueMetricsCertificateRequest(certificate_signing_request_pem=request_pem)
         answer = await self._calls.call_any(methods.ISSUE_METRICS_CERTIFICATE, request, timeout=timeout)
         return answer.certificate_pem
 
     async def token_keys(self) -> bytes:
-        """The public keys that verify tokens, as a JSON Web Key Set."""
+        """Return the public keys that verify tokens, as a JSON Web Key Set."""
         return (await self._calls.call_any(methods.TOKEN_KEYS, access_pb2.TokenKeysRequest())).key_set_json
 
     async def review_access(
@@ -85,14 +85,14 @@ class Access:
         return await self._calls.call_any(methods.REVIEW_ACCESS, request)
 
     async def review_rules(self, namespace: str) -> access_pb2.ReviewRulesResponse:
-        """What this client may do in a namespace."""
+        """Return what this client may do in a namespace."""
         request = access_pb2.ReviewRulesRequest(namespace=namespace)
         return await self._calls.call_any(methods.REVIEW_RULES, request)
 
     async def discover(
         self, with_schemas: Iterable[str] = ()
     ) -> Sequence[extensions_pb2.CustomResourceDefinition]:
-        """The definitions of all custom kinds; only those with these names have their schemas. Needs no
-        permission."""
+        """Return the definitions of all custom kinds; only those with these names have their schemas. Needs
+        no permission."""
         request = access_pb2.DiscoverRequest(with_schemas=with_schemas)
         return (await self._calls.call_any(methods.DISCOVER, request)).definitions

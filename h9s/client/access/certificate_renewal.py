@@ -178,8 +178,9 @@ class CertificateRenewal:
 
 
 def trusted_cas(own: bytes, answers: Sequence[bytes | None]) -> bytes:
-    """The CAs to trust, from the CAs of each replica (None: no answer). A CA is dropped only if all replicas
-    have answered and none trusts it: one that was unavailable may still have a certificate from it."""
+    """Return the CAs to trust, from the CAs of each replica (None: no answer). A CA is dropped only if all
+    replicas have answered and none trusts it: one that was unavailable may still have a certificate from
+    it."""
     known = [each for each in answers if each]
     if not known:
         return own
@@ -187,7 +188,7 @@ def trusted_cas(own: bytes, answers: Sequence[bytes | None]) -> bytes:
 
 
 def is_outdated(certificate: bytes, answers: Sequence[bytes | None]) -> bool:
-    """Whether the certificate's CA was replaced: most replicas answer, and none signs with that CA."""
+    """Return whether the certificate's CA was replaced: most replicas answer, and none signs with that CA."""
     signing = {infos(each)[0].key_id for each in answers if each}
     answering = sum(each is not None for each in answers)
     return 2 * answering > len(answers) and CertificateInfo.of(certificate).authority_key_id not in signing

@@ -19,8 +19,8 @@ class Sessions:
         self._calls = calls
 
     async def create_link(self, *, timeout: float | None = None) -> access_pb2.CreateSignInLinkResponse:
-        """The code of a new link for this client's user; see `h9s.api.access.sessions.sign_in_link`. Raises
-        ForbiddenError unless the client has the certificate of an administrator or a user."""
+        """Return the code of a new link for this client's user; see `h9s.api.access.sessions.sign_in_link`.
+        Raises ForbiddenError unless the client has the certificate of an administrator or a user."""
         return await self._call(methods.CREATE_SIGN_IN_LINK, access_pb2.CreateSignInLinkRequest(), timeout)
 
     async def sign_in(self, code: str, request: access_pb2.RequestInfo) -> access_pb2.SignInResponse:

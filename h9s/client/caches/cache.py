@@ -37,7 +37,7 @@ def _key_of_custom(obj: CustomObject) -> Key:
 
 
 def _metadata_of(obj: CustomObject) -> CustomObject:
-    """A new message: one keeps the memory of fields that are cleared."""
+    """Return a new message: one keeps the memory of fields that are cleared."""
     copy = CustomObject(api_version=obj.api_version, kind=obj.kind, plural=obj.plural, metadata=obj.metadata)
     copy.metadata.ClearField("managed_fields")
     copy.metadata.ClearField("annotations")
@@ -75,7 +75,7 @@ class Cache:
         }
 
     def of(self, cls: type[M]) -> Collection[M]:
-        """The collection of a kind."""
+        """Return the collection of a kind."""
         return self._collections[cls]
 
     @property

@@ -35,8 +35,8 @@ class ObjectReader(Protocol):
     async def get(
         self, cls: type[M], namespace: str, name: str, *, user: str, fresh: bool = False
     ) -> M | None:
-        """The current object, None if there is none; it is shared and must not be changed. Until `release`,
-        the `user` is notified of its changes. Raises H9sError if it cannot be read.
+        """Return the current object, None if there is none; it is shared and must not be changed. Until
+        `release`, the `user` is notified of its changes. Raises H9sError if it cannot be read.
 
         `fresh`: a new user does not rely on the watch of earlier ones, which may be behind.
         """

@@ -42,8 +42,8 @@ class CheckpointFile(Checkpoint[list[ApiObject]]):
             raise UsageError(f"cannot use the data directory {path.parent}: {error}") from error
 
     def encode(self, objects: Iterable[ApiObject]) -> bytes:
-        """A record for each: the length (4 bytes), the CRC-32 of the content, and the content, a serialized
-        `google.protobuf.Any`."""
+        """Return a record for each: the length (4 bytes), the CRC-32 of the content, and the content, a
+        serialized `google.protobuf.Any`."""
         contents = (to_any(obj).SerializeToString(deterministic=True) for obj in objects)
         return b"".join(_HEADER.pack(len(content), zlib.crc32(content)) + content for content in contents)
 
@@ -87,7 +87,7 @@ class SharedInformers:
         self._unsaved = asyncio.Event()
 
     def of(self, cls: type[M]) -> Informer[M]:
-        """The informer of a kind."""
+        """Return the informer of a kind."""
         return self._informers[cls]
 
     @property

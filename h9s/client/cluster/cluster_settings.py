@@ -11,7 +11,8 @@ from h9s.errors import InvalidError, NotFoundError
 
 
 async def read_cluster_settings(client: Client) -> ClusterSettings:
-    """The stored object, or an empty one without a uid if there is none or the servers are too old for it."""
+    """Return the stored object, or an empty one without a uid if there is none or the servers are too old for
+    it."""
     try:
         return await client.get(ClusterSettings, NAME)
     except (NotFoundError, InvalidError) as error:
@@ -23,6 +24,6 @@ async def read_cluster_settings(client: Client) -> ClusterSettings:
 
 
 async def read_machine_reports(client: Client, settings: ClusterSettings) -> list[MachineReport]:
-    """What each machine has in force from its own files. See `machine_reports`."""
+    """Return what each machine has in force from its own files. See `machine_reports`."""
     members = {replica.id for replica in (await client.cluster_status()).replicas}
     return machine_reports(settings, (await client.list(Node)).items, members=members)

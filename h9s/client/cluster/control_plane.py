@@ -117,13 +117,13 @@ class MemberDiscovery:
 
 
 def members_file(path: Path) -> Path:
-    """The file that stores the members learned with the client configuration `path`."""
+    """Return the file that stores the members learned with the client configuration `path`."""
     return path.with_name(f"{path.name}.members")
 
 
 def load_members(config: ClientConfig) -> tuple[str, ...]:
-    """The stored addresses of the apiservers; none if nothing is stored, or if the configuration names other
-    servers than at that time."""
+    """Return the stored addresses of the apiservers; none if nothing is stored, or if the configuration names
+    other servers than at that time."""
     if config.path is None:
         return ()
     try:
@@ -216,13 +216,13 @@ class Certificates:
         self._calls = calls
 
     async def known_by(self, server: str, *, timeout: float) -> cluster_pb2.CertificatesResponse:
-        """The authorities that the replica at `server` trusts and, for admins, the certificates it has seen.
-        Asks once. Raises UnsupportedError if the replica's version is too old."""
+        """Return the authorities that the replica at `server` trusts and, for admins, the certificates it has
+        seen. Asks once. Raises UnsupportedError if the replica's version is too old."""
         request = cluster_pb2.CertificatesRequest()
         return await self._calls.transport.unary(server, methods.CERTIFICATES, request, timeout=timeout)
 
     async def renew(self, request_pem: bytes) -> cluster_pb2.RenewCertificateResponse:
-        """A certificate for the key of the signing request, with the names and usages of the client's present
-        certificate."""
+        """Return a certificate for the key of the signing request, with the names and usages of the client's
+        present certificate."""
         request = cluster_pb2.RenewCertificateRequest(certificate_signing_request_pem=request_pem)
         return await self._calls.call_any(methods.RENEW_CERTIFICATE, request)

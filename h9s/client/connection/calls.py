@@ -73,7 +73,7 @@ _NOT_EXECUTED = (NotLeaderError, OverloadedError, RequestExpiredError, NotConnec
 
 
 def retry_after(error: H9sError) -> float:
-    """The wait, in seconds, that an overloaded server asked for; else 0."""
+    """Return the wait, in seconds, that an overloaded server asked for; else 0."""
     return error.retry_after if isinstance(error, UnavailableError) else 0.0
 
 
@@ -110,7 +110,7 @@ class _Refusals:
             self._not_connected.discard(server)
 
     def final(self, servers: Sequence[str]) -> RefusedCertificateError | None:
-        """The refusal, if there was one and none of `servers` took a connection."""
+        """Return the refusal, if there was one and none of `servers` took a connection."""
         return self._refusal if self._not_connected.issuperset(servers) else None
 
 
@@ -145,7 +145,7 @@ class Calls:
         self._longer_liveness, self._longer_liveness_until = policy.liveness, -math.inf
 
     def over(self, transport: Transport) -> Calls:
-        """The same calls over another transport. Both share what they learn about the servers."""
+        """Return the same calls over another transport. Both share what they learn about the servers."""
         # `copy.copy` is slower, and a gateway does this for each request.
         other = object.__new__(Calls)
         vars(other).update(vars(self), transport=transport)
@@ -184,7 +184,7 @@ class Calls:
         return answer
 
     async def live_server(self, method: Method[Q, R], request: Q) -> str:
-        """The address of a replica that has just answered `request`."""
+        """Return the address of a replica that has just answered `request`."""
         _, server = await self._call(method, request, self.servers.for_reading, None, WriteAttempts())
         self.servers.record_answer(server)
         return server
@@ -205,7 +205,7 @@ class Calls:
         return self.hangs.duplex(server, self.transport.duplex(server, method), patience)
 
     def liveness(self) -> float:
-        """How long a watch may be silent at present, in seconds."""
+        """Return how long a watch may be silent at present, in seconds."""
         is_slow = self.clock.monotonic() < self._longer_liveness_until
         return self._longer_liveness if is_slow else self.policy.liveness
 
@@ -215,12 +215,12 @@ class Calls:
         self._longer_liveness_until = self.clock.monotonic() + _LONGER_LIVENESS_SECONDS
 
     def backoff(self) -> Backoff:
-        """The waits for a new series of attempts."""
+        """Return the waits for a new series of attempts."""
         return Backoff(self.policy, self.rng)
 
     def wait_after(self, error: H9sError | None, backoff: Backoff) -> float:
-        """How many seconds to wait after an attempt that failed with `error`: as long as the server asked
-        for, and a little longer, so that clients do not all come back at once; else the next wait of
+        """Return how many seconds to wait after an attempt that failed with `error`: as long as the server
+        asked for, and a little longer, so that clients do not all come back at once; else the next wait of
         `backoff`."""
         asked = retry_after(error) if error is not None else 0.0
         return asked * self.rng.uniform(1.0, 1.5) if asked else backoff.next()
@@ -247,7 +247,7 @@ class Calls:
         *,
         patient: bool = False,
     ) -> tuple[R, str]:
-        """The answer, and the server that gave it. `choose` selects a server that is not yet tried."""
+        """Return the answer, and the server that gave it. `choose` selects a server that is not yet tried."""
         started = self.clock.monotonic()
         deadline = started + (self.policy.deadline if timeout is None else timeout)
         backoff = self.backoff()

@@ -36,7 +36,7 @@ class DelegatingTransport:
         self._checked: set[str] = set()
 
     async def unary(self, server: str, method: Method[Q, R], request: Q, *, timeout: float) -> R:
-        """The Commits of one user share a stream, whichever REST requests they are for."""
+        """Return the Commits of one user share a stream, whichever REST requests they are for."""
         await self._require_support(server, timeout)
         if isinstance(request, api_pb2.CommitRequest):
             user = Delegation()
@@ -82,7 +82,7 @@ class DelegatingTransport:
 
 
 def metadata_of(delegation: Delegation) -> Metadata:
-    """The delegation as a call's metadata, for apiservers of this version and of the previous one."""
+    """Return the delegation as a call's metadata, for apiservers of this version and of the previous one."""
     if delegation.token or delegation.HasField("impersonate") or not delegation.name:
         named: Metadata = _REFUSED_BY_OLD_SERVERS
     else:

@@ -75,7 +75,7 @@ _BY_CODE: dict[grpc.StatusCode, type[H9sError]] = {
 
 
 def to_error(detail: api_pb2.ErrorDetail) -> H9sError:
-    """The same exception class with the same fields; InternalError for an unknown reason."""
+    """Return the same exception class with the same fields; InternalError for an unknown reason."""
     error = _error_of_reason(detail)
     error.details = dict(detail.details)
     return error
@@ -102,7 +102,7 @@ def _error_of_reason(detail: api_pb2.ErrorDetail) -> H9sError:
 
 
 def error_of_call(error: grpc.aio.AioRpcError, server: str) -> H9sError:
-    """What the server raised, or what happened to the connection."""
+    """Return what the server raised, or what happened to the connection."""
     for key, value in error.trailing_metadata() or ():
         if key == TRAILER and isinstance(value, bytes):
             raised = to_error(api_pb2.ErrorDetail.FromString(value))
@@ -128,13 +128,13 @@ def error_of_call(error: grpc.aio.AioRpcError, server: str) -> H9sError:
 
 
 def is_slow_handshake(error: BaseException) -> bool:
-    """Whether a translated error says that the server is there, but connecting to it took too long."""
+    """Return whether a translated error says that the server is there, but connecting to it took too long."""
     return isinstance(error, NotConnectedError) and any(sign in error.message for sign in _HANDSHAKE_TOO_SLOW)
 
 
 def translate(error: BaseException, server: str, config: ClientConfig, *, clock: Clock) -> BaseException:
-    """The exception to raise for what a call to `server` raised. `config`, `clock`: to check this client's
-    own certificate."""
+    """Return the exception to raise for what a call to `server` raised. `config`, `clock`: to check this
+    client's own certificate."""
     if isinstance(error, grpc.aio.AioRpcError):
         return _explain_certificate(error_of_call(error, server), server, config, clock=clock)
     if isinstance(error, asyncio.CancelledError):
@@ -147,7 +147,7 @@ def translate(error: BaseException, server: str, config: ClientConfig, *, clock:
 
 
 def _explain_certificate(error: H9sError, server: str, config: ClientConfig, *, clock: Clock) -> H9sError:
-    """The error, or a clearer one if a certificate is the cause."""
+    """Return the error, or a clearer one if a certificate is the cause."""
     if not isinstance(error, NotConnectedError):
         return error
     # Not at the top: commands start faster without.
@@ -172,7 +172,7 @@ def _explain_certificate(error: H9sError, server: str, config: ClientConfig, *, 
 
 
 def howbelet_error(error: grpc.aio.AioRpcError, node: core_pb2.Node, address: str) -> H9sError:
-    """The error of a call to the howbelet of `node`: its own, or that it cannot be reached."""
+    """Return the error of a call to the howbelet of `node`: its own, or that it cannot be reached."""
     is_from_howbelet = any(key == TRAILER for key, _ in error.trailing_metadata() or ())
     if error.code() is grpc.StatusCode.UNAVAILABLE and not is_from_howbelet:
         return unreachable(node, address, error.details() or "no connection")

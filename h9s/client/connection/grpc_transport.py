@@ -132,7 +132,7 @@ def open_channel(
     target_name: str = APISERVER_NAME,
     changed_options: Sequence[tuple[str, Any]] = (),
 ) -> grpc.aio.Channel:
-    """A channel to `server`, whose certificate must have the DNS name `target_name`.
+    """Return a channel to `server`, whose certificate must have the DNS name `target_name`.
 
     With a CA but no client certificate, only the server is authenticated.
     """
@@ -302,7 +302,7 @@ class GrpcTransport:
         self._callables = {key: each for key, each in self._callables.items() if key[0] != server}
 
     def commit_stream(self, server: str, metadata: Metadata) -> SharedCommitStream:
-        """The stream for Commits to the server that have this metadata."""
+        """Return the stream for Commits to the server that have this metadata."""
         # A new token needs a new stream.
         streams, metadata = self._commit_streams, self._with_token(metadata)
         commits = streams.pop((server, metadata), None)

@@ -123,7 +123,7 @@ class HangDetector:
     async def stream(
         self, server: str, responses: AsyncGenerator[R, None], patience: Patience
     ) -> AsyncGenerator[R, None]:
-        """The same responses. Raises ServerHangsError if the server hangs."""
+        """Yield the same responses. Raises ServerHangsError if the server hangs."""
         async with aclosing(responses):
             while True:
                 async with self.waiting_for(server, patience):
@@ -134,7 +134,7 @@ class HangDetector:
                 yield response
 
     def duplex(self, server: str, call: Duplex[Q, R], patience: Patience) -> Duplex[Q, R]:
-        """The same call. Reading and writing raise ServerHangsError if the server hangs."""
+        """Return the same call. Reading and writing raise ServerHangsError if the server hangs."""
         return _MonitoredDuplex(self, server, call, patience)
 
     def close(self) -> None:
@@ -209,8 +209,8 @@ class HangDetector:
 
 
 def _comes_from_event_loop(error: H9sError) -> bool:
-    """A refusal, such as that of an unknown method, is an answer too. A connection that fails is none, and
-    neither is RESOURCE_EXHAUSTED, which gRPC's threads may send when too many calls wait."""
+    """Return a refusal, such as that of an unknown method, is an answer too. A connection that fails is none,
+    and neither is RESOURCE_EXHAUSTED, which gRPC's threads may send when too many calls wait."""
     return not is_retriable(error) and not isinstance(error, TooLargeError)
 
 

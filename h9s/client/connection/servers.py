@@ -73,11 +73,11 @@ class Servers:
             self._reader = self._rng.choice(self._known)
 
     def for_writing(self, tried: Collection[str] = ()) -> str | None:
-        """The best server for a write among those not in `tried`; None when there are no more."""
+        """Return the best server for a write among those not in `tried`; None when there are no more."""
         return self._best(self._leader, tried)
 
     def for_reading(self, tried: Collection[str] = ()) -> str | None:
-        """The best server for a read among those not in `tried`; None when there are no more."""
+        """Return the best server for a read among those not in `tried`; None when there are no more."""
         return self._best(self._reader, tried)
 
     def record_redirect(self, refused_by: str, leader: str) -> None:

@@ -46,7 +46,7 @@ class SharedCommitStream:
         self._session: _StreamSession | None = None
 
     def accepts(self, request: api_pb2.CommitRequest) -> bool:
-        """Whether to `send` this Commit, instead of making a separate call."""
+        """Return whether to `send` this Commit, instead of making a separate call."""
         before, self._last = self._last, self._clock.monotonic()
         is_next = self._is_open() or self._last - before < _NEXT_SECONDS
         return is_next and request.ByteSize() <= _COMMIT_BYTES
@@ -54,8 +54,8 @@ class SharedCommitStream:
     async def send(
         self, request: api_pb2.CommitRequest, *, timeout: float, info: access_pb2.RequestInfo | None = None
     ) -> api_pb2.CommitResponse:
-        """The answer to one Commit; `info`: the REST request that it is for. Raises the server's error,
-        TimeoutExpiredError, or the error that ended the stream."""
+        """Return the answer to one Commit; `info`: the REST request that it is for. Raises the server's
+        error, TimeoutExpiredError, or the error that ended the stream."""
         session = self._session
         if session is None or session.has_ended:
             session = self._session = _StreamSession(self._open_stream(), self._server)

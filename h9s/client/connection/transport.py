@@ -48,7 +48,8 @@ class Method(Generic[Q, R]):
 
 
 def _rpc(request: type[Q], response: type[R], *, name: str = "") -> Method[Q, R]:
-    """The procedure that the request's proto file declares for it. `name` chooses if there are several."""
+    """Return the procedure that the request's proto file declares for it. `name` chooses if there are
+    several."""
     services = request.DESCRIPTOR.file.services_by_name.values()
     declared = (each for service in services for each in service.methods if name in ("", each.name))
     (found,) = (each for each in declared if each.input_type == request.DESCRIPTOR)
@@ -159,7 +160,7 @@ class Duplex(Protocol[Q_contra, R_co]):
         ...
 
     async def read(self) -> R_co | None:
-        """The next message; None after the last one. Raises H9sError."""
+        """Return the next message; None after the last one. Raises H9sError."""
         ...
 
     def cancel(self) -> None:

@@ -39,14 +39,15 @@ def load_checked(path: str | os.PathLike[str]) -> ClientConfig:
 
 
 def with_generation(config: ClientConfig) -> ClientConfig:
-    """The configuration, bound to the generation in its certificate. People's certificates work in all."""
+    """Return the configuration, bound to the generation in its certificate. People's certificates work in
+    all."""
     return replace(config, generation=generations.of_certificate(config.certificate))
 
 
 def cluster_label(configured: str, *, ca: bytes, data_dir: Path) -> str:
-    """The label that distinguishes one cluster's containers, devices and firewall rules on a machine from
-    another's: the configured one, else the one that `data_dir` stores for a cluster with one of these CAs,
-    else a new one.
+    """Return the label that distinguishes one cluster's containers, devices and firewall rules on a machine
+    from another's: the configured one, else the one that `data_dir` stores for a cluster with one of these
+    CAs, else a new one.
 
     It is made from the cluster's first CA and does not change when that is replaced: existing containers
     carry it. Call this again whenever the CAs have changed, so that `data_dir` knows them. Raises UsageError.
@@ -83,10 +84,12 @@ def _new_label(ca: bytes) -> str:
 
 
 def default_data_dir(program: str) -> str:
-    """The default for `--data-dir`: a system directory for root, one in the home directory for others."""
+    """Return the default for `--data-dir`: a system directory for root, one in the home directory for
+    others."""
     return f"/var/lib/h9s/{program}" if os.geteuid() == 0 else str(Path.home() / ".h9s" / program)
 
 
 def default_client_config() -> str:
-    """The client configuration of a howbelet that has joined a cluster, in its default data directory."""
+    """Return the client configuration of a howbelet that has joined a cluster, in its default data
+    directory."""
     return str(Path(default_data_dir("howbelet")) / "howbelet.yaml")

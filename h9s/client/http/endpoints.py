@@ -18,14 +18,14 @@ class Endpoint(NamedTuple):
 
 
 def server_name(namespace: str, name: str) -> str:
-    """The name that the certificate of a Service's server must have."""
+    """Return the name that the certificate of a Service's server must have."""
     return f"{name}.{namespace}.svc"
 
 
 def ready_endpoints(
     service: services_pb2.Service, endpoints: services_pb2.Endpoints | None, port: int
 ) -> list[Endpoint]:
-    """The ready endpoints of a TCP port of the Service. Raises UnavailableError if there are none."""
+    """Return the ready endpoints of a TCP port of the Service. Raises UnavailableError if there are none."""
     name, namespace = service.metadata.name, service.metadata.namespace
     if service.spec.type == "ExternalName":
         return [Endpoint(service.spec.external_name, port)]

@@ -40,7 +40,8 @@ class Exchange:
             await self.stream.write(data)
 
     async def read_head(self, *, is_final: bool = True) -> h11.Response | h11.InformationalResponse:
-        """The final response, or the one that switches protocols. Without `is_final`: the next response."""
+        """Return the final response, or the one that switches protocols. Without `is_final`: the next
+        response."""
         while True:
             event = await self._next_event()
             assert isinstance(event, h11.Response | h11.InformationalResponse), "h11 lets no other come first"
@@ -48,7 +49,7 @@ class Exchange:
                 return event
 
     async def read_body(self) -> bytes:
-        """What has arrived of the body; empty at the end."""
+        """Return what has arrived of the body; empty at the end."""
         parts: list[bytes] = []
         while self._http.their_state is h11.SEND_BODY:
             event = await self._next_event(may_wait=not parts)
@@ -58,14 +59,15 @@ class Exchange:
         return b"".join(parts)
 
     async def read_all(self, most_bytes: float = math.inf) -> bytes:
-        """The whole body. Of one that is longer than `most_bytes`, only a beginning that is longer too."""
+        """Return the whole body. Of one that is longer than `most_bytes`, only a beginning that is longer
+        too."""
         body = bytearray()
         while len(body) <= most_bytes and (data := await self.read_body()):
             body += data
         return bytes(body)
 
     def after_upgrade(self) -> bytes:
-        """What has already been read of the new protocol."""
+        """Return what has already been read of the new protocol."""
         return self._http.trailing_data[0]
 
     def prepare_next(self) -> bool:

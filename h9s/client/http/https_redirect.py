@@ -12,7 +12,7 @@ _HOST = re.compile(rb"\r\nHost: ((?:[-.\w]{1,253}|\[[0-9a-f:.]{2,45}\]):[0-9]{1,
 
 
 def redirect_to_https(request: bytes) -> bytes | None:
-    """The whole response for a browser that asks for the page without TLS; None for other requests."""
+    """Return the whole response for a browser that asks for the page without TLS; None for other requests."""
     host = _HOST.search(request)
     if not (host and _PAGE_REQUEST.match(request) and _WANTS_HTML.search(request)):
         return None

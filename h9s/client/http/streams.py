@@ -32,7 +32,7 @@ class ByteStream(Protocol):
     """One task may read while others write."""
 
     async def read(self) -> bytes:
-        """The next bytes; empty at the end."""
+        """Return the next bytes; empty at the end."""
         ...
 
     async def write(self, data: bytes) -> None:
@@ -73,8 +73,8 @@ class PodConnection:
     async def accepted(
         cls, call: Duplex[api_pb2.PortForwardRequest, api_pb2.PortForwardResponse]
     ) -> PodConnection:
-        """The connection of a call whose start was sent, once the pod has accepted it. Otherwise cancels the
-        call and raises H9sError."""
+        """Return the connection of a call whose start was sent, once the pod has accepted it. Otherwise
+        cancels the call and raises H9sError."""
         connection = cls(call)
         try:
             # The first answer has no data: it says that the pod has accepted.

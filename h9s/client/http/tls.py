@@ -35,8 +35,8 @@ class TlsClient:
         self._context = _client_context(ca_bundle, verify=verify, credential=credential)
 
     async def connect(self, attempt: Callable[[ssl.SSLContext], Awaitable[T]], *, now: float) -> T:
-        """The result of `attempt`, which opens a connection and does a TlsStream's handshake in it. `now`:
-        seconds since 1970.
+        """Return the result of `attempt`, which opens a connection and does a TlsStream's handshake in it.
+        `now`: seconds since 1970.
 
         OpenSSL takes a certificate with the name of its issuer and no key identifier for self-signed. Go,
         and so Kubernetes, checks the signature. If that is good, a second attempt trusts this certificate.

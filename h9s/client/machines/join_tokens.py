@@ -40,7 +40,7 @@ class JoinTokens:
     worker: str = field(default="", repr=False)
 
     def of(self, role: str) -> str:
-        """The token for a role."""
+        """Return the token for a role."""
         return {SERVER: self.server, WORKER: self.worker}.get(role, "")
 
 
@@ -75,14 +75,15 @@ def is_equal(given: str, expected: str) -> bool:
 
 
 def derive_key(token: str, *, cluster_id: str) -> bytes:
-    """The key that proves knowledge of the token. Takes 32 MiB of memory and some 0.1 s, on purpose."""
+    """Return the key that proves knowledge of the token. Takes 32 MiB of memory and some 0.1 s, on
+    purpose."""
     return hashlib.scrypt(
         token.encode(), salt=cluster_id.encode(), n=1 << 15, r=8, p=1, maxmem=64 << 20, dklen=32
     )
 
 
 def prove(key: bytes, *, role: str, nonce: bytes, cluster_id: str, ca: bytes) -> bytes:
-    """The HMAC with which a server proves that `ca` is the cluster's."""
+    """Return the HMAC with which a server proves that `ca` is the cluster's."""
     # Hashes have a fixed length, so no other parts can give the same text.
     parts = (role.encode(), nonce, cluster_id.encode(), ca)
     return hmac.digest(key, b"".join(hashlib.sha256(part).digest() for part in parts), "sha256")

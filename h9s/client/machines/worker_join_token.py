@@ -29,7 +29,7 @@ class JoinToken:
     ca: bytes
 
     def format(self) -> str:
-        """The token as text. `ca` is PEM in this object and DER in the text."""
+        """Return the token as text. `ca` is PEM in this object and DER in the text."""
         certificate = x509.load_pem_x509_certificate(self.ca)
         der = certificate.public_bytes(serialization.Encoding.DER)
         return WITH_CA_PREFIX + ".".join((self.id, self.secret, _to_base64url(der)))

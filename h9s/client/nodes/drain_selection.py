@@ -39,7 +39,7 @@ class DrainOptions:
     retry_seconds: float = RETRY_SECONDS
 
     def removal(self, pod: core_pb2.Pod) -> api_pb2.Operation:
-        """The operation that takes the pod off its node."""
+        """Return the operation that takes the pod off its node."""
         make = operations.delete if self.disable_eviction else operations.evict
         operation = make(pod, grace_period_seconds=self.grace_period)
         operation.allow_last_copy = self.allow_last_copy

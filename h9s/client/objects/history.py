@@ -61,12 +61,12 @@ class History:
         self._calls = calls
 
     async def revision_at(self, time: float) -> int:
-        """The latest revision at a time, in seconds since 1970."""
+        """Return the latest revision at a time, in seconds since 1970."""
         request = history_pb2.ResolveRequest(at_ms=int(time * 1000))
         return (await self._calls.call_any(RESOLVE, request)).revision
 
     async def point(self, *, revision: int = 0, time: float = 0.0) -> Point:
-        """A revision, or the latest at a time; with neither, the oldest whose time is known. Raises
+        """Return a revision, or the latest at a time; with neither, the oldest whose time is known. Raises
         UnsupportedError if the apiserver is too old to tell."""
         request = history_pb2.ResolveRequest(
             at_ms=int(time * 1000), revision=revision, oldest=not (revision or time)
@@ -99,7 +99,8 @@ class History:
     async def revisions(
         self, key: api_pb2.ObjectKey, *, limit: int = 0, up_to_revision: int = 0
     ) -> Revisions:
-        """The changes of the object or collection `key`, newest first; at most `limit` revisions (0: all).
+        """Return the changes of the object or collection `key`, newest first; at most `limit` revisions (0:
+        all).
 
         If no replica holds all of the history, the result is what one of them has.
         """
@@ -125,9 +126,9 @@ class History:
         to_revision: int = 0,
         only: history_pb2.HistoryFilter | None = None,
     ) -> AsyncIterator[ObjectChange]:
-        """The objects that differ between `from_revision` and `to_revision` (0: now), by key; each with the
-        last revision in between that changed it. With `only`, a key without a kind means the kinds that the
-        caller may list."""
+        """Yield the objects that differ between `from_revision` and `to_revision` (0: now), by key; each with
+        the last revision in between that changed it. With `only`, a key without a kind means the kinds that
+        the caller may list."""
         request = history_pb2.DiffRequest(
             key=key, from_revision=from_revision, to_revision=to_revision, filter=only
         )
@@ -141,14 +142,14 @@ class History:
 
 
 def changes_of(revision: history_pb2.Revision) -> list[ObjectChange]:
-    """The changes of one revision."""
+    """Return the changes of one revision."""
     return [object_change(revision, change) for change in revision.changes]
 
 
 def object_change(
     source: history_pb2.Revision | history_pb2.Difference, change: history_pb2.RevisionChange
 ) -> ObjectChange:
-    """A change of `source`, decoded."""
+    """Return a change of `source`, decoded."""
     return ObjectChange(
         revision=source.revision,
         time=source.time_ms / 1000,

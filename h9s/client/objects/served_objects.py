@@ -77,5 +77,5 @@ async def list_if_known(client: Client, cls: type[M], namespace: str = "") -> li
 
 
 def is_undefined(cls: ClassOrKind[M], error: InvalidError) -> bool:
-    """Whether the definition of a custom kind is gone, or not written yet: then it has no objects."""
+    """Return whether the definition of a custom kind is gone, or not written yet: then it has no objects."""
     return isinstance(cls, CustomKind) and is_unknown_kind(error)

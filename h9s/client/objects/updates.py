@@ -38,7 +38,8 @@ _MAX_PAUSE = 0.03
 
 
 def has_moved(_error: H9sError, before: object, after: object) -> bool:
-    """Whether the state has changed. If not, the error has another cause, such as a missing namespace."""
+    """Return whether the state has changed. If not, the error has another cause, such as a missing
+    namespace."""
     return before != after
 
 
@@ -107,8 +108,8 @@ async def require_support(client: Client, objects: Iterable[ApiObject]) -> None:
 def write_operation(
     wanted: ApiObject, *, exists: bool = True, patch: bool = False, subresource: str = ""
 ) -> Operation:
-    """The operation that stores the result of a merge. `patch` and `subresource` say which permission an
-    update needs. `STATUS_SUBRESOURCES` write only the status, with its field managers."""
+    """Return the operation that stores the result of a merge. `patch` and `subresource` say which permission
+    an update needs. `STATUS_SUBRESOURCES` write only the status, with its field managers."""
     if not exists:
         return operations.create(wanted)
     if subresource in STATUS_SUBRESOURCES:
@@ -123,7 +124,7 @@ def write_operation(
 
 
 def given_revision(manifest: ApiObject) -> str:
-    """A manifest's resourceVersion as howbectl prints it, also if kubectl printed the manifest."""
+    """Return a manifest's resourceVersion as howbectl prints it, also if kubectl printed the manifest."""
     metadata = manifest.metadata
     if not re.fullmatch(r"[0-9]{1,30}", metadata.resource_version):
         return metadata.resource_version

@@ -28,14 +28,14 @@ class Build:
 
 
 def builds(project: Project, *, stack: str) -> list[Build]:
-    """The builds of the services, in their order."""
+    """Return the builds of the services, in their order."""
     services = Keys(project.services, ("services",), project.places)
     named = (name for name in project.order if "build" in project.services[name])
     return [build_of(services.section(name), name, stack) for name in named]
 
 
 def build_of(service: Keys, name: str, stack: str) -> Build:
-    """The build of a service that has one."""
+    """Return the build of a service that has one."""
     keys = service.section("build")
     options = [f"--{key.replace('_', '-')}" for key in ("no_cache", "pull") if keys.boolean(key)]
     options += (f"--network={keys.take('network')}",) if "network" in keys else ()

@@ -50,7 +50,7 @@ def convert_container(service: Service) -> None:
 
 
 def _literal(text: str) -> str:
-    """The howbelet reads `$(NAME)` as a variable and `$$` as `$`."""
+    """Return the howbelet reads `$(NAME)` as a variable and `$$` as `$`."""
     if isinstance(text, Reference):
         return str(text)
     return text.replace("$", "$$") if "$(" in text or "$$" in text else text
@@ -157,7 +157,7 @@ def _privileges(service: Service) -> None:
 
 
 def _may_escalate(security: Model) -> bool:
-    """The API refuses to forbid it for such containers."""
+    """Return the API refuses to forbid it for such containers."""
     return "privileged" in security or "SYS_ADMIN" in security.get("capabilities", {}).get("add", ())
 
 

@@ -26,7 +26,7 @@ _SWARM_KEYS = ("mode", "replicas", "placement", "restart_policy", "update_config
 
 
 def label_value(name: str) -> str:
-    """The name itself, if a label can hold it."""
+    """Return the name itself, if a label can hold it."""
     return object_name(name) if names.label_value_problem(name) else name
 
 
@@ -67,11 +67,11 @@ class Stack:
     replaced_claims: set[str] = field(default_factory=set)
 
     def entry(self, section: str, name: str) -> Keys:
-        """A service, network, volume, config or secret."""
+        """Return a service, network, volume, config or secret."""
         return self.top.section(section).section(name)
 
     def selector(self, service: str = "") -> dict[str, str]:
-        """The labels of the stack's objects, or of one service's."""
+        """Return the labels of the stack's objects, or of one service's."""
         return {STACK_LABEL: self.name} | ({SERVICE_LABEL: label_value(service)} if service else {})
 
     def add(self, kind: str, name: str, body: Model, origin: Keys, metadata: Model | None = None) -> None:
@@ -138,7 +138,7 @@ class Service:
     described_ports: list[DescribedPort] = field(default_factory=list)
 
     def metadata_of(self, keys: Keys) -> Model:
-        """The labels of the service, or of its `deploy`."""
+        """Return the labels of the service, or of its `deploy`."""
         return metadata_of(keys, is_described=self.stack.routing.is_viewed)
 
     @property

@@ -40,7 +40,7 @@ _OF_ONE_MACHINE = (
 
 
 def only_reads_labels(service: Model) -> bool:
-    """Whether it mounts the socket, and its image is known to read labels with it."""
+    """Return whether it mounts the socket, and its image is known to read labels with it."""
     program = _program(service.get("image"))
     return has_socket(service) and any(each.fullmatch(program) for each in (_LABEL_READERS, _DASHBOARDS))
 

@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 def checked(keys: Keys, key: str, read: Callable[[str], T], text: str) -> T:
-    """What `read` makes of the text. Its ValueError becomes the error about the key."""
+    """Return what `read` makes of the text. Its ValueError becomes the error about the key."""
     try:
         return read(text)
     except ValueError as error:

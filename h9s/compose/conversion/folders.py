@@ -28,7 +28,7 @@ _FILE_ENDINGS = (
 
 
 def shared_ending(source: str, target: str) -> str:
-    """The ending that both have, such as `.conf`: a sign of a file. "" if there is none."""
+    """Return the ending that both have, such as `.conf`: a sign of a file. "" if there is none."""
     ending = Path(source).suffix
     return ending if ending == Path(target).suffix != ".d" else ""
 
@@ -111,15 +111,15 @@ class Folders:
                 self._add(self._folder(path, entry, is_file=is_file, is_owned=is_owned))
 
     def holding(self, path: Path) -> Folder | None:
-        """The innermost folder with a claim that is or has this path."""
+        """Return the innermost folder with a claim that is or has this path."""
         return next((self._by_path[each] for each in (path, *path.parents) if each in self._by_path), None)
 
     def below(self, path: Path) -> list[Folder]:
-        """The folders with claims of their own that a mount of `path` shows, the outer ones first."""
+        """Return the folders with claims of their own that a mount of `path` shows, the outer ones first."""
         return [self._by_path[each] for each in sorted(self._paths_below[path])]
 
     def is_new(self, path: Path) -> bool:
-        """Whether nothing but the local file system can have this path."""
+        """Return whether nothing but the local file system can have this path."""
         outer = self.holding(path)
         claim = self._deployed.claims.get(outer.claim) if outer else None
         is_filled = claim is not None and claim.get(stack_volumes.CONTENT) != stack_volumes.PENDING
@@ -127,23 +127,23 @@ class Folders:
         return not (is_kept or self.stays_on_node(path))
 
     def has_claim(self, folder: Folder) -> bool:
-        """Whether its claim exists, filled or not."""
+        """Return whether its claim exists, filled or not."""
         return folder.claim in self._deployed.claims
 
     def has_content(self, container: str, target: str) -> bool:
-        """Whether the deployed container mounts anything there but the stand-in for a missing file."""
+        """Return whether the deployed container mounts anything there but the stand-in for a missing file."""
         secret = self._deployed.mounts.get((container, target))
         return secret is not None and not secret.startswith(f"{container}-empty-")
 
     def is_earlier(self, folder: Folder) -> bool:
-        """Whether its claim is from a version of h9s that knew nothing of folders in folders."""
+        """Return whether its claim is from a version of h9s that knew nothing of folders in folders."""
         annotations = self._deployed.claims.get(folder.claim)
         return annotations is not None and not {stack_volumes.FOLDER, stack_volumes.CONTENT} & set(
             annotations
         )
 
     def stays_on_node(self, path: Path) -> bool:
-        """Whether the stack has this path from a machine, as earlier versions had large folders."""
+        """Return whether the stack has this path from a machine, as earlier versions had large folders."""
         return str(path) in self._deployed.host_paths
 
     def tree(self, path: Path) -> files.Tree | None:
@@ -153,7 +153,7 @@ class Folders:
         return self._trees[path]
 
     def copy(self, path: Path, entry: Model) -> Folder:
-        """The claim for the present content of a read-only folder. Raises InvalidError."""
+        """Return the claim for the present content of a read-only folder. Raises InvalidError."""
         holes = tuple(each.path for each in self.below(path))
         known = self._project.fingerprints
         if (path, holes) not in known:

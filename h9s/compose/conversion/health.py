@@ -14,13 +14,13 @@ _NO_LIMIT = 2**31 - 1
 
 
 def has_health_check(keys: Keys) -> bool:
-    """Whether the service's file gives it a health check."""
+    """Return whether the service's file gives it a health check."""
     check = keys.section("healthcheck")
     return not check.boolean("disable") and (check.peek("test") or ["NONE"])[0] != "NONE"
 
 
 def is_unchecked(keys: Keys) -> bool:
-    """Whether the service's file turns every health check off, also that of its image."""
+    """Return whether the service's file turns every health check off, also that of its image."""
     check = keys.section("healthcheck")
     return check.boolean("disable") or (check.peek("test") or [""])[0] == "NONE"
 

@@ -105,11 +105,11 @@ class Keys:
         return iter(self._values)
 
     def peek(self, key: str) -> Any:
-        """The value, without taking it."""
+        """Return the value, without taking it."""
         return self._values.get(key)
 
     def take(self, key: str, default: Any = None) -> Any:
-        """The value, which now counts as converted."""
+        """Return the value, which now counts as converted."""
         self._taken.add(key)
         return self._values[key] if key in self else default
 
@@ -119,11 +119,11 @@ class Keys:
             self.take(key)
 
     def section(self, key: str) -> Keys:
-        """The mapping under the key; an empty one if there is none."""
+        """Return the mapping under the key; an empty one if there is none."""
         return self._child((key,), self.take(key, {}))
 
     def entries(self, key: str) -> list[Keys]:
-        """The mappings in the list under the key."""
+        """Return the mappings in the list under the key."""
         return [self._child((key, index), entry) for index, entry in enumerate(self.take(key, ()))]
 
     def boolean(self, key: str) -> bool:
@@ -149,7 +149,7 @@ class Keys:
         return int(number)
 
     def seconds(self, key: str, default: int = 0) -> int:
-        """A duration, rounded up."""
+        """Return a duration, rounded up."""
         try:
             seconds = parse_duration(
                 _WEEKS.sub(lambda it: f"{7 * int(it[1])}d", self.take(key, str(default)))
@@ -161,7 +161,7 @@ class Keys:
         return math.ceil(seconds)
 
     def size(self, key: str) -> str:
-        """A number of bytes as a quantity; "" for none."""
+        """Return a number of bytes as a quantity; "" for none."""
         try:
             return quantity_of(str(self.take(key, 0)))
         except ValueError as error:
@@ -175,7 +175,7 @@ class Keys:
         return value
 
     def error(self, key: str, message: str) -> InvalidError:
-        """The error about a key; "": about the mapping."""
+        """Return the error about a key; "": about the mapping."""
         return self._places.error(self._path_of(key), message)
 
     def note(self, key: str, message: str, *, about: str = "", harmless: bool = False) -> None:
@@ -190,8 +190,8 @@ class Keys:
         self._notes.append(Note(self._path_of(key), message, message, about, is_loss=True))
 
     def warnings(self, *, losses: bool = False) -> list[str]:
-        """The notes and the keys that nobody took, here and below: one line for each cause. These are either
-        the lost functions, or all others."""
+        """Return the notes and the keys that nobody took, here and below: one line for each cause. These are
+        either the lost functions, or all others."""
         return summarize((each for each in self._all_notes() if each.is_loss == losses), self._places)
 
     def _all_notes(self) -> Iterator[Note]:

@@ -235,13 +235,13 @@ def _resolver(service: Service) -> None:
 
 
 def is_shared(stack: Stack, network: str) -> bool:
-    """Whether other stacks can be on it."""
+    """Return whether other stacks can be on it."""
     keys = stack.entry("networks", network)
     return keys.boolean("external") or "name" in keys or network in stack.routing.shared_networks
 
 
 def docker_name(stack: Stack, network: str) -> str:
-    """The name that Docker gives it."""
+    """Return the name that Docker gives it."""
     keys = stack.entry("networks", network)
     return str(keys.take("name", network if keys.boolean("external") else f"{stack.name}_{network}"))
 

@@ -61,7 +61,7 @@ def convert_placement(service: Service) -> None:
 
 
 def on_machine_of(labels: dict[str, str]) -> Model:
-    """The term of an affinity or anti-affinity to pods with these labels."""
+    """Return the term of an affinity or anti-affinity to pods with these labels."""
     return {"labelSelector": {"matchLabels": labels}, "topologyKey": _HOSTNAME}
 
 

@@ -45,7 +45,7 @@ def join_pods(services: Mapping[str, Service], tasks: set[str]) -> dict[str, Ser
 
 
 def host_of(service: Service, services: Mapping[str, Service]) -> Service:
-    """The service whose network it has, which is itself in most cases."""
+    """Return the service whose network it has, which is itself in most cases."""
     seen = {service.name}
     while (mode := service.keys.peek("network_mode") or "").startswith(_PREFIX):
         name = mode.removeprefix(_PREFIX)

@@ -168,7 +168,7 @@ def _service(service: Service, image: str | None, folders: Folders, borrowed: Bo
 
 
 def _object(manifest: Model, origin: Keys) -> ApiObject:
-    """The object, checked as the apiserver will check it: so nothing is deployed by halves."""
+    """Return the object, checked as the apiserver will check it: so nothing is deployed by halves."""
     try:
         found = codec.from_dict(manifest)
     except InvalidError as error:

@@ -76,7 +76,7 @@ def _check_share(stack: Stack, name: str, keys: Keys, deployed: Deployed) -> Non
 
 
 def _unknown(keys: Keys) -> tuple[str, str]:
-    """The first key that cannot be honoured, and what it asks for."""
+    """Return the first key that cannot be honoured, and what it asks for."""
     if (driver := keys.peek("driver") or "local") != "local":
         return "driver", f"the driver {driver!r}"
     # Files leave variables empty to get an ordinary volume.

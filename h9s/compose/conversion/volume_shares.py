@@ -20,7 +20,7 @@ _NO_FILE = "neither Docker nor h9s reads the file that `credentials` names"
 
 
 def share_volume(stack: Stack, name: str, keys: Keys) -> Model:
-    """The source of a pod's volume. Raises InvalidError, whose message repeats no option."""
+    """Return the source of a pod's volume. Raises InvalidError, whose message repeats no option."""
     given = keys.take("driver_opts")
     source = unquote(str(given.get("device", ""))).replace("\\", "/")
     if problem := smb.source_problem(source):
@@ -35,7 +35,7 @@ def share_volume(stack: Stack, name: str, keys: Keys) -> Model:
 
 
 def _read_options(text: str, keys: Keys) -> tuple[dict[str, bytes], list[str]]:
-    """The keys of the Secret, and the other options."""
+    """Return the keys of the Secret, and the other options."""
     login, options, names_file = {}, {}, False
     for number, option in enumerate(_OPTION.findall(text), 1):
         key, has_value, value = option.partition("=")

@@ -39,7 +39,7 @@ def set_requests(stack: Stack, sizes: Mapping[str, str]) -> None:
 
 
 def _claims_by_path(service: Service) -> dict[str, str]:
-    """The claims of nodes' volumes that the service mounts, by the paths in its container."""
+    """Return the claims of nodes' volumes that the service mounts, by the paths in its container."""
     by_volume = {}
     for volume in service.pod.get("volumes", ()):
         claim = volume.get("persistentVolumeClaim", {}).get("claimName")

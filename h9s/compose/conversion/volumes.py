@@ -22,7 +22,7 @@ _PER_MACHINE = "/var/lib/h9s-volumes"
 
 
 def named_volume(service: Service, source: str) -> tuple[Model, bool]:
-    """The source of a pod's volume, and whether it may be filled from the image."""
+    """Return the source of a pod's volume, and whether it may be filled from the image."""
     stack = service.stack
     keys = stack.entry("volumes", source)
     name = object_name(keys.take("name", source))
@@ -57,22 +57,22 @@ def named_volume(service: Service, source: str) -> tuple[Model, bool]:
 
 
 def flags_of(options: Model) -> list[str]:
-    """The mount options among a volume's `driver_opts`."""
+    """Return the mount options among a volume's `driver_opts`."""
     return [flag for each in str(options.get("o", "")).split(",") if (flag := each.strip())]
 
 
 def is_bind(options: Model) -> bool:
-    """Whether a volume with these `driver_opts` is a folder of the machine."""
+    """Return whether a volume with these `driver_opts` is a folder of the machine."""
     return not {"bind", "rbind"}.isdisjoint(flags_of(options))
 
 
 def per_machine_path(stack: Stack, name: str) -> str:
-    """Where a global service has the volume of this name."""
+    """Return where a global service has the volume of this name."""
     return f"{_PER_MACHINE}/{stack.namespace}/{name}"
 
 
 def folder_volume(service: Service, claim: str, annotations: dict[str, str]) -> Model:
-    """The source of the volume that stands for a folder of the user."""
+    """Return the source of the volume that stands for a folder of the user."""
     return _local(
         service,
         claim,
@@ -82,7 +82,8 @@ def folder_volume(service: Service, claim: str, annotations: dict[str, str]) -> 
 
 
 def unnamed_claim(stack: Stack, name: str) -> str:
-    """The claim for the unnamed volumes of a service's pod; "" if, as in Swarm, they end with the pod."""
+    """Return the claim for the unnamed volumes of a service's pod; "" if, as in Swarm, they end with the
+    pod."""
     service, seen = Service(stack, name, stack.entry("services", name)), {name}
     while (host := (service.keys.peek("network_mode") or "").removeprefix("service:")) not in seen:
         if host not in stack.top.section("services") or host == service.keys.peek("network_mode"):
@@ -93,7 +94,7 @@ def unnamed_claim(stack: Stack, name: str) -> str:
 
 
 def unnamed_volume(service: Service, claim: str) -> Model:
-    """The source of the volume for `unnamed_claim`."""
+    """Return the source of the volume for `unnamed_claim`."""
     return _local(service, claim, Keys({}, ("volumes", f"(unnamed) {claim}"), Places()), None)
 
 

@@ -44,7 +44,7 @@ def add_dependencies(service: Service, services: Mapping[str, Service]) -> None:
 
 
 def is_task(service: Service, awaited: set[str]) -> bool:
-    """Whether it becomes a Job. `awaited`: as for `add_workload`."""
+    """Return whether it becomes a Job. `awaited`: as for `add_workload`."""
     keys, mode = service.keys, service.deploy.choice("mode", _MODES)
     is_one_off = _restart(service)[0] == "none" and not (keys.peek("ports") or has_health_check(keys))
     return mode.endswith("-job") or stack_labels.COMPLETED in awaited or (mode == "replicated" and is_one_off)
@@ -122,7 +122,7 @@ def convert_restart(service: Service) -> None:
 
 
 def _restart(service: Service) -> tuple[str, int | None]:
-    """The condition as Swarm names it, "" if the file has none, and the limit of `on-failure:3`."""
+    """Return the condition as Swarm names it, "" if the file has none, and the limit of `on-failure:3`."""
     policy = service.deploy.section("restart_policy")
     written = service.keys.take("restart", "")
     # Compose takes Swarm's words here too.

@@ -46,7 +46,7 @@ class Document:
 def read_documents(
     text: str, source: str, variables: Mapping[str, str], warn: Callable[[str], None]
 ) -> list[Document]:
-    """The documents of a file that are not empty. Raises InvalidError."""
+    """Return the documents of a file that are not empty. Raises InvalidError."""
 
     def build(loader: Any, node: yaml.Node) -> Document | None:
         builder = _Builder(loader, source, variables, warn)

@@ -19,8 +19,8 @@ _MAX_DEPTH = 20
 def interpolate(
     text: str, variables: Mapping[str, str], on_unset: Callable[[str], None], depth: int = 0
 ) -> str:
-    """The text with the values of its variables. One that is unset and has no default is empty, and is passed
-    to `on_unset`. Raises InvalidError for `${NAME:?why}` and for a malformed reference."""
+    """Return the text with the values of its variables. One that is unset and has no default is empty, and is
+    passed to `on_unset`. Raises InvalidError for `${NAME:?why}` and for a malformed reference."""
     if depth > _MAX_DEPTH:
         raise InvalidError("variables are nested too deeply")
     parts = []
@@ -55,7 +55,7 @@ def interpolate(
 
 
 def _closing_brace(text: str, reference: re.Match[str]) -> int:
-    """The brace that matches; if none does, the last one."""
+    """Return the brace that matches; if none does, the last one."""
     depth, last = 1, -1
     for brace in _BRACE.finditer(text, reference.end()):
         depth += 1 if brace[0] == "{" else -1

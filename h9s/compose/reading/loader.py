@@ -43,7 +43,8 @@ class _NamedFile(str):
 
 
 def default_files(directory: Path, environment: Mapping[str, str]) -> list[str]:
-    """The files that Compose reads in a folder if none is named. Raises InvalidError if there is none."""
+    """Return the files that Compose reads in a folder if none is named. Raises InvalidError if there is
+    none."""
     variables = _variables(environment, (), directory, [])
     if named := variables.get("COMPOSE_FILE"):
         first, *others = (
@@ -276,7 +277,7 @@ class _Loader:
             self.warnings += LongSyntax(directory, variables, document.places).rewrite(document.model)
 
     def _bases(self, file: Path, wanted: str, variables: Mapping[str, str]) -> Document:
-        """The services of an extended file. Only `wanted` and what it extends there must be valid."""
+        """Return the services of an extended file. Only `wanted` and what it extends there must be valid."""
         if (key := (str(file), frozenset(variables.items()))) not in self._extended:
             self._extended[key] = self._documents(str(file), variables)
         whole = Document({"services": {}}, Places({(): shown(file)}))
@@ -303,7 +304,8 @@ class _Loader:
         variables: Mapping[str, str],
         chain: tuple[tuple[str, str], ...],
     ) -> Model:
-        """The service on top of the one that it extends. `chain`: (file, service) of those that extend it."""
+        """Return the service on top of the one that it extends. `chain`: (file, service) of those that extend
+        it."""
         service: Model = dict(document.model["services"][name])
         if (extends := service.pop("extends", None)) is None:
             return service

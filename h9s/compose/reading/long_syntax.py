@@ -80,7 +80,7 @@ class LongSyntax:
         return self._warnings
 
     def path(self, text: str) -> str:
-        """The absolute form of a path in the file."""
+        """Return the absolute form of a path in the file."""
         return os.path.normpath(self._directory / os.path.expanduser(text))
 
     def _device(self, text: str) -> str:

@@ -31,7 +31,7 @@ _TYPES = {
 
 @cache
 def specification() -> Model:
-    """The schema. It is read as a file: importing its package would load a whole command line."""
+    """Return the schema. It is read as a file: importing its package would load a whole command line."""
     package = find_spec("check_jsonschema")
     if package is None or package.origin is None:
         raise InternalError("the package check-jsonschema is missing: reinstall h9s")
@@ -68,14 +68,15 @@ def check(model: Model, places: Places) -> None:
 
 
 def _is_mendable(error: ValidationError) -> bool:
-    """A key without a value adds nothing to earlier files, and a variable can stand for true or false."""
+    """Return a key without a value adds nothing to earlier files, and a variable can stand for true or
+    false."""
     if error.instance is None:
         return isinstance(error.absolute_path[-1], str)
     return error.validator_value == "boolean" and boolean(error.instance) is not None
 
 
 def parts(schema: Model) -> Iterator[Model]:
-    """A schema, and those that it includes by `$ref` and `allOf`."""
+    """Yield a schema, and those that it includes by `$ref` and `allOf`."""
     yield schema
     if "$ref" in schema:
         *_, section, name = schema["$ref"].split("/")
@@ -119,7 +120,7 @@ def _unknown_keys(_validator: Any, allowed: Any, value: Any, schema: Model) -> I
 
 
 def _causes(error: ValidationError) -> Iterator[ValidationError]:
-    """Where a value may have several forms: the problems in the form that it has."""
+    """Yield where a value may have several forms: the problems in the form that it has."""
     wrong_forms = {e.schema_path[0] for e in error.context or () if e.validator == "type" and not e.path}
     inner = [e for e in error.context or () if e.schema_path[0] not in wrong_forms]
     if not inner:

@@ -29,7 +29,7 @@ _VOLUME_OPTIONS = ("ro", "rw", "z", "Z", "nocopy", *_PROPAGATIONS, *_CONSISTENCI
 
 
 def port_range(text: str) -> range:
-    """The numbers of `80` or `8000-8010`."""
+    """Return the numbers of `80` or `8000-8010`."""
     found = re.fullmatch(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", text)
     if not found or not 0 <= int(found[1]) <= int(found[2] or found[1]) <= 65535:
         raise ValueError(f"{text!r} is not a port from 1 to 65535, or a range of them")
@@ -91,7 +91,8 @@ def device(text: str) -> Model:
 
 
 def command(value: Any, warn: Callable[[str], None]) -> Any:
-    """The words of a command. Unlike in a shell, a backslash escapes any character outside single quotes."""
+    """Return the words of a command. Unlike in a shell, a backslash escapes any character outside single
+    quotes."""
     if not isinstance(value, str):
         return value
     if (start := _BEFORE_OPERATOR.match(value)) and (operator := start["operator"]):
@@ -127,7 +128,7 @@ def boolean(value: Any) -> bool | None:
 
 
 def text_of(value: Any) -> str:
-    """A scalar as Compose writes it into a variable or label."""
+    """Return a scalar as Compose writes it into a variable or label."""
     if isinstance(value, bool):
         return str(value).lower()
     return str(int(value) if isinstance(value, float) and value.is_integer() else value)
@@ -158,5 +159,5 @@ def hosts(value: Any) -> list[str]:
 
 
 def listed(value: Any) -> list[Any]:
-    """A list as it is, anything else as a list of one."""
+    """Return a list as it is, anything else as a list of one."""
     return value if isinstance(value, list) else [value]

@@ -39,27 +39,27 @@ class History:
     pending: tuple[Change, int] | None = None
 
     def continued(self, now: float, replicas: int) -> History:
-        """The history at the next look, with `replicas` at the moment. The pending change is kept if it was
-        made. The first recommendation is the current number."""
+        """Return the history at the next look, with `replicas` at the moment. The pending change is kept if
+        it was made. The first recommendation is the current number."""
         changes = self.changes
         if self.pending is not None and self.pending[1] == replicas:
             changes = (*(each for each in changes if each.at > now - LONGEST_SECONDS), self.pending[0])
         return History(self.recommendations or (Recommendation(now, replicas),), changes)
 
     def with_recommendation(self, now: float, replicas: int) -> History:
-        """The history with one more recommendation, without those that are too old."""
+        """Return the history with one more recommendation, without those that are too old."""
         kept = tuple(each for each in self.recommendations if each.at > now - LONGEST_SECONDS)
         return replace(self, recommendations=(*kept, Recommendation(now, replicas)))
 
     def with_decision(self, now: float, *, before: int, after: int) -> History:
-        """The history with a pending change."""
+        """Return the history with a pending change."""
         return replace(self, pending=(Change(now, after - before), after))
 
 
 def stabilized(
     behavior: autoscaling_pb2.HorizontalPodAutoscalerBehavior, history: History, *, current: int, now: float
 ) -> int:
-    """The recommendation within the stabilization windows that changes the least. The last one in the
+    """Return the recommendation within the stabilization windows that changes the least. The last one in the
     history is the current one."""
     up = _window(behavior.scale_up, _UP_WINDOW)
     down = _window(behavior.scale_down, _DOWN_WINDOW)
@@ -86,7 +86,7 @@ def limited(
 def _bound(
     rules: autoscaling_pb2.HPAScalingRules, changes: Sequence[Change], current: int, now: float, *, up: bool
 ) -> int:
-    """How far the policies let the number of replicas go in one direction."""
+    """Return how far the policies let the number of replicas go in one direction."""
     if rules.select_policy == "Disabled":
         return current
     sign, bounds = 1 if up else -1, []
@@ -99,7 +99,7 @@ def _bound(
 
 
 def _before(changes: Iterable[Change], current: int, since: float) -> int:
-    """The number of replicas at the time `since`."""
+    """Return the number of replicas at the time `since`."""
     return current - sum(change.replicas for change in changes if change.at > since)
 
 

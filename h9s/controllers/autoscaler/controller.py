@@ -90,7 +90,8 @@ class AutoscalerController(Controller[Key]):
         old: autoscaling_pb2.HorizontalPodAutoscaler | None,
         new: autoscaling_pb2.HorizontalPodAutoscaler | None,
     ) -> Sequence[Key]:
-        """An autoscaler whose spec has changed. Status updates must not trigger it before its interval."""
+        """Return an autoscaler whose spec has changed. Status updates must not trigger it before its
+        interval."""
         if new is None:
             if old is not None:
                 self._histories.pop(old.metadata.uid, None)

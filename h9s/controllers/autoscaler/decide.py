@@ -95,7 +95,7 @@ class _Round:
         self.status.desired_replicas = current if self.desired is None else self.desired
 
     def decision(self) -> Decision:
-        """The commit, without operations if nothing changes."""
+        """Return the commit, without operations if nothing changes."""
         autoscaler, target = self.observed.autoscaler, self.observed.target
         changes: list[api_pb2.Operation] = []
         before = 0 if target is None else replicas_of(target)[0]
@@ -117,8 +117,8 @@ class _Round:
         return Decision(tuple(changes), tuple(self.event_notes))
 
     def _follow_metrics(self, current: int, least: int, most: int) -> int | None:
-        """The number of replicas that the metrics recommend, within all limits; None if the metrics are
-        unknown."""
+        """Return the number of replicas that the metrics recommend, within all limits; None if the metrics
+        are unknown."""
         called_for = self._called_for(current)
         if called_for is None:
             return None
@@ -164,7 +164,8 @@ class _Round:
             )
 
     def _called_for(self, current: int) -> int | None:
-        """The highest recommendation of all metrics. If a metric is unknown, no replicas are removed."""
+        """Return the highest recommendation of all metrics. If a metric is unknown, no replicas are
+        removed."""
         observed = self.observed
         proposals: list[Proposal] = []
         failure: Details | None = None

@@ -33,7 +33,7 @@ class Tolerance(NamedTuple):
     down: Fraction = TOLERANCE
 
     def covers(self, ratio: Fraction) -> bool:
-        """Whether the ratio is within the tolerance."""
+        """Return whether the ratio is within the tolerance."""
         return 1 - self.down <= ratio <= 1 + self.up
 
 
@@ -65,7 +65,7 @@ class _Groups:
 
 
 def source_of(metric: autoscaling_pb2.MetricSpec) -> Source:
-    """What the metric measures. Raises InvalidError if h9s does not measure it."""
+    """Return what the metric measures. Raises InvalidError if h9s does not measure it."""
     if metric.type == "Resource":
         source = Source(metric.resource.name, "", metric.resource.target)
     elif metric.type == "ContainerResource":
@@ -87,7 +87,7 @@ def propose(
     tolerance: Tolerance,
     now: float,
 ) -> Proposal:
-    """The recommendation of the metric. `usages`: by the pod's uid. `current`: the target's
+    """Return the recommendation of the metric. `usages`: by the pod's uid. `current`: the target's
     `spec.replicas`. Raises InvalidError if no usage is known or a request is missing."""
     groups = _grouped(source, members, usages, now)
     if not groups.used:
@@ -177,7 +177,7 @@ def _grouped(
 
 
 def _is_believed(pod: core_pb2.Pod, measured: Sequence[api_pb2.ContainerUsage], now: float) -> bool:
-    """Whether the pod's CPU usage is that of normal work, not of its start."""
+    """Return whether the pod's CPU usage is that of normal work, not of its start."""
     ready = conditions.get(pod.status.conditions, "Ready")
     if ready is None or not pod.status.HasField("start_time"):
         return False
@@ -190,7 +190,7 @@ def _is_believed(pod: core_pb2.Pod, measured: Sequence[api_pb2.ContainerUsage], 
 
 
 def _request(source: Source, pod: core_pb2.Pod) -> int:
-    """The request of the pod or container. Raises InvalidError if it has none."""
+    """Return the request of the pod or container. Raises InvalidError if it has none."""
     if not source.container and (own := pod.spec.resources.requests.get(source.resource)):
         return _amount(source.resource, own)
     total, found = 0, False

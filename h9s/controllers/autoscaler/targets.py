@@ -41,7 +41,8 @@ Target = (
 async def read_custom_target(
     client: Client, kind: CustomKind, autoscaler: autoscaling_pb2.HorizontalPodAutoscaler
 ) -> CustomTarget:
-    """The autoscaler's target of this kind. Raises NotFoundError; InvalidError if it cannot be scaled."""
+    """Return the autoscaler's target of this kind. Raises NotFoundError; InvalidError if it cannot be
+    scaled."""
     reference, definition = autoscaler.spec.scale_target_ref, kind.definition
     assert definition is not None
     served = versions.served_kind(kind, reference.api_version)
@@ -61,7 +62,7 @@ async def read_custom_target(
 
 
 def replicas_of(target: Target) -> tuple[int, int]:
-    """The replicas in the spec, and those in the status."""
+    """Return the replicas in the spec, and those in the status."""
     if isinstance(target, CustomTarget):
         return target.scale.replicas, target.scale.status_replicas
     return target.spec.replicas, target.status.replicas
@@ -75,8 +76,8 @@ def pod_selector(target: Target) -> Selector:
 
 
 def scale_to(target: Target, replicas: int, *, now: int) -> api_pb2.Operation:
-    """The operation that sets the replicas. It takes over the field, so that they stay when a manifest stops
-    setting them."""
+    """Return the operation that sets the replicas. It takes over the field, so that they stay when a manifest
+    stops setting them."""
     if not isinstance(target, CustomTarget):
         scaled = copy.deepcopy(target)
         scaled.spec.replicas = replicas

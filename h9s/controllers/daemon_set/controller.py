@@ -50,8 +50,8 @@ class DaemonSetController(WorkloadController):
         )
 
     def _keys_of_node(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> Iterable[Key]:
-        """All DaemonSets, when a node is created or deleted, or a change may affect which pods it should
-        run."""
+        """Return all DaemonSets, when a node is created or deleted, or a change may affect which pods it
+        should run."""
         if old is not None and new is not None and _same_for_pods(old, new):
             return ()
         return [key_of(daemon_set) for daemon_set in self._cluster.daemon_sets.items()]

@@ -42,7 +42,7 @@ from h9s.errors import H9sError
 def observed_status(
     view: DaemonSetState, *, creating: Collection[str] = (), deleting: Collection[str] = ()
 ) -> apps_pb2.DaemonSetStatus:
-    """The status after a commit that creates pods on the nodes `creating` and deletes the pods named
+    """Return the status after a commit that creates pods on the nodes `creating` and deletes the pods named
     `deleting`. All counts are counts of nodes."""
     status = copy.deepcopy(view.daemon_set.status)
     wanted = [node for node in view.nodes if node.suitability.should_run]

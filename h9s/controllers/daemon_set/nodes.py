@@ -42,7 +42,7 @@ def suitability(template: core_pb2.PodSpec, node: core_pb2.Node) -> NodeSuitabil
 
 
 def target_node_of(pod: core_pb2.Pod) -> str:
-    """The pod's node, or the one that its node affinity names; "" if it may run on several."""
+    """Return the pod's node, or the one that its node affinity names; "" if it may run on several."""
     if pod.spec.node_name:
         return pod.spec.node_name
     affinity = pod.spec.affinity.node_affinity
@@ -54,7 +54,7 @@ def target_node_of(pod: core_pb2.Pod) -> str:
 
 
 def new_pod(daemon_set: apps_pb2.DaemonSet, node_name: str, revision_hash: str) -> core_pb2.Pod:
-    """A pod from the current template for one node. The apiserver generates its name."""
+    """Return a pod from the current template for one node. The apiserver generates its name."""
     template = daemon_set.spec.template
     pod = pod_for(daemon_set, template)
     pod.metadata.labels[REVISION_LABEL] = revision_hash

@@ -46,17 +46,17 @@ class DaemonSetState:
     now: float
 
     def is_available(self, pod: core_pb2.Pod) -> bool:
-        """Whether the pod is not being deleted and has been ready for `minReadySeconds`."""
+        """Return whether the pod is not being deleted and has been ready for `minReadySeconds`."""
         return pods.is_active(pod) and pods.is_available(
             pod, self.daemon_set.spec.min_ready_seconds, self.now
         )
 
     def is_updated(self, pod: core_pb2.Pod) -> bool:
-        """Whether the pod was created from the current template."""
+        """Return whether the pod was created from the current template."""
         return pod.metadata.labels.get(REVISION_LABEL) == self.hash
 
     def serves(self, node: NodePods) -> bool:
-        """Whether a pod on the node is available."""
+        """Return whether a pod on the node is available."""
         return any(map(self.is_available, node.pods))
 
 
@@ -72,7 +72,7 @@ class Steps:
 
 
 def next_steps(view: DaemonSetState) -> Steps:
-    """All steps that are possible now."""
+    """Return all steps that are possible now."""
     steps = Steps()
     surge, unavailable = _limits(view)
     for node in view.nodes:
@@ -105,8 +105,8 @@ def _clean_up(view: DaemonSetState, node: NodePods, steps: Steps, *, may_surge: 
 
 
 def _surplus(view: DaemonSetState, node: NodePods, *, may_surge: bool) -> list[core_pb2.Pod]:
-    """All pods but the best one. Available pods are better than others, then updated ones, then older ones.
-    With surge, an updated pod that is not available yet also stays, beside an available old one."""
+    """Return all pods but the best one. Available pods are better than others, then updated ones, then older
+    ones. With surge, an updated pod that is not available yet also stays, beside an available old one."""
     best, *others = sorted(
         node.active, key=lambda pod: (not view.is_available(pod), not view.is_updated(pod))
     )

@@ -65,8 +65,8 @@ class DeploymentController(WorkloadController):
         return tuple(pod for rs in replica_sets for pod in index.get(rs.metadata.uid))
 
     def _keys_of_ended_pod(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable[Key]:
-        """The Deployment of a pod that terminates: with the strategy Recreate it waits for the last old
-        pod."""
+        """Return the Deployment of a pod that terminates: with the strategy Recreate it waits for the last
+        old pod."""
         if old is None or (new is not None and not pods.is_terminal(new)):
             return ()
         return self._keys_of_pod(old)

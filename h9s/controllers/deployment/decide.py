@@ -69,7 +69,7 @@ class DesiredReplicaSets:
         )
 
     def has_old_pods(self, running: Iterable[core_pb2.Pod]) -> bool:
-        """Whether a pod of an old ReplicaSet may still run."""
+        """Return whether a pod of an old ReplicaSet may still run."""
         old_uids = {rs.metadata.uid for rs in self.old}
         return any(map(rollout.pods_of, self.old)) or any(
             (owner := controller_of(pod)) is not None and owner.uid in old_uids and not pods.is_terminal(pod)
@@ -104,7 +104,7 @@ class DesiredReplicaSets:
         return Decision((*own, *changes), tuple(event_notes), requeue_after)
 
     def _own_changes(self, status: apps_pb2.DeploymentStatus) -> list[api_pb2.Operation]:
-        """The operations on the Deployment itself: its status and its revision annotation."""
+        """Return the operations on the Deployment itself: its status and its revision annotation."""
         changes = []
         changed = copy.deepcopy(self.deployment)
         newest = self.created if self.created is not None else self.new
@@ -119,7 +119,8 @@ class DesiredReplicaSets:
         return changes
 
     def _resized(self, replica_set: apps_pb2.ReplicaSet) -> apps_pb2.ReplicaSet:
-        """The ReplicaSet with its new size and annotations, and if it is the new one, with its revision."""
+        """Return the ReplicaSet with its new size and annotations, and if it is the new one, with its
+        revision."""
         changed = copy.deepcopy(replica_set)
         changed.spec.replicas = self.sizes.get(replica_set.metadata.uid, replica_set.spec.replicas)
         if replica_set is self.new and not self.deployment.spec.paused:
@@ -130,7 +131,7 @@ class DesiredReplicaSets:
         return changed
 
     def _running(self) -> apps_pb2.ReplicaSet:
-        """The ReplicaSet with the current template, existing or about to be created."""
+        """Return the ReplicaSet with the current template, existing or about to be created."""
         running = self.new if self.new is not None else self.created
         assert running is not None, "add comes first"
         return running

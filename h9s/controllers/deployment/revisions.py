@@ -45,7 +45,7 @@ def by_age(replica_sets: Iterable[apps_pb2.ReplicaSet]) -> list[apps_pb2.Replica
 def find_new(
     deployment: apps_pb2.Deployment, replica_sets: Iterable[apps_pb2.ReplicaSet]
 ) -> apps_pb2.ReplicaSet | None:
-    """The oldest ReplicaSet with the Deployment's current template."""
+    """Return the oldest ReplicaSet with the Deployment's current template."""
     for replica_set in by_age(replica_sets):
         if same_template(replica_set.spec.template, deployment.spec.template):
             return replica_set
@@ -53,22 +53,23 @@ def find_new(
 
 
 def revision_of(replica_set: apps_pb2.ReplicaSet) -> int:
-    """The ReplicaSet's revision number; 0 if it has none."""
+    """Return the ReplicaSet's revision number; 0 if it has none."""
     return _number(replica_set.metadata.annotations, REVISION_ANNOTATION) or 0
 
 
 def desired_annotated(replica_set: apps_pb2.ReplicaSet) -> int | None:
-    """The Deployment's `spec.replicas` when it last scaled this ReplicaSet."""
+    """Return the Deployment's `spec.replicas` when it last scaled this ReplicaSet."""
     return _number(replica_set.metadata.annotations, DESIRED_REPLICAS_ANNOTATION)
 
 
 def maximum_annotated(replica_set: apps_pb2.ReplicaSet) -> int | None:
-    """The Deployment's `spec.replicas` plus surge when it last scaled this ReplicaSet."""
+    """Return the Deployment's `spec.replicas` plus surge when it last scaled this ReplicaSet."""
     return _number(replica_set.metadata.annotations, MAX_REPLICAS_ANNOTATION)
 
 
 def new_replica_set(deployment: apps_pb2.Deployment) -> apps_pb2.ReplicaSet:
-    """A ReplicaSet with the current template and no replicas. Its name is derived from the template."""
+    """Return a ReplicaSet with the current template and no replicas. Its name is derived from the
+    template."""
     metadata, spec = deployment.metadata, deployment.spec
     hashed = template_hash(spec.template, deployment.status.collision_count)
     replica_set = apps_pb2.ReplicaSet(

@@ -40,8 +40,9 @@ class RolloutLimits(NamedTuple):
 
 
 def limits_of(deployment: apps_pb2.Deployment) -> RolloutLimits:
-    """The limits in pods. Percentages of maxSurge are rounded up, those of maxUnavailable down. If both are
-    0, one pod may be unavailable, or no pod could be replaced. With the strategy Recreate both are 0."""
+    """Return the limits in pods. Percentages of maxSurge are rounded up, those of maxUnavailable down. If
+    both are 0, one pod may be unavailable, or no pod could be replaced. With the strategy Recreate both are
+    0."""
     desired = deployment.spec.replicas
     if is_recreated(deployment):
         return RolloutLimits(desired, 0, 0)
@@ -54,22 +55,23 @@ def limits_of(deployment: apps_pb2.Deployment) -> RolloutLimits:
 
 
 def is_recreated(deployment: apps_pb2.Deployment) -> bool:
-    """Whether the strategy is Recreate: all old pods terminate before new ones are created."""
+    """Return whether the strategy is Recreate: all old pods terminate before new ones are created."""
     return deployment.spec.strategy.type == "Recreate"
 
 
 def pods_of(replica_set: apps_pb2.ReplicaSet) -> int:
-    """How many pods the ReplicaSet has or will have, including pods that it has not deleted yet."""
+    """Return how many pods the ReplicaSet has or will have, including pods that it has not deleted yet."""
     return max(replica_set.spec.replicas, replica_set.status.replicas)
 
 
 def available_of(replica_set: apps_pb2.ReplicaSet) -> int:
-    """How many available pods the ReplicaSet has left after it has scaled down to its `spec.replicas`."""
+    """Return how many available pods the ReplicaSet has left after it has scaled down to its
+    `spec.replicas`."""
     return min(replica_set.spec.replicas, replica_set.status.available_replicas)
 
 
 def target_of_new(limits: RolloutLimits, new: apps_pb2.ReplicaSet, old: Sequence[apps_pb2.ReplicaSet]) -> int:
-    """How many replicas the new ReplicaSet should have now, within maxSurge."""
+    """Return how many replicas the new ReplicaSet should have now, within maxSurge."""
     current = new.spec.replicas
     if current >= limits.desired:
         return limits.desired
@@ -80,7 +82,7 @@ def target_of_new(limits: RolloutLimits, new: apps_pb2.ReplicaSet, old: Sequence
 def targets_of_old(
     limits: RolloutLimits, new: apps_pb2.ReplicaSet, old: Sequence[apps_pb2.ReplicaSet]
 ) -> list[int]:
-    """How many replicas each old ReplicaSet (oldest first) should have now.
+    """Return how many replicas each old ReplicaSet (oldest first) should have now.
 
     Unavailable pods are removed first, then those of the oldest ReplicaSet, as long as enough pods stay
     available. The budget counts all old replicas as available. This is safe because unavailable ones use up
@@ -98,7 +100,7 @@ def targets_of_old(
 
 
 def is_scaling(limits: RolloutLimits, replica_sets: Sequence[apps_pb2.ReplicaSet]) -> bool:
-    """Whether the Deployment's size has changed since one of its ReplicaSets was scaled."""
+    """Return whether the Deployment's size has changed since one of its ReplicaSets was scaled."""
     return any(
         rs.spec.replicas
         and (annotated := revisions.desired_annotated(rs)) is not None
@@ -110,7 +112,7 @@ def is_scaling(limits: RolloutLimits, replica_sets: Sequence[apps_pb2.ReplicaSet
 def scaled_sizes(
     limits: RolloutLimits, new: apps_pb2.ReplicaSet | None, old: Sequence[apps_pb2.ReplicaSet]
 ) -> dict[str, int]:
-    """The new size of each ReplicaSet that has or gets replicas, by uid. `old`: oldest first."""
+    """Return the new size of each ReplicaSet that has or gets replicas, by uid. `old`: oldest first."""
     everything = [*old, new] if new is not None else list(old)
     active = [rs for rs in everything if rs.spec.replicas]
     if len(active) <= 1:
@@ -122,7 +124,7 @@ def scaled_sizes(
 
 
 def _is_saturated(new: apps_pb2.ReplicaSet, limits: RolloutLimits) -> bool:
-    """Whether the new ReplicaSet has all desired replicas, and all are available."""
+    """Return whether the new ReplicaSet has all desired replicas, and all are available."""
     return (
         new.spec.replicas == limits.desired
         and revisions.desired_annotated(new) == limits.desired

@@ -32,8 +32,8 @@ def observed_status(
     *,
     now: float,
 ) -> apps_pb2.DeploymentStatus:
-    """The status, computed from the ReplicaSets. `new`: the one with the current template, if it exists.
-    `now`: seconds since 1970."""
+    """Return the status, computed from the ReplicaSets. `new`: the one with the current template, if it
+    exists. `now`: seconds since 1970."""
     everything = [*old, new] if new is not None else list(old)
     status = copy.deepcopy(deployment.status)
     status.observed_generation = deployment.metadata.generation
@@ -66,7 +66,7 @@ def observed_status(
 
 
 def is_complete(deployment: apps_pb2.Deployment, status: apps_pb2.DeploymentStatus) -> bool:
-    """Whether all pods have the current template and are available, and no old pods are left."""
+    """Return whether all pods have the current template and are available, and no old pods are left."""
     return (
         status.updated_replicas == status.replicas == status.available_replicas == deployment.spec.replicas
         and status.observed_generation >= deployment.metadata.generation
@@ -106,7 +106,8 @@ def _available(deployment: apps_pb2.Deployment, status: apps_pb2.DeploymentStatu
 def _failure(
     new: apps_pb2.ReplicaSet | None, old: Sequence[apps_pb2.ReplicaSet]
 ) -> meta_pb2.Condition | None:
-    """The condition ReplicaFailure of a ReplicaSet that cannot create pods, of the new one if possible."""
+    """Return the condition ReplicaFailure of a ReplicaSet that cannot create pods, of the new one if
+    possible."""
     for replica_set in [*([new] if new is not None else []), *old]:
         found = conditions.get(replica_set.status.conditions, FAILURE)
         if found is not None and found.status == "True":
@@ -122,7 +123,7 @@ def _progressing(
     *,
     is_reused: bool,
 ) -> meta_pb2.Condition | None:
-    """The new condition Progressing; None if it does not change."""
+    """Return the new condition Progressing; None if it does not change."""
     current = conditions.get(status.conditions, PROGRESSING)
     reason = current.reason if current is not None else ""
     if deployment.spec.paused:

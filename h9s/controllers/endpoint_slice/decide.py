@@ -87,7 +87,7 @@ def decide_mirrored(observed: ObservedSlices) -> Decision:
 
 
 def labels_of(obj: ApiObject, service: services_pb2.Service) -> dict[str, str]:
-    """The labels that slices and Endpoints inherit from an object."""
+    """Return the labels that slices and Endpoints inherit from an object."""
     labels = {name: value for name, value in obj.metadata.labels.items() if name not in _OWN_LABELS}
     if is_headless(service):
         labels[HEADLESS_LABEL] = ""
@@ -140,7 +140,7 @@ def _commit(
 
 
 def _within_reach(planned: Iterable[SliceWrite]) -> Iterator[SliceWrite]:
-    """The first writes, with at most `_READY_PER_COMMIT` pods to check."""
+    """Yield the first writes, with at most `_READY_PER_COMMIT` pods to check."""
     ready = 0
     for write in planned:
         ready += len(write.newly_ready)

@@ -29,8 +29,8 @@ MAX_MIRRORED = 1000
 def endpoints_of_pods(
     service: services_pb2.Service, selected: Iterable[core_pb2.Pod], zones: Mapping[str, str]
 ) -> Groups:
-    """The endpoints of the selected pods. A pod without a named port has only the other ports. `zones`: by
-    node name."""
+    """Return the endpoints of the selected pods. A pod without a named port has only the other ports.
+    `zones`: by node name."""
     groups: defaultdict[Group, dict[EndpointId, EndpointValue]] = defaultdict(dict)
     families = _families(service)
     numbered = all(port.target_port.WhichOneof("value") == "int_value" for port in service.spec.ports)
@@ -48,7 +48,7 @@ def endpoints_of_pods(
 
 
 def is_mirrored(service: services_pb2.Service | None, endpoints: services_pb2.Endpoints | None) -> bool:
-    """Whether users write these Endpoints, and want them mirrored: the Service has no selector."""
+    """Return whether users write these Endpoints, and want them mirrored: the Service has no selector."""
     return (
         endpoints is not None
         and not endpoints.metadata.HasField("deletion_timestamp")
@@ -59,7 +59,7 @@ def is_mirrored(service: services_pb2.Service | None, endpoints: services_pb2.En
 
 
 def mirrored_endpoints(endpoints: services_pb2.Endpoints) -> Groups:
-    """The endpoints in Endpoints that a user writes."""
+    """Return the endpoints in Endpoints that a user writes."""
     groups: defaultdict[Group, dict[EndpointId, EndpointValue]] = defaultdict(dict)
     for subset in endpoints.subsets:
         ports = tuple(sorted(read_port(port) for port in subset.ports))
@@ -109,7 +109,7 @@ def _family(address: str) -> str:
 
 
 def _ports(service: services_pb2.Service, pod: core_pb2.Pod | None) -> tuple[PortValue, ...]:
-    """The Service's ports with their target ports on the pod. The pod is not needed (None) if all are
+    """Return the Service's ports with their target ports on the pod. The pod is not needed (None) if all are
     numbers."""
     return tuple(
         sorted(
@@ -121,7 +121,7 @@ def _ports(service: services_pb2.Service, pod: core_pb2.Pod | None) -> tuple[Por
 
 
 def _number(port: services_pb2.ServicePort, pod: core_pb2.Pod | None) -> int | None:
-    """The pod's port that the Service's port targets; None if the pod has no port of that name."""
+    """Return the pod's port that the Service's port targets; None if the pod has no port of that name."""
     if port.target_port.WhichOneof("value") == "int_value" or pod is None:
         return port.target_port.int_value or port.port
     named = (
@@ -134,7 +134,7 @@ def _number(port: services_pb2.ServicePort, pod: core_pb2.Pod | None) -> int | N
 
 
 def _containers(pod: core_pb2.Pod) -> Iterator[core_pb2.Container]:
-    """The containers that run at the same time: the pod's containers and its sidecars."""
+    """Yield the containers that run at the same time: the pod's containers and its sidecars."""
     yield from pod.spec.containers
     sidecars = pods.sidecar_names(pod)
     yield from (container for container in pod.spec.init_containers if container.name in sidecars)

@@ -98,7 +98,7 @@ def _fill(
 def _listed_endpoints(
     service: services_pb2.Service, slices: Iterable[services_pb2.EndpointSlice]
 ) -> Iterator[tuple[Group, EndpointValue]]:
-    """The endpoints of the Service's first IP family. Terminating ones are only included with
+    """Yield the endpoints of the Service's first IP family. Terminating ones are only included with
     `publishNotReadyAddresses`."""
     groups = [
         (group_of(each), each) for each in slices if each.metadata.labels.get(MANAGED_BY_LABEL) == FROM_PODS

@@ -60,8 +60,8 @@ def writes(
     *,
     is_taken: Callable[[str], bool],
 ) -> Iterator[SliceWrite]:
-    """The writes that bring `slices`, all existing ones of this owner, to the wanted endpoints. Deletions
-    come last. `is_taken`: whether any slice with this name exists."""
+    """Yield the writes that bring `slices`, all existing ones of this owner, to the wanted endpoints.
+    Deletions come last. `is_taken`: whether any slice with this name exists."""
     own = [each for each in slices if is_controlled_by(each, owner.obj)]
     leftovers = [each for each in slices if not is_controlled_by(each, owner.obj)]
     by_group: dict[Group, list[services_pb2.EndpointSlice]] = {group: [] for group in wanted}

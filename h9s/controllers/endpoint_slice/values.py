@@ -59,17 +59,17 @@ Groups: TypeAlias = Mapping[Group, Mapping[EndpointId, EndpointValue]]
 
 
 def group_of(slice_: services_pb2.EndpointSlice) -> Group:
-    """The group of the slice's endpoints."""
+    """Return the group of the slice's endpoints."""
     return Group(slice_.address_type, tuple(sorted(read_port(port) for port in slice_.ports)))
 
 
 def read_port(port: services_pb2.EndpointSlicePort | services_pb2.EndpointPort) -> PortValue:
-    """A port of a slice, or of Endpoints."""
+    """Return a port of a slice, or of Endpoints."""
     return PortValue(port.name, port.port, port.protocol, port.app_protocol)
 
 
 def read_endpoint(endpoint: services_pb2.Endpoint) -> EndpointValue:
-    """An endpoint of a slice."""
+    """Return an endpoint of a slice."""
     conditions = endpoint.conditions
     return EndpointValue(
         addresses=tuple(endpoint.addresses),
@@ -84,7 +84,7 @@ def read_endpoint(endpoint: services_pb2.Endpoint) -> EndpointValue:
 
 
 def read_target(reference: meta_pb2.ObjectReference) -> TargetReference:
-    """The object that a reference names."""
+    """Return the object that a reference names."""
     return TargetReference(reference.kind, reference.namespace, reference.name, reference.uid)
 
 

@@ -107,7 +107,7 @@ class GarbageCollector(Controller[OwnerKey]):
         )
 
     def _is_known(self, kind: Kind) -> bool:
-        """Whether all objects of the kind are known."""
+        """Return whether all objects of the kind are known."""
         if isinstance(kind, CustomKind):
             return self._cluster.custom_kinds.by_name(kind.group, kind.kind) is not None
         return self._secrets.has_synced if kind is _SECRET else kind in self._collections
@@ -119,7 +119,8 @@ class GarbageCollector(Controller[OwnerKey]):
         return None if collection is None else collection.get(key.namespace, key.name)
 
     def _keys_of_dependent(self, old: ApiObject | None, new: ApiObject | None) -> Iterable[OwnerKey]:
-        """The owners of an object that is created, deleted or being deleted, or whose owners have changed."""
+        """Return the owners of an object that is created, deleted or being deleted, or whose owners have
+        changed."""
         if old is not None and new is not None and _same_owners(old, new):
             return ()
         kinds = self._cluster.custom_kinds
@@ -130,7 +131,7 @@ class GarbageCollector(Controller[OwnerKey]):
         old: extensions_pb2.CustomResourceDefinition | None,
         new: extensions_pb2.CustomResourceDefinition | None,
     ) -> Iterable[OwnerKey]:
-        """The owners that objects have referred to before their kind was defined."""
+        """Return the owners that objects have referred to before their kind was defined."""
         if new is None or (old is not None and old.metadata.uid == new.metadata.uid):
             return ()
         cluster = self._cluster
@@ -139,7 +140,7 @@ class GarbageCollector(Controller[OwnerKey]):
 
 
 def _keys_of_owner(old: ApiObject | None, new: ApiObject | None) -> Iterable[OwnerKey]:
-    """An owner that is deleted or being deleted."""
+    """Yield an owner that is deleted or being deleted."""
     if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
         yield OwnerKey(kind_of(old), old.metadata.namespace, old.metadata.name, old.metadata.uid)
     if new is not None and new.metadata.HasField("deletion_timestamp"):

@@ -55,8 +55,8 @@ class ObservedOwner:
 def owner_key(
     reference: meta_pb2.OwnerReference, namespace: str, custom_kinds: CustomKinds = _NO_CUSTOM_KINDS
 ) -> OwnerKey | None:
-    """The owner that an object in `namespace` refers to; None if the owner's kind is unknown, or if the
-    owner is namespaced and the object is not."""
+    """Return the owner that an object in `namespace` refers to; None if the owner's kind is unknown, or if
+    the owner is namespaced and the object is not."""
     version = reference.api_version
     custom = custom_kinds.by_name(version.rpartition("/")[0], reference.kind)
     for kind in kinds_named(reference.kind) if custom is None else (custom,):
@@ -67,14 +67,14 @@ def owner_key(
 
 
 def owners_of(dependent: ApiObject, custom_kinds: CustomKinds) -> list[OwnerKey]:
-    """The owners for which there is an `owner_key`."""
+    """Return the owners for which there is an `owner_key`."""
     metadata = dependent.metadata
     keys = (owner_key(reference, metadata.namespace, custom_kinds) for reference in metadata.owner_references)
     return [key for key in keys if key is not None]
 
 
 def waits_for_dependents(owner: ApiObject) -> bool:
-    """Whether the owner is being deleted, and has a finalizer of the garbage collector."""
+    """Return whether the owner is being deleted, and has a finalizer of the garbage collector."""
     metadata = owner.metadata
     return metadata.HasField("deletion_timestamp") and (
         ORPHAN_FINALIZER in metadata.finalizers or FOREGROUND_FINALIZER in metadata.finalizers
@@ -84,8 +84,8 @@ def waits_for_dependents(owner: ApiObject) -> bool:
 def waiting_owners(
     key: OwnerKey, find: Callable[[OwnerKey], ApiObject | None], custom_kinds: CustomKinds = _NO_CUSTOM_KINDS
 ) -> frozenset[str]:
-    """The uids of an object that is deleted in the foreground, and of all owners that wait for it, directly
-    or through others."""
+    """Return the uids of an object that is deleted in the foreground, and of all owners that wait for it,
+    directly or through others."""
     waiting: set[str] = set()
     pending = [key]
     while pending:
@@ -161,7 +161,7 @@ def _delete_first(observed: ObservedOwner, owner: ApiObject) -> Decision:
 
 
 def _leaving_with(observed: ObservedOwner, dependent: ApiObject) -> list[OwnerKey]:
-    """The owners of the dependent that are deleted, or wait for its deletion."""
+    """Return the owners of the dependent that are deleted, or wait for its deletion."""
     return [
         key
         for key in owners_of(dependent, observed.custom_kinds)
@@ -204,7 +204,8 @@ def _is_gone(observed: ObservedOwner, key: OwnerKey) -> bool:
 
 
 def _still_gone(observed: ObservedOwner, key: OwnerKey) -> api_pb2.Operation:
-    """A check that the owner is still gone: its name is still free, or still belongs to another object."""
+    """Return a check that the owner is still gone: its name is still free, or still belongs to another
+    object."""
     found = observed.found[key]
     revision = 0 if found is None else int(found.metadata.resource_version)
     return operations.check(key.kind, key.name, key.namespace, mod_revision=revision)

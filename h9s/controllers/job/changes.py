@@ -124,7 +124,7 @@ class JobChanges:
         return not job_pods.active and not job_pods.terminating and len(self._counted) >= ended
 
     def decision(self, *, requeue_after: float | None = None) -> Decision:
-        """The commit.
+        """Return the commit.
 
         A commit that creates or deletes pods must change the status, so that only one decision on each
         revision of the Job can succeed. If the stored status is outdated and happens to equal the new one,
@@ -163,7 +163,7 @@ class JobChanges:
 
 
 def without_tracking_finalizer(pod: core_pb2.Pod) -> core_pb2.Pod:
-    """The pod without the finalizer that keeps it until it is counted."""
+    """Return the pod without the finalizer that keeps it until it is counted."""
     changed = copy.deepcopy(pod)
     changed.metadata.finalizers.remove(TRACKING_FINALIZER)
     return changed

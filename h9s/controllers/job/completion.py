@@ -25,8 +25,8 @@ INTERIM = {FAILED: FAILURE_TARGET, COMPLETE: SUCCESS_CRITERIA_MET}
 
 
 def final_condition(job_pods: JobPods, *, now: float) -> meta_pb2.Condition | None:
-    """The final condition that the Job will have; None if it is not finished. Once announced in the status,
-    it does not change any more. `now`: seconds since 1970."""
+    """Return the final condition that the Job will have; None if it is not finished. Once announced in the
+    status, it does not change any more. `now`: seconds since 1970."""
     for final, interim in INTERIM.items():
         decided = conditions.get(job_pods.job.status.conditions, interim)
         if decided is not None and decided.status == "True":
@@ -96,7 +96,7 @@ def _success(job_pods: JobPods) -> meta_pb2.Condition | None:
 
 
 def _meets_policy(job_pods: JobPods) -> str:
-    """A message with the first rule of the success policy that is met; "" if none is."""
+    """Return a message with the first rule of the success policy that is met; "" if none is."""
     job = job_pods.job
     if not is_indexed(job):
         return ""

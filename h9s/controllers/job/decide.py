@@ -94,8 +94,9 @@ def decide(observed: ObservedJob) -> Decision:
 
 
 def _or_fewer(decision: Decision, observed: ObservedJob, count: int) -> Decision:
-    """The decision. If the apiserver refuses its pods, because of a quota for example, half as many are
-    tried. If it refuses even one, no pod is created, an event is recorded, and the Job is retried later."""
+    """Return the decision. If the apiserver refuses its pods, because of a quota for example, half as many
+    are tried. If it refuses even one, no pod is created, an event is recorded, and the Job is retried
+    later."""
 
     def if_refused(error: H9sError) -> Decision:
         fewer = decide(replace(observed, most=count // 2))
@@ -114,7 +115,7 @@ def release_pods(members: Iterable[core_pb2.Pod]) -> Decision:
 
 
 def _is_stray(selector: Selector, pod: core_pb2.Pod) -> bool:
-    """Whether a tracked pod can neither be counted nor released: it is being deleted and no longer
+    """Return whether a tracked pod can neither be counted nor released: it is being deleted and no longer
     matches."""
     is_terminating = pod.metadata.HasField("deletion_timestamp")
     return is_terminating and is_tracked(pod) and not selector.matches(pod.metadata.labels)

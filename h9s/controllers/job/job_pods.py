@@ -36,8 +36,8 @@ class PolicyAction(NamedTuple):
 
 
 def action_for(job: batch_pb2.Job, pod: core_pb2.Pod) -> PolicyAction:
-    """The action of the first rule of the Job's podFailurePolicy that matches, as in Kubernetes. By default
-    the failure counts.
+    """Return the action of the first rule of the Job's podFailurePolicy that matches, as in Kubernetes. By
+    default the failure counts.
 
     Rules apply only to pods that have failed. A pod that was deleted before it could fail, for example with
     its node, has no exit codes: only rules about conditions apply to it.
@@ -55,7 +55,7 @@ def action_for(job: batch_pb2.Job, pod: core_pb2.Pod) -> PolicyAction:
 
 
 def _reason(rule: batch_pb2.PodFailurePolicyRule, pod: core_pb2.Pod) -> str:
-    """Why the rule matches; "" if it does not."""
+    """Return why the rule matches; "" if it does not."""
     name = f"{pod.metadata.namespace}/{pod.metadata.name}"
     if rule.HasField("on_exit_codes"):
         for status in _ended_badly(pod, rule.on_exit_codes.container_name):
@@ -71,7 +71,7 @@ def _reason(rule: batch_pb2.PodFailurePolicyRule, pod: core_pb2.Pod) -> str:
 
 
 def _ended_badly(pod: core_pb2.Pod, container: str) -> Iterable[core_pb2.ContainerStatus]:
-    """The containers that have failed: the named one, or with an empty name any."""
+    """Yield the containers that have failed: the named one, or with an empty name any."""
     for status in (*pod.status.container_statuses, *pod.status.init_container_statuses):
         named = not container or status.name == container
         if named and status.state.HasField("terminated") and status.state.terminated.exit_code:
@@ -106,7 +106,7 @@ class JobPods:
         return [pod for pod in self.held if is_tracked(pod) and self.has_failed(pod)]
 
     def has_failed(self, pod: core_pb2.Pod) -> bool:
-        """Whether the pod has failed, or is being deleted before it has succeeded."""
+        """Return whether the pod has failed, or is being deleted before it has succeeded."""
         if pods.is_terminal(pod) or not pod.metadata.HasField("deletion_timestamp"):
             return pod.status.phase == pods.FAILED
         return not (replaces_only_failed(self.job) and is_terminating(pod))
@@ -117,7 +117,7 @@ class JobPods:
         return {pod.metadata.uid: action_for(self.job, pod) for pod in self.failed}
 
     def counts(self, pod: core_pb2.Pod) -> bool:
-        """Whether the failure counts toward the backoff limit."""
+        """Return whether the failure counts toward the backoff limit."""
         return self.verdicts[pod.metadata.uid].action != IGNORE
 
     # -- indexes
@@ -143,7 +143,8 @@ class JobPods:
         return self.failures_with(pod)[0] > self.job.spec.backoff_limit_per_index
 
     def failures_with(self, pod: core_pb2.Pod) -> tuple[int, int]:
-        """How often the pod's index has failed, including this pod: failures that count, and ignored ones."""
+        """Return how often the pod's index has failed, including this pod: failures that count, and ignored
+        ones."""
         annotations = pod.metadata.annotations
         failures = _number(annotations.get(FAILURE_COUNT_ANNOTATION))
         ignored = _number(annotations.get(IGNORED_COUNT_ANNOTATION))
@@ -187,7 +188,8 @@ class JobPods:
 
 
 def is_terminating(pod: core_pb2.Pod) -> bool:
-    """Whether the pod is being deleted and its howbelet has not yet reported that it has terminated."""
+    """Return whether the pod is being deleted and its howbelet has not yet reported that it has
+    terminated."""
     metadata = pod.metadata
     return (
         metadata.HasField("deletion_timestamp")
@@ -197,7 +199,7 @@ def is_terminating(pod: core_pb2.Pod) -> bool:
 
 
 def has_run(pod: core_pb2.Pod) -> bool:
-    """Whether the pod's howbelet has reported that one of its containers has started."""
+    """Return whether the pod's howbelet has reported that one of its containers has started."""
     return any(
         state.HasField("running") or state.HasField("terminated")
         for status in (*pod.status.init_container_statuses, *pod.status.container_statuses)
@@ -206,7 +208,7 @@ def has_run(pod: core_pb2.Pod) -> bool:
 
 
 def restarts(active: Sequence[core_pb2.Pod]) -> int:
-    """How often the containers of these pods have restarted."""
+    """Return how often the containers of these pods have restarted."""
     return sum(
         status.restart_count
         for pod in active

@@ -25,74 +25,74 @@ _DEFAULT_BACKOFF_LIMIT = 6
 
 
 def selector_of(job: batch_pb2.Job) -> Selector:
-    """The Job's selector; by default it matches the label with the Job's uid."""
+    """Return the Job's selector; by default it matches the label with the Job's uid."""
     if job.spec.selector.match_labels or job.spec.selector.match_expressions:
         return Selector.from_label_selector(job.spec.selector)
     return Selector.from_spec({UID_LABELS[0]: job.metadata.uid})
 
 
 def pod_labels(job: batch_pb2.Job) -> dict[str, str]:
-    """The labels of the Job's pods in addition to those of the template."""
+    """Return the labels of the Job's pods in addition to those of the template."""
     if job.spec.manual_selector:
         return dict.fromkeys(NAME_LABELS, job.metadata.name)
     return dict.fromkeys(UID_LABELS, job.metadata.uid) | dict.fromkeys(NAME_LABELS, job.metadata.name)
 
 
 def is_managed_elsewhere(job: batch_pb2.Job) -> bool:
-    """Whether `managedBy` names another controller."""
+    """Return whether `managedBy` names another controller."""
     return job.spec.managed_by not in ("", _OWN_MANAGER)
 
 
 def is_indexed(job: batch_pb2.Job) -> bool:
-    """Whether each completion has an index."""
+    """Return whether each completion has an index."""
     return job.spec.completion_mode == "Indexed"
 
 
 def is_work_queue(job: batch_pb2.Job) -> bool:
-    """Whether the Job is a work queue: `parallelism` is set and `completions` is not. Its pods find out among
-    themselves when the work is done."""
+    """Return whether the Job is a work queue: `parallelism` is set and `completions` is not. Its pods find
+    out among themselves when the work is done."""
     return not job.spec.HasField("completions") and job.spec.HasField("parallelism")
 
 
 def completions(job: batch_pb2.Job) -> int:
-    """How many pods must succeed. Not valid for a work queue."""
+    """Return how many pods must succeed. Not valid for a work queue."""
     return job.spec.completions if job.spec.HasField("completions") else 1
 
 
 def parallelism(job: batch_pb2.Job) -> int:
-    """How many pods may run at a time."""
+    """Return how many pods may run at a time."""
     return job.spec.parallelism if job.spec.HasField("parallelism") else 1
 
 
 def backoff_limit(job: batch_pb2.Job) -> int | None:
-    """How many pods may fail; None for any number, because each index has its own limit."""
+    """Return how many pods may fail; None for any number, because each index has its own limit."""
     if job.spec.HasField("backoff_limit"):
         return job.spec.backoff_limit
     return None if has_limit_per_index(job) else _DEFAULT_BACKOFF_LIMIT
 
 
 def has_limit_per_index(job: batch_pb2.Job) -> bool:
-    """Whether each index has its own backoff limit."""
+    """Return whether each index has its own backoff limit."""
     return is_indexed(job) and job.spec.HasField("backoff_limit_per_index")
 
 
 def replaces_only_failed(job: batch_pb2.Job) -> bool:
-    """Whether a pod that is being deleted is replaced only after it has terminated."""
+    """Return whether a pod that is being deleted is replaced only after it has terminated."""
     return job.spec.pod_replacement_policy == "Failed" or job.spec.HasField("pod_failure_policy")
 
 
 def is_finished(job: batch_pb2.Job) -> bool:
-    """Whether the Job has completed or failed."""
+    """Return whether the Job has completed or failed."""
     return any(conditions.is_true(job.status.conditions, kind) for kind in (COMPLETE, FAILED))
 
 
 def is_suspended(job: batch_pb2.Job) -> bool:
-    """Whether its status says that it is suspended."""
+    """Return whether its status says that it is suspended."""
     return conditions.is_true(job.status.conditions, SUSPENDED)
 
 
 def is_tracked(pod: core_pb2.Pod) -> bool:
-    """Whether the pod has the tracking finalizer: it is not counted yet."""
+    """Return whether the pod has the tracking finalizer: it is not counted yet."""
     return TRACKING_FINALIZER in pod.metadata.finalizers
 
 
@@ -106,6 +106,6 @@ def job_key_of(pod: core_pb2.Pod) -> tuple[str, str] | None:
 
 
 def completion_index(pod: core_pb2.Pod) -> int | None:
-    """The pod's completion index; None if it has none."""
+    """Return the pod's completion index; None if it has none."""
     text = pod.metadata.annotations.get(INDEX_KEY) or ""
     return int(text) if text.isdecimal() and len(text) < 10 else None

@@ -48,8 +48,8 @@ def backoff_after(failures: int, initial_seconds: float) -> float:
 
 
 def backoff_until(ended: Iterable[tuple[core_pb2.Pod, bool]], initial_seconds: float) -> float:
-    """The end of the backoff, in seconds since 1970. `ended`: terminated pods, and whether each succeeded.
-    A success resets the backoff."""
+    """Return the end of the backoff, in seconds since 1970. `ended`: terminated pods, and whether each
+    succeeded. A success resets the backoff."""
     row, last = 0, 0.0
     for at, succeeded in sorted((ended_at(pod), succeeded) for pod, succeeded in ended):
         row, last = (0, 0.0) if succeeded else (row + 1, at)
@@ -57,7 +57,7 @@ def backoff_until(ended: Iterable[tuple[core_pb2.Pod, bool]], initial_seconds: f
 
 
 def ended_at(pod: core_pb2.Pod) -> float:
-    """When the pod terminated, as precisely as known, in seconds since 1970."""
+    """Return when the pod terminated, as precisely as known, in seconds since 1970."""
     ends = [
         seconds_of(status.state.terminated.finished_at)
         for status in (*pod.status.container_statuses, *pod.status.init_container_statuses)
@@ -75,7 +75,7 @@ def ended_at(pod: core_pb2.Pod) -> float:
 def new_pod(
     job: batch_pb2.Job, index: int | None = None, *, failures: int = 0, ignored: int = 0
 ) -> core_pb2.Pod:
-    """A pod from the template, with the tracking finalizer. The apiserver generates its name.
+    """Return a pod from the template, with the tracking finalizer. The apiserver generates its name.
 
     `index`: its completion index, which is set in an annotation, a label, the hostname and the variable
     JOB_COMPLETION_INDEX. `failures` and `ignored`: how often earlier pods have failed at this index.
@@ -153,7 +153,7 @@ def _create_indexes(plan: JobChanges, wanted: int, backoff_seconds: float, now: 
 
 
 def _desired_count(job_pods: JobPods) -> int:
-    """How many pods should be active, regardless of the backoff."""
+    """Return how many pods should be active, regardless of the backoff."""
     limit = parallelism(job_pods.job)
     if is_work_queue(job_pods.job):
         # Once a pod has succeeded, the work is done: the others terminate by themselves and are not replaced.
@@ -162,7 +162,7 @@ def _desired_count(job_pods: JobPods) -> int:
 
 
 def _surplus(job_pods: JobPods) -> list[core_pb2.Pod]:
-    """The active pods to delete: redundant ones first, then others in the order of a ReplicaSet's
+    """Return the active pods to delete: redundant ones first, then others in the order of a ReplicaSet's
     scale-down."""
     redundant = list(_redundant(job_pods)) if is_indexed(job_pods.job) else []
     uids = {pod.metadata.uid for pod in redundant}
@@ -189,7 +189,7 @@ def _deletion_order(pod: core_pb2.Pod) -> tuple[bool, bool, int, str]:
 
 
 def _open_indexes(job_pods: JobPods) -> Iterable[int]:
-    """The indexes that need a pod, lowest first."""
+    """Return the indexes that need a pod, lowest first."""
     members = (
         [*job_pods.active, *job_pods.terminating] if replaces_only_failed(job_pods.job) else job_pods.active
     )

@@ -99,7 +99,7 @@ class RebalanceController(Controller[Key]):
 
 
 def _progress(stored: config_pb2.ConfigMap, now: float) -> tuple[int, int | None]:
-    """The return that was dealt with last, and its moves so far; None if it is done."""
+    """Return the return that was dealt with last, and its moves so far; None if it is done."""
     known, _, moves = stored.metadata.annotations.get(PROGRESS, "").partition(" ")
     try:
         return (int(known), None if moves == _DONE else int(moves)) if int(known) <= now else (-1, None)

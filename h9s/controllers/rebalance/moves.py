@@ -41,7 +41,7 @@ class ObservedMove:
 
 
 def decide(observed: ObservedMove) -> Decision:
-    """The next step of the move. A move that is given up leaves the old pod as it is."""
+    """Return the next step of the move. A move that is given up leaves the old pod as it is."""
     pod, workload = observed.pod, observed.workload
     if not pods.is_active(pod):
         # The ReplicaSet adopts them.
@@ -86,7 +86,7 @@ def decide(observed: ObservedMove) -> Decision:
 
 
 def _trouble(pod: core_pb2.Pod) -> str:
-    """Why it is no use to wait for the pod; "" if it may yet get ready."""
+    """Return why it is no use to wait for the pod; "" if it may yet get ready."""
     if pods.is_terminal(pod):
         return pod.status.reason or "it has ended"
     reasons = (each.state.waiting.reason for each in pods.container_statuses(pod.status))

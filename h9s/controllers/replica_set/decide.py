@@ -45,7 +45,7 @@ def with_observed_status(
     ended: Sequence[str] = (),
     now: float,
 ) -> R:
-    """The ReplicaSet with the status for these active pods.
+    """Return the ReplicaSet with the status for these active pods.
 
     `creating`: how many pods the same commit creates. `failing`: why further pods could not be created.
     `ended`: the pods that have done their work, and count as available replicas.
@@ -149,8 +149,9 @@ def _completed(observed: ObservedReplicaSet[R]) -> list[core_pb2.Pod]:
 
 
 def _ended(observed: ObservedReplicaSet[R], active: Sequence[core_pb2.Pod]) -> list[str]:
-    """The pods that are not replaced since they have done their work. The status remembers them, so that a
-    drain or the removal of their node does not run them again. They go first when there are too many."""
+    """Return the pods that are not replaced since they have done their work. The status remembers them, so
+    that a drain or the removal of their node does not run them again. They go first when there are too
+    many."""
     known = stack_labels.ended_pods(observed.replica_set.status.conditions)
     found = sorted({*known, *(pod.metadata.name for pod in _completed(observed))})
     return found[: max(observed.replica_set.spec.replicas - len(active), 0)]
@@ -170,7 +171,8 @@ def _create(observed: ObservedReplicaSet[R], held: list[core_pb2.Pod], count: in
 
 
 def _followed(creation: Decision, batches: int) -> Decision:
-    """The creation of a batch of pods, and of so many more. Each needs the revision that the last wrote."""
+    """Return the creation of a batch of pods, and of so many more. Each needs the revision that the last
+    wrote."""
 
     def then(written: Sequence[api_pb2.Object]) -> Decision:
         replica_set = from_object(written[0])
@@ -212,7 +214,7 @@ def _commit(
     event_notes: tuple[EventNote, ...] = (),
     failing: str = "",
 ) -> Decision:
-    """The changes that lead from the pods `before` to the pods `after`, and the status for `after`.
+    """Return the changes that lead from the pods `before` to the pods `after`, and the status for `after`.
 
     A commit must change the ReplicaSet's revision, or a second decision on the same revision could succeed
     too. If the stored status is outdated and happens to equal the new one, the commit only corrects the

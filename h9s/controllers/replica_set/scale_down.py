@@ -23,7 +23,7 @@ _PHASE_ORDER = {pods.PENDING: 0, "": 0, pods.UNKNOWN: 1, pods.RUNNING: 2}
 
 
 def pods_to_delete(active: Sequence[core_pb2.Pod], count: int) -> list[core_pb2.Pod]:
-    """The `count` pods to delete, or all if there are fewer. The order of `active` does not matter."""
+    """Return the `count` pods to delete, or all if there are fewer. The order of `active` does not matter."""
     per_node = Counter(pod.spec.node_name for pod in active if pod.spec.node_name)
     chosen: list[core_pb2.Pod] = []
     for _, alike in groupby(sorted(active, key=_deletion_order), key=_deletion_order):
@@ -58,7 +58,7 @@ def _age(pod: core_pb2.Pod) -> tuple[float, int, float, str]:
 
 
 def _deletion_cost(pod: core_pb2.Pod) -> int:
-    """The value of the annotation; 0 if it is missing or not a number."""
+    """Return the value of the annotation; 0 if it is missing or not a number."""
     try:
         return int(pod.metadata.annotations.get(DELETION_COST_ANNOTATION) or "0")
     except ValueError:

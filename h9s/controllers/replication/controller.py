@@ -130,7 +130,7 @@ class ReplicatedVolumeController(Controller[str]):
         return claim if is_bound else None
 
     def _group_of(self, record: ReplicatedVolume) -> list[Member]:
-        """The volume first, then all that pods connect it with."""
+        """Return the volume first, then all that pods connect it with."""
         found: dict[str, Member] = {}
         waiting = [record]
         while waiting:

@@ -21,7 +21,7 @@ _BROKEN_SECONDS = 20.0
 
 
 def next_record(observed: ObservedVolume) -> ReplicatedVolume:
-    """The record after the next step; the same one if there is none."""
+    """Return the record after the next step; the same one if there is none."""
     record = observed.record
     status = record.status
     if status.restored:

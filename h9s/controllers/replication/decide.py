@@ -26,7 +26,7 @@ _LATEST_SECONDS = 3
 
 
 def decide(observed: ObservedVolume) -> Decision:
-    """The commit fails if the record has changed."""
+    """Return the commit fails if the record has changed."""
     old = observed.record
     if (ending := _end(observed)) is not None:
         return Decision(ending)
@@ -69,7 +69,7 @@ def _end(observed: ObservedVolume) -> tuple[api_pb2.Operation, ...] | None:
 
 
 def awaits_release(volume: volumes_pb2.PersistentVolume) -> bool:
-    """Whether only its copies keep the volume from being deleted. No pod can be using it any more."""
+    """Return whether only its copies keep the volume from being deleted. No pod can be using it any more."""
     return volume.metadata.HasField("deletion_timestamp") and volume.metadata.finalizers == [PROVISIONER]
 
 
@@ -99,7 +99,7 @@ def _goal(observed: ObservedVolume) -> str:
 
 
 def _reachable_destination(observed: ObservedVolume) -> str:
-    """The destination of a move, once all volumes of the group have a current copy there."""
+    """Return the destination of a move, once all volumes of the group have a current copy there."""
     name = observed.destination
     return name if all(name in current_nodes(each.record) for each in observed.group) else ""
 
@@ -126,8 +126,8 @@ def _volume_changes(observed: ObservedVolume) -> Iterator[api_pb2.Operation]:
 
 
 def is_left_behind(observed: ObservedVolume, pod: core_pb2.Pod) -> bool:
-    """Whether the volume has left the pod's node. Then the pod can confirm no write there any more, so it is
-    replaced without waiting for that node."""
+    """Return whether the volume has left the pod's node. Then the pod can confirm no write there any more, so
+    it is replaced without waiting for that node."""
     status, name = observed.record.status, pod.spec.node_name
     if name in ("", status.primary) or not status.primary:
         return False
@@ -149,7 +149,7 @@ def _has_to_go(observed: ObservedVolume, pod: core_pb2.Pod) -> bool:
 
 
 def _evict(observed: ObservedVolume, pod: core_pb2.Pod, message: str) -> list[api_pb2.Operation]:
-    """The condition shows, to Jobs for example, that the pod did not fail by itself."""
+    """Return the condition shows, to Jobs for example, that the pod did not fail by itself."""
     marked = copy.deepcopy(pod)
     target = meta_pb2.Condition(type="DisruptionTarget", status="True", reason="VolumeMoved", message=message)
     conditions.set_condition(marked.status.conditions, target, observed.now)

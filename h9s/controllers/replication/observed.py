@@ -73,16 +73,16 @@ class ObservedVolume:
         return next(filter(None, (each.record.spec.node_name for each in self.group)), "")
 
     def is_ready(self, name: str) -> bool:
-        """Whether the node exists and is ready."""
+        """Return whether the node exists and is ready."""
         return name in self.nodes and conditions.is_true(self.nodes[name].status.conditions, READY)
 
     def is_silent(self, name: str) -> bool:
-        """Whether the node's howbelet is gone, as far as anybody knows."""
+        """Return whether the node's howbelet is gone, as far as anybody knows."""
         ready = conditions.get(self.nodes[name].status.conditions, READY) if name in self.nodes else None
         return ready is None or ready.status == "Unknown" or ready.reason == NODE_SHUTDOWN
 
     def can_serve(self, copy: VolumeCopy) -> bool:
-        """Whether pods could use this copy."""
+        """Return whether pods could use this copy."""
         return copy.state == CURRENT and self.is_ready(copy.node_name) and not is_broken(copy)
 
     @property
@@ -96,11 +96,12 @@ class ObservedVolume:
 
 
 def is_broken(copy: VolumeCopy) -> bool:
-    """Whether the copy has failed, or its node cannot create or attach it."""
+    """Return whether the copy has failed, or its node cannot create or attach it."""
     return bool(copy.failure or (copy.report.problem and not copy.report.attachment))
 
 
 def _seniority(member: Member) -> tuple[int, int, str]:
-    """A volume that was in use stays first when a pod that shares it is bound, halfway through the move."""
+    """Return a volume that was in use stays first when a pod that shares it is bound, halfway through the
+    move."""
     metadata, users = member.record.metadata, sum(bool(pod.spec.node_name) for pod in member.pods)
     return -users, metadata.creation_timestamp.seconds, metadata.name

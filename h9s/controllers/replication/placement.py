@@ -17,7 +17,7 @@ from h9s.placement.taints import untolerated
 
 
 def obstacle(observed: ObservedVolume, name: str) -> str:
-    """Why the node cannot get a new copy now; "" if it can."""
+    """Return why the node cannot get a new copy now; "" if it can."""
     node, record = observed.nodes.get(name), observed.record
     if node is None:
         return "there is no such node"
@@ -36,7 +36,7 @@ def obstacle(observed: ObservedVolume, name: str) -> str:
 
 
 def wanted_nodes(observed: ObservedVolume) -> list[str]:
-    """Where the volume needs copies, so that its pods can run: at a move's destination, on a node that
+    """Return where the volume needs copies, so that its pods can run: at a move's destination, on a node that
     suits them if none of its own does, or where the first volume of its group has them."""
     if observed.destination:
         return [observed.destination]
@@ -49,7 +49,7 @@ def wanted_nodes(observed: ObservedVolume) -> list[str]:
 
 
 def suits_pods(observed: ObservedVolume, name: str) -> bool:
-    """Whether the selectors, tolerations and local volumes of the volume's pods allow the node."""
+    """Return whether the selectors, tolerations and local volumes of the volume's pods allow the node."""
     if name not in observed.nodes or not observed.local_nodes <= {name}:
         return False
     node = ObservedNode(name, observed.nodes[name].metadata.labels)
@@ -73,7 +73,7 @@ def _nodes_of_group(observed: ObservedVolume) -> list[str]:
 
 
 def best_node(observed: ObservedVolume) -> str:
-    """The node for the first copy, or for one beside the primary's; "" if none can take it."""
+    """Return the node for the first copy, or for one beside the primary's; "" if none can take it."""
     status = observed.record.status
     # Anywhere else, it or its siblings would have to be copied again as soon as a pod uses them together.
     wanted = [observed.destination, *_nodes_of_group(observed), *observed.future_nodes]
@@ -100,7 +100,7 @@ def best_node(observed: ObservedVolume) -> str:
 
 
 def address_of(observed: ObservedVolume, node: core_pb2.Node) -> str:
-    """Where other copies reach the node: with WireGuard at its pods' gateway, to which only the tunnel
+    """Return where other copies reach the node: with WireGuard at its pods' gateway, to which only the tunnel
     leads."""
     if observed.is_wireguard:
         return str(IPv4Network(node.spec.pod_cidr).network_address + 1) if node.spec.pod_cidr else ""
@@ -108,8 +108,8 @@ def address_of(observed: ObservedVolume, node: core_pb2.Node) -> str:
 
 
 def free_port(observed: ObservedVolume) -> int:
-    """The volume's port if nothing else has it, or else another; 0 if all are taken. Two records may choose
-    the same at once, so a port is used only after it was read back."""
+    """Return the volume's port if nothing else has it, or else another; 0 if all are taken. Two records may
+    choose the same at once, so a port is used only after it was read back."""
     offers = map(replication.offer_of, observed.nodes.values())
     taken = {0, *observed.taken_ports, *(port for offer in offers for port in offer.foreign_ports)}
     if observed.record.spec.port not in taken:

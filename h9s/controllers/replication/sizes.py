@@ -28,7 +28,8 @@ class Size(NamedTuple):
 
 
 def next_size(observed: ObservedVolume) -> Size:
-    """The size of the copies. It never shrinks, and rises only if the nodes of the current ones have room."""
+    """Return the size of the copies. It never shrinks, and rises only if the nodes of the current ones have
+    room."""
     record, claim = observed.record, observed.claim
     size = record.spec.size_bytes
     if claim is None:
@@ -77,8 +78,9 @@ def _limit(observed: ObservedVolume) -> int:
 
 
 def _share(observed: ObservedVolume, node: str, offer: replication.Offer) -> int:
-    """What the volume may take of the node's room. An offer does not yet show what others are about to take,
-    and a size cannot be taken back. Shares of 1/2, 1/6, 1/12 and so on never add up to more than all."""
+    """Return what the volume may take of the node's room. An offer does not yet show what others are about to
+    take, and a size cannot be taken back. Shares of 1/2, 1/6, 1/12 and so on never add up to more than
+    all."""
     growing = 1 + sum(
         _is_full(each) or each.spec.size_bytes > each.status.size_bytes
         for each in observed.others
@@ -88,7 +90,7 @@ def _share(observed: ObservedVolume, node: str, offer: replication.Offer) -> int
 
 
 def _first_size(observed: ObservedVolume) -> int:
-    """What a volume begins with before its copies are placed; 0 if its request decides."""
+    """Return what a volume begins with before its copies are placed; 0 if its request decides."""
     spec, status = observed.record.spec, observed.record.status
     if status.copies or status.formatted or spec.size_bytes < _USUAL_BYTES:
         return 0

@@ -26,7 +26,7 @@ from h9s.syntax.quantity import format_bytes
 
 
 def summary(observed: ObservedVolume) -> tuple[str, str]:
-    """The phase and the message."""
+    """Return the phase and the message."""
     status = observed.record.status
     phase, text = _phase(observed)
     remarks = [text]
@@ -109,7 +109,7 @@ def _phase(observed: ObservedVolume) -> tuple[str, str]:
 
 
 def _catch(observed: ObservedVolume) -> str:
-    """What may keep pods from running although both copies are current."""
+    """Return what may keep pods from running although both copies are current."""
     status = observed.record.status
     if not observed.is_ready(status.primary):
         return (
@@ -135,7 +135,7 @@ def _about_peer(observed: ObservedVolume, own: VolumeCopy, peer: VolumeCopy | No
 
 
 def _without_node(observed: ObservedVolume, text: str) -> str:
-    """The text with each node's obstacle; "" if one has none."""
+    """Return the text with each node's obstacle; "" if one has none."""
     nodes = defaultdict(list)
     for name in sorted(observed.nodes.keys() - {observed.record.status.primary}):
         nodes[placement.obstacle(observed, name)].append(name)

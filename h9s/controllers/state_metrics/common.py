@@ -72,7 +72,7 @@ def _resource_and_unit(resource: str) -> tuple[str, str]:
 
 @lru_cache(maxsize=256)
 def amount(text: str) -> float | None:
-    """The value of a quantity; None for "". Raises InvalidError."""
+    """Return the value of a quantity; None for "". Raises InvalidError."""
     if not text:
         return None
     exact = quantity.parse(text)
@@ -80,15 +80,15 @@ def amount(text: str) -> float | None:
 
 
 def moment(message: Any, field: str) -> int | None:
-    """A time stamp in seconds since 1970; None if it is not set."""
+    """Return a time stamp in seconds since 1970; None if it is not set."""
     return getattr(message, field).seconds if message.HasField(field) else None
 
 
 def optional(message: Any, field: str) -> int | None:
-    """An optional number; None if it is not set."""
+    """Return an optional number; None if it is not set."""
     return getattr(message, field) if message.HasField(field) else None
 
 
 def flag(value: bool) -> str:
-    """A truth value in a label."""
+    """Return a truth value in a label."""
     return "true" if value else "false"

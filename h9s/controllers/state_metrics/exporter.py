@@ -74,7 +74,7 @@ class StateExporter:
         self.is_active = False
 
     async def scrape(self, is_local: bool) -> list[bytearray]:
-        """The states of all objects as they were at the call, in pieces of Prometheus' text format.
+        """Return the states of all objects as they were at the call, in pieces of Prometheus' text format.
         `is_local`: the client is on this machine."""
         if self._audience == "none" or not self.is_active:
             return []

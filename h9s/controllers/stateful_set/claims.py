@@ -33,7 +33,7 @@ def create_missing(
 
 
 def terminating_ordinals(stateful_set: apps_pb2.StatefulSet, claims: Claims) -> frozenset[int]:
-    """The ordinals with a claim that is being deleted: a new pod could not start with it."""
+    """Return the ordinals with a claim that is being deleted: a new pod could not start with it."""
     terminating = [name for name, claim in claims.items() if claim.metadata.HasField("deletion_timestamp")]
     return frozenset(
         ordinal

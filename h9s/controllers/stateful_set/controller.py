@@ -56,7 +56,7 @@ class StatefulSetController(WorkloadController):
         )
 
     def _claims(self, stateful_set: apps_pb2.StatefulSet) -> dict[str, volumes_pb2.PersistentVolumeClaim]:
-        """All claims whose names match the StatefulSet's claim templates, with any ordinal."""
+        """Return all claims whose names match the StatefulSet's claim templates, with any ordinal."""
         namespace = stateful_set.metadata.namespace
         return {
             claim.metadata.name: claim
@@ -65,7 +65,7 @@ class StatefulSetController(WorkloadController):
         }
 
     def _keys_of_claim(self, claim: volumes_pb2.PersistentVolumeClaim) -> Iterable[Key]:
-        """The StatefulSet that the claim's name matches. Most claims match none."""
+        """Return the StatefulSet that the claim's name matches. Most claims match none."""
         return self._keys_in(
             claim.metadata.namespace,
             lambda each: any(

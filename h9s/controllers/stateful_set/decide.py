@@ -39,9 +39,9 @@ def observed_status(
     update: str,
     now: float,
 ) -> apps_pb2.StatefulSetStatus:
-    """The status with the existing pods and those that the same commit creates. `current` and `update`:
-    names of the old and the new revision. When all pods are updated and ready, `currentRevision` becomes
-    `update`."""
+    """Return the status with the existing pods and those that the same commit creates. `current` and
+    `update`: names of the old and the new revision. When all pods are updated and ready, `currentRevision`
+    becomes `update`."""
     spec = stateful_set.spec
     active = [pod for pod in existing if pods.is_active(pod)]
     made_from = [revision_of(pod) for pod in (*active, *creating)]
@@ -116,8 +116,8 @@ def _step(observed: ObservedStatefulSet, held: Sequence[core_pb2.Pod], history: 
 def _with_less(
     observed: ObservedStatefulSet, view: StatefulSetState, history: History, steps: Steps, error: H9sError
 ) -> Decision:
-    """The decision after the apiserver has refused new pods or claims: half as many pods. If it has refused
-    even one, only the other changes."""
+    """Return the decision after the apiserver has refused new pods or claims: half as many pods. If it has
+    refused even one, only the other changes."""
     if len(steps.create) > 1:
         fewer = steps.create[: len(steps.create) // 2]
         return _commit(observed, view, history, Steps(fewer, steps.delete, steps.depends_on_others))
@@ -225,7 +225,7 @@ def _event_notes(
 
 
 def _terminating(pod: core_pb2.Pod) -> core_pb2.Pod:
-    """The pod with a deletion timestamp."""
+    """Return the pod with a deletion timestamp."""
     changed = copy.deepcopy(pod)
     changed.metadata.deletion_timestamp.SetInParent()
     return changed

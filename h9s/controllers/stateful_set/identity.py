@@ -14,14 +14,14 @@ POD_INDEX_LABEL = "apps.kubernetes.io/pod-index"
 
 
 def ordinals(stateful_set: apps_pb2.StatefulSet) -> range:
-    """The ordinals of the desired pods."""
+    """Return the ordinals of the desired pods."""
     spec = stateful_set.spec
     replicas = spec.replicas if spec.HasField("replicas") else 1
     return range(spec.ordinals.start, spec.ordinals.start + replicas)
 
 
 def numbered(name: str) -> tuple[str, int] | None:
-    """The name without its ordinal, and the ordinal; None if the name does not end with an ordinal."""
+    """Return the name without its ordinal, and the ordinal; None if the name does not end with an ordinal."""
     stem, dash, number = name.rpartition("-")
     if not dash or not (number.isascii() and number.isdecimal()) or number != str(int(number)):
         return None
@@ -29,20 +29,20 @@ def numbered(name: str) -> tuple[str, int] | None:
 
 
 def ordinal_in(name: str, stem: str) -> int | None:
-    """The ordinal in the name of a pod or claim; None if the rest of the name is not `stem`. `stem`: the
-    StatefulSet's name for pods, one of its `claim_stems` for claims."""
+    """Return the ordinal in the name of a pod or claim; None if the rest of the name is not `stem`. `stem`:
+    the StatefulSet's name for pods, one of its `claim_stems` for claims."""
     found = numbered(name)
     return found[1] if found is not None and found[0] == stem else None
 
 
 def pod_name(stateful_set: apps_pb2.StatefulSet, ordinal: int) -> str:
-    """The name of the pod with this ordinal."""
+    """Return the name of the pod with this ordinal."""
     return f"{stateful_set.metadata.name}-{ordinal}"
 
 
 def host_name(stateful_set: apps_pb2.StatefulSet, ordinal: int) -> str:
-    """The pod's name, shortened to the length of a host name or label value. It keeps the ordinal, so it is
-    unique."""
+    """Return the pod's name, shortened to the length of a host name or label value. It keeps the ordinal, so
+    it is unique."""
     name = pod_name(stateful_set, ordinal)
     return name if len(name) <= names.MAX_LABEL else names.joined(stateful_set.metadata.name, str(ordinal))
 
@@ -50,12 +50,12 @@ def host_name(stateful_set: apps_pb2.StatefulSet, ordinal: int) -> str:
 def claim_name(
     template: volumes_pb2.PersistentVolumeClaim, stateful_set: apps_pb2.StatefulSet, ordinal: int
 ) -> str:
-    """The name of the claim of a template and an ordinal."""
+    """Return the name of the claim of a template and an ordinal."""
     return f"{template.metadata.name}-{pod_name(stateful_set, ordinal)}"
 
 
 def claim_stems(stateful_set: apps_pb2.StatefulSet) -> list[str]:
-    """The names of its claims without the ordinal."""
+    """Return the names of its claims without the ordinal."""
     return [
         f"{template.metadata.name}-{stateful_set.metadata.name}"
         for template in stateful_set.spec.volume_claim_templates
@@ -63,7 +63,7 @@ def claim_stems(stateful_set: apps_pb2.StatefulSet) -> list[str]:
 
 
 def claim_names(stateful_set: apps_pb2.StatefulSet, ordinal: int) -> list[str]:
-    """The names of one pod's claims."""
+    """Return the names of one pod's claims."""
     return [
         claim_name(template, stateful_set, ordinal) for template in stateful_set.spec.volume_claim_templates
     ]
@@ -72,7 +72,7 @@ def claim_names(stateful_set: apps_pb2.StatefulSet, ordinal: int) -> list[str]:
 def new_pod(
     stateful_set: apps_pb2.StatefulSet, ordinal: int, template: core_pb2.PodTemplateSpec, revision: str
 ) -> core_pb2.Pod:
-    """The pod with this ordinal, from the template of a revision, with its identity and its claims."""
+    """Return the pod with this ordinal, from the template of a revision, with its identity and its claims."""
     pod = pod_for(stateful_set, template, name=pod_name(stateful_set, ordinal))
     pod = with_identity_labels(stateful_set, pod, ordinal)
     pod.metadata.labels[REVISION_LABEL] = revision
@@ -90,7 +90,7 @@ def new_pod(
 
 
 def with_identity_labels(stateful_set: apps_pb2.StatefulSet, pod: core_pb2.Pod, ordinal: int) -> core_pb2.Pod:
-    """The pod with its identity labels. An adopted pod may lack them."""
+    """Return the pod with its identity labels. An adopted pod may lack them."""
     wanted = {POD_NAME_LABEL: host_name(stateful_set, ordinal), POD_INDEX_LABEL: str(ordinal)}
     if wanted.items() <= dict(pod.metadata.labels).items():
         return pod
@@ -102,7 +102,7 @@ def with_identity_labels(stateful_set: apps_pb2.StatefulSet, pod: core_pb2.Pod, 
 def new_claim(
     stateful_set: apps_pb2.StatefulSet, ordinal: int, template: volumes_pb2.PersistentVolumeClaim
 ) -> volumes_pb2.PersistentVolumeClaim:
-    """The claim of an ordinal. It is kept when the pod is deleted, and by default also with the
+    """Return the claim of an ordinal. It is kept when the pod is deleted, and by default also with the
     StatefulSet."""
     return volumes_pb2.PersistentVolumeClaim(
         metadata=meta_pb2.ObjectMeta(
@@ -116,5 +116,5 @@ def new_claim(
 
 
 def revision_of(pod: core_pb2.Pod) -> str:
-    """The name of the revision that the pod was created from."""
+    """Return the name of the revision that the pod was created from."""
     return pod.metadata.labels.get(REVISION_LABEL) or ""

@@ -53,17 +53,17 @@ class StatefulSetState:
         return ordinals(self.stateful_set).start + (rolling.partition if self.is_rolling else 0)
 
     def revision_for(self, ordinal: int) -> str:
-        """The revision for a new pod with this ordinal."""
+        """Return the revision for a new pod with this ordinal."""
         return self.current if ordinal < self.partition else self.update
 
     def present(self, wanted: range) -> list[tuple[int, core_pb2.Pod]]:
-        """The existing pods among the wanted ordinals, in order."""
+        """Return the existing pods among the wanted ordinals, in order."""
         return sorted(
             ((ordinal, pod) for ordinal, pod in self.pods.items() if ordinal in wanted), key=itemgetter(0)
         )
 
     def is_available(self, pod: core_pb2.Pod | None) -> bool:
-        """Whether the pod exists, is not being deleted, and has been ready for `minReadySeconds`."""
+        """Return whether the pod exists, is not being deleted, and has been ready for `minReadySeconds`."""
         return (
             pod is not None
             and pods.is_active(pod)
@@ -82,7 +82,8 @@ class Steps:
 
 
 def next_steps(view: StatefulSetState) -> Steps:
-    """All steps that are possible now. With OrderedReady, at most one pod is created or scaled down."""
+    """Return all steps that are possible now. With OrderedReady, at most one pod is created or scaled
+    down."""
     steps = Steps(depends_on_others=view.is_ordered)
     wanted = ordinals(view.stateful_set)
     if _fill(view, wanted, steps):
@@ -106,7 +107,7 @@ def _fill(view: StatefulSetState, wanted: range, steps: Steps) -> bool:
 
 
 def _fill_first(view: StatefulSetState, wanted: range, steps: Steps) -> bool:
-    """The same as `_fill`, but only for the first pod that is not available."""
+    """Return the same as `_fill`, but only for the first pod that is not available."""
     for ordinal in wanted:
         pod = view.pods.get(ordinal)
         if view.is_available(pod):
@@ -182,7 +183,7 @@ def _max_unavailable(view: StatefulSetState, replicas: int) -> int:
 
 
 def _has_ended(pod: core_pb2.Pod) -> bool:
-    """Whether the pod has terminated and must be deleted."""
+    """Return whether the pod has terminated and must be deleted."""
     return pods.is_terminal(pod) and not _is_terminating(pod)
 
 

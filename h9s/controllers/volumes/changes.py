@@ -21,7 +21,7 @@ S = TypeVar("S", volumes_pb2.PersistentVolumeClaim, volumes_pb2.PersistentVolume
 def bound_claim(
     claim: volumes_pb2.PersistentVolumeClaim, volume: volumes_pb2.PersistentVolume
 ) -> volumes_pb2.PersistentVolumeClaim:
-    """The claim, bound to the volume."""
+    """Return the claim, bound to the volume."""
     changed = copy.deepcopy(claim)
     if not changed.spec.volume_name:
         changed.spec.volume_name = volume.metadata.name
@@ -40,14 +40,14 @@ def bound_claim(
 def bound_volume(
     volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.PersistentVolumeClaim, now: Timestamp
 ) -> volumes_pb2.PersistentVolume:
-    """The volume, bound to the claim."""
+    """Return the volume, bound to the claim."""
     return with_volume_phase(storage.with_claim_ref(volume, claim), BOUND, now)
 
 
 def with_claim_phase(
     claim: volumes_pb2.PersistentVolumeClaim, phase: str
 ) -> volumes_pb2.PersistentVolumeClaim:
-    """The claim in this phase, without a volume."""
+    """Return the claim in this phase, without a volume."""
     changed = copy.deepcopy(claim)
     changed.status.phase = phase
     return changed
@@ -56,7 +56,7 @@ def with_claim_phase(
 def with_volume_phase(
     volume: volumes_pb2.PersistentVolume, phase: str, now: Timestamp, *, message: str = ""
 ) -> volumes_pb2.PersistentVolume:
-    """The volume in this phase."""
+    """Return the volume in this phase."""
     changed = copy.deepcopy(volume)
     if changed.status.phase != phase:
         changed.status.last_phase_transition_time.CopyFrom(now)
@@ -66,7 +66,8 @@ def with_volume_phase(
 
 
 def with_finalizer(obj: S, finalizer: str) -> S:
-    """The object with the finalizer. Unchanged if it is being deleted: then no finalizer can be added."""
+    """Return the object with the finalizer. Unchanged if it is being deleted: then no finalizer can be
+    added."""
     if finalizer in obj.metadata.finalizers or obj.metadata.HasField("deletion_timestamp"):
         return obj
     changed = copy.deepcopy(obj)
@@ -75,7 +76,7 @@ def with_finalizer(obj: S, finalizer: str) -> S:
 
 
 def without_finalizer(obj: S, finalizer: str) -> S:
-    """The object without the finalizer."""
+    """Return the object without the finalizer."""
     if finalizer not in obj.metadata.finalizers:
         return obj
     changed = copy.deepcopy(obj)
@@ -84,7 +85,8 @@ def without_finalizer(obj: S, finalizer: str) -> S:
 
 
 def operations_to(old: S, new: S) -> tuple[api_pb2.Operation, ...]:
-    """The operations, at most two, that change `old` into `new`. They fail if the object has changed."""
+    """Return the operations, at most two, that change `old` into `new`. They fail if the object has
+    changed."""
     found: list[api_pb2.Operation] = []
     if old.spec != new.spec or old.metadata != new.metadata:
         found.append(operations.update(new))

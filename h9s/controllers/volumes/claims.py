@@ -72,7 +72,7 @@ def decide(observed: ClaimState) -> Decision:
 
 
 def _complete(observed: ClaimState) -> Decision:
-    """The claim names its volume: bind the two, unless the volume belongs to another claim."""
+    """Return the claim names its volume: bind the two, unless the volume belongs to another claim."""
     claim = observed.claim
     name, once_bound = claim.spec.volume_name, storage.BIND_COMPLETED in claim.metadata.annotations
     volume = observed.volumes.get(name)
@@ -256,7 +256,7 @@ class ClaimController(Controller[Key]):
     def _keys_of_volume(
         self, old: volumes_pb2.PersistentVolume | None, new: volumes_pb2.PersistentVolume | None
     ) -> Iterable[Key]:
-        """The claims that name the volume, and those that it is or was reserved for. Also all pending
+        """Return the claims that name the volume, and those that it is or was reserved for. Also all pending
         claims, if the volume is unbound."""
         known = [each for each in (old, new) if each is not None]
         keys = [key_of(claim) for claim in self._by_volume.get(known[0].metadata.name)]
@@ -270,7 +270,7 @@ class ClaimController(Controller[Key]):
         return [*keys, *self._waiting()]
 
     def _keys_of_node(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> Iterable[Key]:
-        """All pending claims, when a node is created or deleted, or a change may affect provisioning
+        """Return all pending claims, when a node is created or deleted, or a change may affect provisioning
         there."""
         return () if old is not None and new is not None and _same_for_volumes(old, new) else self._waiting()
 
@@ -284,8 +284,8 @@ def _same_for_volumes(old: core_pb2.Node, new: core_pb2.Node) -> bool:
 
 
 def _claims_of_placed(pod: core_pb2.Pod) -> Iterable[Key]:
-    """The claims that a pod may be using. A pod without a node does not use its claims yet. A pod that only
-    waits for finalizers does not use them any more, and may itself wait for the deletion of a claim."""
+    """Return the claims that a pod may be using. A pod without a node does not use its claims yet. A pod that
+    only waits for finalizers does not use them any more, and may itself wait for the deletion of a claim."""
     if not pod.spec.node_name or not pod.spec.volumes or pods.is_deleted_for_good(pod):
         return ()
     return [(pod.metadata.namespace, name) for name in storage.claim_names(pod)]

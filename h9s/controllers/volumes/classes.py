@@ -24,7 +24,7 @@ def decide(name: str, classes: Collection[volumes_pb2.StorageClass]) -> Decision
 
 
 def local_path_class() -> volumes_pb2.StorageClass:
-    """The class as it is created: it is the default class."""
+    """Return the class as it is created: it is the default class."""
     return volumes_pb2.StorageClass(
         metadata=meta_pb2.ObjectMeta(
             name=storage.LOCAL_PATH_CLASS, annotations={storage.IS_DEFAULT_CLASS: "true"}
@@ -36,7 +36,7 @@ def local_path_class() -> volumes_pb2.StorageClass:
 
 
 def replicated_class() -> volumes_pb2.StorageClass:
-    """The class as it is created."""
+    """Return the class as it is created."""
     return volumes_pb2.StorageClass(
         metadata=meta_pb2.ObjectMeta(name=replication.CLASS),
         provisioner=replication.PROVISIONER,

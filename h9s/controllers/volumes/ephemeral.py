@@ -74,7 +74,7 @@ class EphemeralVolumeController(Controller[Key]):
         old: volumes_pb2.PersistentVolumeClaim | None,
         new: volumes_pb2.PersistentVolumeClaim | None,
     ) -> Iterable[Key]:
-        """The pod that needs a claim with the name of the deleted one."""
+        """Return the pod that needs a claim with the name of the deleted one."""
         if new is not None or old is None:
             return ()
         return [key_of(pod) for pod in self._pods_by_claim.get(key_of(old))]
@@ -89,7 +89,7 @@ def _ephemeral_claims(pod: core_pb2.Pod) -> Iterable[Key]:
 
 
 def _keys_of_pod(old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable[Key]:
-    """A pod with ephemeral volumes that is created or deleted."""
+    """Return a pod with ephemeral volumes that is created or deleted."""
     if old is not None and new is not None and old.metadata.uid == new.metadata.uid:
         return ()
     return [key_of(pod) for pod in (old, new) if pod is not None and _ephemeral_claims(pod)]

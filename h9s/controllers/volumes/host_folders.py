@@ -49,7 +49,7 @@ def decide(
 
 
 def pods_on_folder(claim: PersistentVolumeClaim, near: Iterable[Pod]) -> list[Pod]:
-    """The stack's pods that mount the folder of their machine, and not a volume in its place."""
+    """Return the stack's pods that mount the folder of their machine, and not a volume in its place."""
     return [
         pod
         for pod in near
@@ -59,7 +59,7 @@ def pods_on_folder(claim: PersistentVolumeClaim, near: Iterable[Pod]) -> list[Po
 
 
 def _is_astray(pod: Pod, claim: PersistentVolumeClaim, movable: Container[str]) -> bool:
-    """Whether the tie has gone to another node since the pod was made."""
+    """Return whether the tie has gone to another node since the pod was made."""
     wanted = host_folders.services_apart(claim).get(
         pod.metadata.labels[SERVICE_LABEL], host_folders.node_of(claim)
     )

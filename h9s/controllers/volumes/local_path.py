@@ -36,8 +36,8 @@ def provision(
     storage_class: volumes_pb2.StorageClass,
     nodes: Mapping[str, core_pb2.Node],
 ) -> ProvisionedVolume | ProvisioningError:
-    """The volume for a claim of the class. It is on the node that the scheduler has selected for the claim,
-    or, if the class binds immediately, on a ready node."""
+    """Return the volume for a claim of the class. It is on the node that the scheduler has selected for the
+    claim, or, if the class binds immediately, on a ready node."""
     if claim.spec.volume_mode == "Block":
         return ProvisioningError("local-path does not support volumeMode Block")
     if claim.spec.HasField("selector"):
@@ -53,7 +53,7 @@ def provision(
 
 
 def can_provision(node: core_pb2.Node) -> bool:
-    """Whether the node can get a volume of a class that binds immediately."""
+    """Return whether the node can get a volume of a class that binds immediately."""
     return (
         conditions.is_true(node.status.conditions, "Ready")
         and not node.spec.unschedulable
@@ -66,7 +66,7 @@ def node_for(
     storage_class: volumes_pb2.StorageClass,
     nodes: Mapping[str, core_pb2.Node],
 ) -> core_pb2.Node | ProvisioningError:
-    """The node that the scheduler has selected for the claim, or else a ready one."""
+    """Return the node that the scheduler has selected for the claim, or else a ready one."""
     selected = claim.metadata.annotations.get(storage.SELECTED_NODE) or ""
     if selected:
         return nodes.get(selected) or ProvisioningError(f"node {selected!r} not found", elsewhere=True)
@@ -89,7 +89,7 @@ def new_volume(
     node: core_pb2.Node,
     directory: str,
 ) -> volumes_pb2.PersistentVolume:
-    """A volume for the claim, below the node's `directory`."""
+    """Return a volume for the claim, below the node's `directory`."""
     hostname = node.metadata.labels.get(storage.HOSTNAME_LABEL) or node.metadata.name
     volume = volumes_pb2.PersistentVolume(
         metadata=meta_pb2.ObjectMeta(

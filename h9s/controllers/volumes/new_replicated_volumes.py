@@ -22,7 +22,7 @@ _FOLDER = "/h9s-replicated"
 def new_record(
     name: str, claim: volumes_pb2.PersistentVolumeClaim, storage_class: volumes_pb2.StorageClass, node: str
 ) -> ReplicatedVolume:
-    """The record of an empty volume whose primary is to be on this node."""
+    """Return the record of an empty volume whose primary is to be on this node."""
     return ReplicatedVolume(
         metadata=meta_pb2.ObjectMeta(name=name, finalizers=[replication.PROVISIONER]),
         spec=ReplicatedVolumeSpec(
@@ -42,7 +42,7 @@ def new_volume(
     storage_class: volumes_pb2.StorageClass,
     node: core_pb2.Node,
 ) -> volumes_pb2.PersistentVolume:
-    """The volume for the record of that name."""
+    """Return the volume for the record of that name."""
     volume = local_path.new_volume(name, claim, storage_class, node, _FOLDER)
     volume.metadata.finalizers[:] = [storage.VOLUME_PROTECTION, replication.PROVISIONER]
     place(volume, node.metadata.name, [node.metadata.name])

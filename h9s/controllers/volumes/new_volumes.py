@@ -70,7 +70,7 @@ def advance(restore: ClaimRestore, phase: str = "", **status: Any) -> Decision:
 
 
 def claim_to_bind(state: RestoreState) -> volumes_pb2.PersistentVolumeClaim:
-    """The claim as it is with the new volume."""
+    """Return the claim as it is with the new volume."""
     restore, snapshot, old = state.restore, state.snapshot, state.around.claim
     if old is not None:
         claim, moved = copy.deepcopy(old), restore.spec.storage_class_name or storage.moved_class(old)
@@ -101,7 +101,8 @@ def claim_to_bind(state: RestoreState) -> volumes_pb2.PersistentVolumeClaim:
 
 
 def size_for(state: RestoreState, content_bytes: int) -> int:
-    """The size of the new volume if it is to be replicated, else 0. It is never less than the old one's."""
+    """Return the size of the new volume if it is to be replicated, else 0. It is never less than the old
+    one's."""
     claim, around = claim_to_bind(state), state.around
     found = state.classes.get(storage.class_of(claim) or "")
     was_replicated = state.snapshot is not None and state.snapshot.status.replicated_bytes > 0
@@ -126,7 +127,7 @@ def size_for(state: RestoreState, content_bytes: int) -> int:
 
 
 def new_class(state: RestoreState) -> volumes_pb2.StorageClass:
-    """The class of the new volume, once the restore has started."""
+    """Return the class of the new volume, once the restore has started."""
     name = storage.class_of(claim_to_bind(state)) or ""
     found, is_replicated = state.classes.get(name), state.restore.status.replicated_bytes > 0
     provisioners = {replication.PROVISIONER} if is_replicated else storage.LOCAL_PATH_PROVISIONERS
@@ -164,7 +165,7 @@ def create_record(state: RestoreState) -> Decision:
 
 
 def prepared_node(state: RestoreState) -> str:
-    """The node on which the new volume can be written; "" if there is none yet."""
+    """Return the node on which the new volume can be written; "" if there is none yet."""
     restore, record = state.restore, state.new_record
     if not restore.status.replicated_bytes:
         return restore.status.node_name
@@ -237,7 +238,8 @@ def bind(state: RestoreState, node_name: str) -> Decision:
 
 
 def _holds_the_folder(state: RestoreState) -> bool:
-    """Whether the new volume of a claim that names a host folder really takes the place of that folder."""
+    """Return whether the new volume of a claim that names a host folder really takes the place of that
+    folder."""
     claim, left = state.around.claim, state.around.volume
     if claim is None or left is None:
         # Only an administrator restores a backup.

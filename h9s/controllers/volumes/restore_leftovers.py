@@ -21,7 +21,7 @@ from h9s.controllers.volumes.changes import operations_to
 
 
 def settled_volume(volume: PersistentVolume, restores: Sequence[ClaimRestore]) -> PersistentVolume:
-    """A volume that its claim still has. `restores`: those that are under way, and concern it."""
+    """Return a volume that its claim still has. `restores`: those that are under way, and concern it."""
     changed = copy.deepcopy(volume)
     if volume.metadata.annotations.get(CLOSED_BY) not in (None, *(each.metadata.uid for each in restores)):
         del changed.metadata.annotations[CLOSED_BY]
@@ -31,7 +31,7 @@ def settled_volume(volume: PersistentVolume, restores: Sequence[ClaimRestore]) -
 def settled_record(
     record: ReplicatedVolume, restores: Sequence[ClaimRestore], *, has_volume: bool, revision: int
 ) -> ReplicatedVolume:
-    """The same for a record. `revision`: the cluster's."""
+    """Return the same for a record. `revision`: the cluster's."""
     changed = copy.deepcopy(record)
     annotations = changed.metadata.annotations
     if annotations.get(SWITCHED_BY) not in (None, *(each.metadata.uid for each in restores)):

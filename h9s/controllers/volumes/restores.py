@@ -151,7 +151,7 @@ def _take_snapshot(restore: ClaimRestore) -> api_pb2.Operation:
 
 
 def _usable_source(snapshot: ClaimSnapshot, around: Surroundings) -> str:
-    """A node from which the snapshot can be read. Raises RefusedError."""
+    """Return a node from which the snapshot can be read. Raises RefusedError."""
     problems = {name: around.node_problem(name) for name in snapshots.nodes_of(snapshot)}
     for name, problem in problems.items():
         if not problem:
@@ -230,7 +230,8 @@ def _bind(state: RestoreState) -> Decision:
 
 
 def _bind_together(state: RestoreState) -> Decision:
-    """The coordinator says when the claims of a BackupRestore may stop their pods, and when they may bind."""
+    """Return the coordinator says when the claims of a BackupRestore may stop their pods, and when they may
+    bind."""
     restore, around, backup = state.restore, state.around, state.restore.status.backup
     if around.volume is not None and restore.spec.create_only:
         raise RefusedError(f"claim {restore.spec.claim_name!r} was bound to a volume in the meantime")

@@ -50,7 +50,7 @@ class Surroundings:
             raise RefusedError("it was unfinished when the cluster was restored, and will not be retried")
 
     def node_problem(self, name: str) -> str:
-        """Why the node cannot work with snapshots now; "" if it can."""
+        """Return why the node cannot work with snapshots now; "" if it can."""
         node = self.nodes.get(name)
         if node is None:
             return f"there is no node {name!r}"
@@ -66,7 +66,8 @@ class Surroundings:
             raise RefusedError(problem)
 
     def volume_node(self, claim_name: str) -> str:
-        """The node of the claim's volume. Raises RefusedError unless a built-in provisioner has made it."""
+        """Return the node of the claim's volume. Raises RefusedError unless a built-in provisioner has made
+        it."""
         claim, volume = self.claim, self.volume
         if claim is None:
             raise RefusedError(f"there is no claim {claim_name!r}")
@@ -136,7 +137,7 @@ def failure(obj: snapshots.S, message: str) -> Decision:
 
 
 def unfinished(collection: Collection[Any]) -> Iterable[Key]:
-    """The keys of the snapshots or restores that are not over."""
+    """Return the keys of the snapshots or restores that are not over."""
     return [key_of(each) for each in collection.items() if not snapshots.is_over(each)]
 
 

@@ -137,7 +137,7 @@ def _phase(observed: VolumeState, phase: str, *, message: str = "") -> Decision:
 
 
 def _still_without_claim(observed: VolumeState) -> tuple[api_pb2.Operation, ...]:
-    """A check that the claim is still missing, or still the same other claim."""
+    """Return a check that the claim is still missing, or still the same other claim."""
     if not observed.volume.spec.HasField("claim_ref"):
         return ()
     ref, claim = observed.volume.spec.claim_ref, observed.claim

@@ -67,7 +67,7 @@ class Aggregator:
         return [each.version for _, each in sorted(self._services.items()) if each.is_remote]
 
     async def find(self, raw_path: str) -> Availability | None:
-        """The APIService whose Service serves this path, if there is one."""
+        """Return the APIService whose Service serves this path, if there is one."""
         root, group, version = [*raw_path.removeprefix("/openapi/v3").split("/", 4)[1:4], "", "", ""][:3]
         if root != "apis" or "." not in group or "." in version:
             return None

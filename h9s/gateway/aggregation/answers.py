@@ -29,7 +29,7 @@ _MAX_HASH_LENGTH = 256
 
 
 def resources_in(body: bytes) -> list[Document]:
-    """The entries of an APIResourceList."""
+    """Return the entries of an APIResourceList."""
     document = _parse(body, "the answer to discovery")
     entries = (document.get("resources") or []) if isinstance(document, dict) else None
     if not isinstance(entries, list) or not all(map(_is_resource, entries)):
@@ -42,8 +42,8 @@ def resources_in(body: bytes) -> list[Document]:
 
 
 def openapi_hash_in(body: bytes, api_version: str) -> str | None:
-    """The hash that an index of OpenAPI v3 gives the document of this version: "" if it gives none, None
-    if it has no such document. The rest of the URL is ignored: clients send their credentials there."""
+    """Return the hash that an index of OpenAPI v3 gives the document of this version: "" if it gives none,
+    None if it has no such document. The rest of the URL is ignored: clients send their credentials there."""
     index = _parse(body, "the index of OpenAPI")
     paths = (index.get("paths") or {}) if isinstance(index, dict) else None
     if not isinstance(paths, dict):

@@ -92,7 +92,7 @@ class Availability:
         return self._failure
 
     def is_about(self, service: APIService) -> bool:
-        """Whether the checks so far hold for this later state of the APIService."""
+        """Return whether the checks so far hold for this later state of the APIService."""
         return all(
             getattr(self.service.spec, name) == getattr(service.spec, name)
             for name in ("service", "ca_bundle", "insecure_skip_tls_verify")
@@ -131,7 +131,7 @@ class Availability:
             await asyncio.sleep(_AVAILABLE_SECONDS if is_available else _UNAVAILABLE_SECONDS)
 
     async def _check(self) -> tuple[str, str]:
-        """The reason and the message of the condition. Raises H9sError if the apiservers fail."""
+        """Return the reason and the message of the condition. Raises H9sError if the apiservers fail."""
         if not self.is_remote:
             return "Local", "Local APIServices are always available"
         reference = self.service.spec.service
@@ -155,7 +155,7 @@ class Availability:
         return "Passed", "all checks passed"
 
     async def _discover(self, ready: Sequence[Endpoint]) -> tuple[Endpoint, bytes]:
-        """The first endpoint that sends its list of resources, and that list."""
+        """Return the first endpoint that sends its list of resources, and that list."""
         spec = self.service.spec
 
         async def ask(endpoint: Endpoint) -> tuple[Endpoint, bytes]:
@@ -193,7 +193,7 @@ class Availability:
             self._read_openapi_at = now + _OPENAPI_SECONDS
 
     async def _get(self, endpoint: Endpoint, path: str) -> tuple[int, bytes]:
-        """The status and the body."""
+        """Return the status and the body."""
         headers = CIMultiDict(Accept=JSON, Connection="close")
         name_user(headers, self.service, _USER)
         try:

@@ -84,7 +84,7 @@ class Connections:
         )
 
     async def credential(self) -> tuple[bytes, bytes]:
-        """The front proxy's certificate and its key, which never leaves this process."""
+        """Return the front proxy's certificate and its key, which never leaves this process."""
         async with self._renewal:
             if self._own.clock.monotonic() >= self._renew_at:
                 key, request = make_csr(FRONT_PROXY_NAME)

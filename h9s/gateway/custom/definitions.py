@@ -76,7 +76,7 @@ class Definitions:
         self._listing = _SharedRead(self._list)
 
     async def resource(self, api_version: str, plural: str) -> CustomResource | None:
-        """The resource, if a definition serves it."""
+        """Return the resource, if a definition serves it."""
         known, _ = await self._current(f"{plural}.{api_version.partition('/')[0]}")
         resource = known.resources.get(api_version) if known else None
         return resource if resource and resource.plural == plural else None
@@ -87,11 +87,12 @@ class Definitions:
             await self._current(name)
 
     def last_known(self) -> tuple[CustomResource, ...]:
-        """The resources of all definitions. While none changes, they are the same objects."""
+        """Return the resources of all definitions. While none changes, they are the same objects."""
         return tuple(each for name in sorted(self._known) for each in self._known[name].resources.values())
 
     async def has_changed(self, resource: Resource) -> bool:
-        """Whether the resource is a custom one, and another spec has replaced that of its definition."""
+        """Return whether the resource is a custom one, and another spec has replaced that of its
+        definition."""
         if not isinstance(resource, CustomResource):
             return False
         known, _ = await self._current(resource.definition.metadata.name)
@@ -112,7 +113,7 @@ class Definitions:
             return True
 
     async def _current(self, name: str) -> tuple[_Known | None, int]:
-        """The definition, and a revision at which it was so."""
+        """Return the definition, and a revision at which it was so."""
         read = self._reads.setdefault(name, _SharedRead(partial(self._read, name)))
         return await read.result(_READ_SECONDS)
 
@@ -139,7 +140,7 @@ class Definitions:
         return known, answer.revision
 
     async def _list(self) -> list[str]:
-        """The names of the definitions that are new, changed or gone."""
+        """Return the names of the definitions that are new, changed or gone."""
         try:
             listed = (await self._client.list(CustomResourceDefinition, metadata_only=True)).items
         except H9sError as error:
@@ -159,8 +160,8 @@ class Definitions:
 
 
 def is_of_old_apiserver(error: H9sError) -> bool:
-    """Whether it is the answer of an apiserver that lets gateways read nothing by themselves. A cluster that
-    has such a replica stores no definitions and no APIServices."""
+    """Return whether it is the answer of an apiserver that lets gateways read nothing by themselves. A
+    cluster that has such a replica stores no definitions and no APIServices."""
     return isinstance(error, ForbiddenError) and error.message.endswith("except on behalf of a user")
 
 

@@ -22,13 +22,13 @@ class ServedSelector:
     fields: FieldSelector
 
     def is_selected(self, converted: api_pb2.Object) -> bool:
-        """Whether the object meets every requirement."""
+        """Return whether the object meets every requirement."""
         obj = CustomObject.FromString(converted.value.value)
         return self.fields.matches(in_version(self.resource.definition, obj, self.resource.api_version))
 
     def select_event(self, event: api_pb2.WatchEvent) -> bool:
-        """Whether the client gets the event, which has its `previous` object. A change that enters or leaves
-        the selection becomes an addition or a deletion, in place."""
+        """Return whether the client gets the event, which has its `previous` object. A change that enters or
+        leaves the selection becomes an addition or a deletion, in place."""
         is_in = self.is_selected(event.object)
         if event.type == api_pb2.WatchEvent.MODIFIED and is_in != self.is_selected(event.previous):
             event.type = api_pb2.WatchEvent.ADDED if is_in else api_pb2.WatchEvent.DELETED
@@ -39,7 +39,8 @@ class ServedSelector:
 
 
 def split_selector(resource: CustomResource, text: str) -> tuple[str, ServedSelector | None]:
-    """The part for the apiservers, and the rest if there is one. Raises InvalidError and StatusError."""
+    """Return the part for the apiservers, and the rest if there is one. Raises InvalidError and
+    StatusError."""
     assert resource.stored is not None
     selector = FieldSelector.parse(text)
     try:

@@ -87,6 +87,6 @@ class Discovery:
 
 
 def _group_in(path: str) -> str:
-    """The group that `/apis/GROUP[/VERSION]` or its OpenAPI document is about; "" for other paths."""
+    """Return the group that `/apis/GROUP[/VERSION]` or its OpenAPI document is about; "" for other paths."""
     below = path.removeprefix(openapi.V3)
     return below.split("/")[2] if below.startswith("/apis/") else ""

@@ -88,7 +88,7 @@ class Groups:
         return frozenset({"", "/version", "/api", "/apis", *groups, *self.resources})
 
     def plain(self, path: str) -> Document:
-        """The document at one of `paths`, but for `/api`."""
+        """Return the document at one of `paths`, but for `/api`."""
         if not path:
             remote = (each.path for each in self.remote)
             return {"paths": sorted({*self.paths, *remote, *_OTHER_PATHS} - {""})}
@@ -107,7 +107,8 @@ class Groups:
         return {"kind": "APIGroup", "apiVersion": "v1", **self._group(path.removeprefix("/apis/"))}
 
     def aggregated(self, discovery_version: str, *, core: bool) -> Document:
-        """All resources of the core group (`/api`) or of the other groups (`/apis`) in one document."""
+        """Return all resources of the core group (`/api`) or of the other groups (`/apis`) in one
+        document."""
         items = [
             {
                 "metadata": {"name": group} if group else {},
@@ -209,7 +210,7 @@ def _entries(resources: list[Resource]) -> list[Document]:
 
 
 def _aggregated(group: str, version: str, entries: Sequence[Document] | None) -> Document:
-    """A version in aggregated discovery, from the entries of its APIResourceList."""
+    """Return a version in aggregated discovery, from the entries of its APIResourceList."""
     resources: dict[str, Document] = {}
     for entry in entries or ():
         plural, _, below = entry["name"].partition("/")
@@ -236,6 +237,6 @@ def _verbs_and_aliases(resource: Resource) -> Document:
 
 
 def group_version_kind(api_version: str, kind: str) -> Document:
-    """A kind as discovery and OpenAPI name it."""
+    """Return a kind as discovery and OpenAPI name it."""
     group, _, version = api_version.rpartition("/")
     return {"group": group, "version": version, "kind": kind}

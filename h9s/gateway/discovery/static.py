@@ -23,7 +23,8 @@ class StaticBody:
         self._content_type = content_type
 
     def response(self, http: web.BaseRequest, *, immutable: bool = False) -> web.Response:
-        """The body, or 304 if the client has it. `immutable`: the client need not ask for this URL again."""
+        """Return the body, or 304 if the client has it. `immutable`: the client need not ask for this URL
+        again."""
         headers = {
             "ETag": f'"{self.hash}"',
             "Vary": "Accept, Accept-Encoding",
@@ -38,8 +39,8 @@ class StaticBody:
 
 
 def choose_media_type(http: web.BaseRequest, offered: Sequence[str]) -> str:
-    """The offered media type that the client likes best. Raises StatusError if it takes none of them, or
-    if the request is not one that reads."""
+    """Return the offered media type that the client likes best. Raises StatusError if it takes none of them,
+    or if the request is not one that reads."""
     if http.method not in ("GET", "HEAD"):
         raise StatusError(
             405, "MethodNotAllowed", f"{http.method} is not allowed: {http.path} can only be read"

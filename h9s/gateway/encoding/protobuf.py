@@ -25,14 +25,14 @@ SAME_MESSAGES = {"autoscaling/v2beta2": "autoscaling/v2"}
 
 
 def supports(api_version: str, kind: str) -> bool:
-    """Whether the kind has a protobuf encoding. Tables and h9s' own kinds have none."""
+    """Return whether the kind has a protobuf encoding. Tables and h9s' own kinds have none."""
     name = _message_name(api_version, kind)
     # Clients choose the name, and `json_fields` would keep each one for ever.
     return kind in META_KINDS or (name in types() and "metadata" in json_fields(name))
 
 
 def decode(body: bytes) -> Document:
-    """The document in a body. Raises InvalidError and TooLargeError.
+    """Return the document in a body. Raises InvalidError and TooLargeError.
 
     Numbers and booleans that the client did not set may be present as 0 and false. Fields of newer clients
     are left out, as Kubernetes does it.
@@ -53,7 +53,8 @@ def decode(body: bytes) -> Document:
 
 
 def encode(document: Document) -> bytes:
-    """The body for a well-formed document. Raises InvalidError if its kind has no protobuf encoding."""
+    """Return the body for a well-formed document. Raises InvalidError if its kind has no protobuf
+    encoding."""
     name = _message_of(document)
     raw = _serialized(name, **codec(name).encode(document))
     type_meta = {"apiVersion": document["apiVersion"], "kind": document["kind"]}
@@ -88,7 +89,7 @@ def _refuse_many_messages(raw: bytes, name: str) -> None:
 
 
 def _varint(raw: bytes, position: int) -> tuple[int, int]:
-    """The number at a position, and the position after it."""
+    """Return the number at a position, and the position after it."""
     number = length = 0
     for length, byte in enumerate(raw[position : position + 10], 1):
         number |= (byte & 0x7F) << 7 * (length - 1)

@@ -19,13 +19,13 @@ _POOL = descriptor_pool.DescriptorPool()
 
 @cache
 def message_class(name: str) -> type[Message]:
-    """The class of a message. Its maps are lists of entries with `key` and `value`, as on the wire; its
-    fields have the names that `identifier` gives."""
+    """Return the class of a message. Its maps are lists of entries with `key` and `value`, as on the wire;
+    its fields have the names that `identifier` gives."""
     return message_factory.GetMessageClass(_file(_file_name(name)).message_types_by_name[identifier(name)])
 
 
 def identifier(name: str) -> str:
-    """The name as protobuf allows it."""
+    """Return the name as protobuf allows it."""
     return re.sub(r"\W", "_", name)
 
 

@@ -42,7 +42,7 @@ class Codec(NamedTuple):
 
 @cache
 def codec(type_name: str) -> Codec:
-    """The codec of a scalar type or a message. Fields that the message does not have are left out."""
+    """Return the codec of a scalar type or a message. Fields that the message does not have are left out."""
     return _SPECIAL.get(type_name) or _message_codec(type_name)
 
 
@@ -91,7 +91,7 @@ def _field_codec(field: Field) -> Codec:
 
 
 def _text(value: str | bytes) -> str:
-    """The library returns bytes for a string that is not UTF-8; decoding them says what is wrong."""
+    """Return the library returns bytes for a string that is not UTF-8; decoding them says what is wrong."""
     return value if isinstance(value, str) else value.decode()
 
 

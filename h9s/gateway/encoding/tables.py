@@ -11,7 +11,7 @@ from h9s.presentation.columns.registry import columns_of
 
 
 def column_definitions(kind: Kind | None) -> list[dict[str, Any]]:
-    """The `columnDefinitions` of a kind; None: of one without objects. Those of priority 1 are for
+    """Return the `columnDefinitions` of a kind; None: of one without objects. Those of priority 1 are for
     `-o wide`."""
     if kind is None:
         return [{"name": "Name", "type": "string", "format": "name", "description": "", "priority": 0}]
@@ -44,7 +44,7 @@ class RowCells:
         self._template = orjson.dumps(escaped).decode()
 
     def at(self, now: float) -> bytes:
-        """The cells as a JSON array, with ages as of `now` (seconds since 1970)."""
+        """Return the cells as a JSON array, with ages as of `now` (seconds since 1970)."""
         timed = self._timed
         texts = timed[0](now) if len(timed) == 1 else tuple(text(now) for text in timed)
         return (self._template % texts).encode()

@@ -51,15 +51,15 @@ class SerializedObject:
         self.version = revision and resource_versions.of_object(revision, metadata.namespace, metadata.name)
 
     def message(self) -> ApiObject:
-        """A new message, with the resourceVersion of the gRPC API. A custom object has the version of the
-        resource, and the defaults of today's schema."""
+        """Return a new message, with the resourceVersion of the gRPC API. A custom object has the version of
+        the resource, and the defaults of today's schema."""
         message, resource = self._stored(), self.resource
         if isinstance(resource, CustomResource) and isinstance(message, CustomObject):
             return versions.in_version(resource.definition, message, resource.api_version)
         return message
 
     def document(self) -> dict[str, Any]:
-        """A new document, as clients see it."""
+        """Return a new document, as clients see it."""
         return to_document(self._versioned(self.message()), self.resource.api_version)
 
     @property
@@ -124,7 +124,7 @@ class SerializationCache:
         return len(self._entries)
 
     def get(self, resource: Resource, stored: api_pb2.Object, *, deleted: bool = False) -> SerializedObject:
-        """The entry for an object of an apiserver's answer. `deleted`: this was its last version."""
+        """Return the entry for an object of an apiserver's answer. `deleted`: this was its last version."""
         key = (resource, stored.mod_revision, stored.value.value)
         entry = self._entries.get(key)
         if entry is None:
@@ -183,5 +183,5 @@ def _abridge(message: ApiObject) -> None:
 
 
 def _size(entry: SerializedObject) -> int:
-    """An estimate of the memory of an entry with all its texts."""
+    """Return an estimate of the memory of an entry with all its texts."""
     return 4 * len(entry.value) + 1500

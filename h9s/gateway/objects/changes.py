@@ -131,7 +131,7 @@ class Change:
     def _decode(
         self, document: dict[str, Any], live: SerializedObject | None
     ) -> tuple[ApiObject, dict[str, Any]]:
-        """The message of a document, and the document completed with what the URL says."""
+        """Return the message of a document, and the document completed with what the URL says."""
         request, resource = self._request, self._request.resource
         unknown: list[str] = []
         if self._is_scale:

@@ -22,13 +22,13 @@ from h9s.gateway.status import not_found
 
 
 def has_node_leases(request: ApiRequest) -> bool:
-    """Whether it reads the Leases of the nodes' namespace."""
+    """Return whether it reads the Leases of the nodes' namespace."""
     is_theirs = request.namespace == heartbeats.LEASE_NAMESPACE and request.resource.built_in_kind == "Lease"
     return is_theirs and request.http.method in ("GET", "HEAD")
 
 
 def node_leases_in(page: api_pb2.ListResponse) -> dict[str, bytes]:
-    """What `add_leases` has added, by name."""
+    """Return what `add_leases` has added, by name."""
     values = (each.value.value for each in page.objects if not each.create_revision)
     return {Lease.FromString(value).metadata.name: value for value in values}
 
@@ -44,7 +44,7 @@ async def add_times(request: ApiRequest, objects: Iterable[api_pb2.Object]) -> N
 
 
 async def get_lease(request: ApiRequest) -> api_pb2.GetResponse:
-    """The Lease of the node that the request names. Raises StatusError."""
+    """Return the Lease of the node that the request names. Raises StatusError."""
     key = api_pb2.ObjectKey(kind="Node", name=request.name)
     try:
         answer = await request.client.stored.get(api_pb2.GetRequest(key=key))

@@ -22,26 +22,26 @@ _JSON_TYPES = {str: "a string", int: "an integer", bool: "true or false", list: 
 
 
 def key_of(request: ApiRequest, name: str = "") -> api_pb2.ObjectKey:
-    """The key of the request's collection, or of an object in it."""
+    """Return the key of the request's collection, or of an object in it."""
     kind = request.kind
     return api_pb2.ObjectKey(group=kind.group, kind=kind.kind, namespace=request.namespace, name=name)
 
 
 def parse_version(text: str) -> int:
-    """The number of a resourceVersion; 0 for ""."""
+    """Return the number of a resourceVersion; 0 for ""."""
     if not re.fullmatch(r"[0-9]{0,20}", text):
         raise bad_request(f"invalid resourceVersion {text[:40]!r}: it must be a number")
     return int(text or 0)
 
 
 def requested_version(request: ApiRequest) -> int:
-    """The parameter `resourceVersion`; 0 if any will do."""
+    """Return the parameter `resourceVersion`; 0 if any will do."""
     version = parse_version(request.query.get("resourceVersion", ""))
     return version and resource_versions.normalized(version)
 
 
 def field_of(document: dict[str, Any], path: str, expected: type[T]) -> T | None:
-    """The value at a path such as `spec.replicas`; None if there is none."""
+    """Return the value at a path such as `spec.replicas`; None if there is none."""
     parent_path, _, name = path.rpartition(".")
     parent = field_of(document, parent_path, dict) if parent_path else document
     value = (parent or {}).get(name)

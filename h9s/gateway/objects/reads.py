@@ -50,7 +50,7 @@ class Reads:
         return await renderer.send(entry)
 
     async def list(self, request: ApiRequest) -> web.StreamResponse:
-        """A collection, or one page of it."""
+        """Return a collection, or one page of it."""
         renderer, options = Renderer(request, self._clock), ListOptions.of(request)
         try:
             return await self._list(request, renderer, options)
@@ -86,14 +86,14 @@ class Reads:
 
 
 def list_metadata(last_page: api_pb2.ListResponse, options: ListOptions) -> dict[str, str]:
-    """The `metadata` of a list."""
+    """Return the `metadata` of a list."""
     version = options.version if options.exact else resource_versions.of_collection(last_page.revision)
     token = last_page.continue_token
     return {"resourceVersion": str(version), **({"continue": token} if token else {})}
 
 
 async def list_pages(request: ApiRequest, options: ListOptions) -> AsyncGenerator[api_pb2.ListResponse, None]:
-    """The selected objects up to the limit, all at one revision, in at least one page."""
+    """Yield the selected objects up to the limit, all at one revision, in at least one page."""
 
     def fetch(token: str, count: int) -> asyncio.Task[api_pb2.ListResponse]:
         wanted = api_pb2.ListRequest(

@@ -27,7 +27,7 @@ _LARGE_BYTES = 64 * 1024
 
 
 async def time_sliced(items: Iterable[T], clock: Clock) -> AsyncIterator[T]:
-    """The items; other requests run whenever the caller has worked on them for a moment."""
+    """Yield the items; other requests run whenever the caller has worked on them for a moment."""
     pause_at = clock.monotonic() + _SLICE_SECONDS
     for item in items:
         yield item
@@ -37,7 +37,7 @@ async def time_sliced(items: Iterable[T], clock: Clock) -> AsyncIterator[T]:
 
 
 async def rendered(render: Callable[[SerializedObject], bytes], entry: SerializedObject) -> bytes:
-    """The result of a method of `Renderer`; from a thread if the object is large."""
+    """Return the result of a method of `Renderer`; from a thread if the object is large."""
     return await asyncio.to_thread(render, entry) if len(entry.value) > _LARGE_BYTES else render(entry)
 
 
@@ -63,7 +63,8 @@ class Renderer:
         self._has_sent_columns = False
 
     def item(self, entry: SerializedObject) -> bytes:
-        """The object as an item of a list, or a row of a Table. Only custom objects name their kind there."""
+        """Return the object as an item of a list, or a row of a Table. Only custom objects name their kind
+        there."""
         if self._form == TABLE:
             cells = entry.cells.at(self._clock.wall())
             return b'{"cells":%b,"object":%b}' % (cells, self._row_object(entry))
@@ -72,13 +73,13 @@ class Renderer:
         return entry.item if self._request.resource.built_in_kind else self._object(entry)
 
     def single(self, entry: SerializedObject) -> bytes:
-        """The object by itself. Of the Tables of a watch, only the first one defines the columns."""
+        """Return the object by itself. Of the Tables of a watch, only the first one defines the columns."""
         if self._form == TABLE:
             return b"".join(self._list([self.item(entry)], {"resourceVersion": str(entry.version)}))
         return self._metadata(entry) if self._form else self._object(entry)
 
     def bookmark(self, metadata: dict[str, Any]) -> bytes:
-        """The object of a bookmark."""
+        """Return the object of a bookmark."""
         if self._form == TABLE:
             return b"".join(self._list([], {"resourceVersion": metadata["resourceVersion"]}))
         return b'%b"metadata":%b}' % (_start(self._kind, self._api_version), orjson.dumps(metadata))
@@ -138,7 +139,7 @@ class Renderer:
 
 
 def _with_commas(items: Sequence[bytes]) -> list[bytes]:
-    """A comma before each item."""
+    """Return a comma before each item."""
     parts = [b","] * (2 * len(items))
     parts[1::2] = items
     return parts

@@ -76,7 +76,7 @@ def _restrict_custom(
 
 
 def scale_of(entry: SerializedObject) -> dict[str, Any]:
-    """The Scale of a workload."""
+    """Return the Scale of a workload."""
     version = entry.resource.served if isinstance(entry.resource, CustomResource) else None
     return scale_document(entry.message(), orjson.loads(entry.metadata), version)
 
@@ -84,7 +84,7 @@ def scale_of(entry: SerializedObject) -> dict[str, Any]:
 def workload_of(
     scale: dict[str, Any], resource: Resource, *, partial: bool
 ) -> tuple[dict[str, Any], list[str]]:
-    """The fields of a workload that a Scale sets, and the paths of the Scale's unknown fields.
+    """Return the fields of a workload that a Scale sets, and the paths of the Scale's unknown fields.
 
     `partial`: a Scale without replicas says nothing about them; otherwise it means 0.
     """

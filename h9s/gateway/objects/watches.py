@@ -324,7 +324,8 @@ class _Watch:
                     yield await self._advance(response) or self._bookmark()
 
     async def _is_too_new(self, response: api_pb2.WatchResponse) -> bool:
-        """The old schema would remove new fields from its objects. The client's next watch gets them."""
+        """Return the old schema would remove new fields from its objects. The client's next watch gets
+        them."""
         return bool(response.events) and await self._definitions.has_changed(self._request.resource)
 
     async def _advance(self, response: api_pb2.WatchResponse) -> list[Event]:
@@ -347,8 +348,8 @@ class _Watch:
     async def _node_lease_changes(
         self, stored: Sequence[tuple[str, SerializedObject]]
     ) -> list[tuple[str, SerializedObject]]:
-        """How the Leases of nodes differ from those that the client has got. Nothing stored changes with
-        them, so their resourceVersions lead no further than the watch has come."""
+        """Return how the Leases of nodes differ from those that the client has got. Nothing stored changes
+        with them, so their resourceVersions lead no further than the watch has come."""
         request, before = self._request, self._node_leases
         async for page in list_pages(request, replace(self._options, version=0, exact=False)):
             self._node_leases = node_leases_in(page)

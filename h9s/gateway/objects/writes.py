@@ -132,7 +132,7 @@ class Writes:
     async def _read_modify_write(
         self, request: ApiRequest, compute: _Compute, options: WriteOptions, *, may_create: bool
     ) -> tuple[SerializedObject, bool]:
-        """The stored object, and whether it is new. The request's time limit ends the attempts."""
+        """Return the stored object, and whether it is new. The request's time limit ends the attempts."""
 
         async def write(live: SerializedObject | None) -> tuple[SerializedObject, bool]:
             new = await request.compute(partial(compute, live), size=len(live.value) if live else 0)

@@ -45,7 +45,7 @@ def handlers(
     clock: Clock,
     kill_command: Sequence[str],
 ) -> dict[str, Handler]:
-    """The handler of each of `resources.OWN_RESOURCES`, by its kind. It serves all verbs.
+    """Return the handler of each of `resources.OWN_RESOURCES`, by its kind. It serves all verbs.
 
     `own_client` has the gateway's identity.
     """

@@ -44,7 +44,7 @@ _FAILOVER_COLUMNS = ("Name", "From", "To", "Cause", "Leaderless", "Age")
 
 
 def checks_user_itself(http: web.BaseRequest) -> bool:
-    """Whether it is a read of these resources. The usual check of its user would wait for a leader."""
+    """Return whether it is a read of these resources. The usual check of its user would wait for a leader."""
     return http.method == "GET" and _PATH.fullmatch(http.rel_url.raw_path) is not None
 
 
@@ -77,7 +77,7 @@ class Raft:
         return await send_items(request, items, columns=_FAILOVER_COLUMNS, rows=self._failover_rows)
 
     async def _read(self, request: ApiRequest, *, recent_seconds: int = 1) -> RaftState:
-        """The state, if the user may see it."""
+        """Return the state, if the user may see it."""
         state = await self._ask_all(recent_seconds, grace=_STRAGGLER_SECONDS)
         await self._ask_one(
             state.servers_by_preference(),
@@ -170,7 +170,7 @@ class Raft:
 
 
 def _named(request: ApiRequest, items: list[Document]) -> list[Document]:
-    """The selected items, or the one that the path names."""
+    """Return the selected items, or the one that the path names."""
     selected = filter(metadata_filter(request), items)
     found = [item for item in selected if request.name in ("", item["metadata"]["name"])]
     if request.name and not found:
@@ -179,7 +179,8 @@ def _named(request: ApiRequest, items: list[Document]) -> list[Document]:
 
 
 def _victim(document: Document) -> str:
-    """The replica to kill. It must be named, so that a Failover that was read and is sent back kills none."""
+    """Return the replica to kill. It must be named, so that a Failover that was read and is sent back kills
+    none."""
     for field, expected in (("apiVersion", OWN_VERSION), ("kind", "Failover")):
         if field_of(document, field, str) not in (None, expected):
             raise bad_request(f"{field} must be {expected}")

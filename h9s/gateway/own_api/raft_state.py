@@ -41,7 +41,8 @@ class RaftState:
         return best_informed(self.answers.values())
 
     def servers_by_preference(self) -> list[str]:
-        """The addresses that answered: the leader's first, then those of replicas that know a leader."""
+        """Return the addresses that answered: the leader's first, then those of replicas that know a
+        leader."""
 
         def rank(server: str) -> tuple[int, bool, bool]:
             answer = self.answers[server]
@@ -50,7 +51,7 @@ class RaftState:
         return sorted(self.answers, key=rank, reverse=True)
 
     def replicas(self, *, sample_seconds: int = 0) -> list[Document]:
-        """All members, by name. The latencies have a sample for each of the last `sample_seconds`."""
+        """Return all members, by name. The latencies have a sample for each of the last `sample_seconds`."""
         newest = self._newest
         by_id = {answer.replica_id: answer for answer in self.answers.values()}
         members = newest.replicas or [Replica(id=name, voter=True) for name in by_id]
@@ -64,7 +65,7 @@ class RaftState:
         return list(found.values())
 
     def failovers(self) -> list[Document]:
-        """The last ones that any replica remembers, the oldest first."""
+        """Return the last ones that any replica remembers, the oldest first."""
         # A replica that was cut off takes several failovers for one. The new leader knows best when writes
         # could go on, and the previous one least when it was lost.
         accounts = sorted(
@@ -85,7 +86,7 @@ class RaftState:
         return [_failover(*account) for account in best.values()][-_MAX_FAILOVERS:]
 
     def reason_against_killing(self, name: str) -> str:
-        """Why that replica should not be killed now; "" if it leads and a majority would be left."""
+        """Return why that replica should not be killed now; "" if it leads and a majority would be left."""
         leader = self.leader
         if leader is None:
             return "no replica leads"

@@ -76,7 +76,7 @@ async def _selected(request: ApiRequest, cls: type[M]) -> Sequence[M]:
 
 
 async def _ask(request: ApiRequest, uids: Mapping[str, Sequence[str]]) -> list[api_pb2.UsageHistoryResponse]:
-    """The answer of each node, about the pods with these uids or else about itself."""
+    """Return the answer of each node, about the pods with these uids or else about itself."""
 
     async def ask(node: str) -> api_pb2.UsageHistoryResponse:
         try:
@@ -114,7 +114,7 @@ def _cells(item: Document) -> list[str]:
 
 
 def _sums(parts: Sequence[Mapping[str, Any]], key: str) -> dict[int, float]:
-    """The sum over the containers, by time. The containers of a pod are measured together."""
+    """Return the sum over the containers, by time. The containers of a pod are measured together."""
     sums: defaultdict[int, float] = defaultdict(float)
     for part in parts:
         for time, value in zip(part["times"], part[key], strict=True):

@@ -23,7 +23,7 @@ _WEBSOCKET_PROTOCOLS = ("binary.k8s.io", "base64.binary.k8s.io")
 
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
-    """The headers go out as soon as the node has found the log, also if it has no line yet."""
+    """Return the headers go out as soon as the node has found the log, also if it has no line yet."""
     limit = _at_least(request, "limitBytes", 1)
     async with aclosing(request.client.logs(_logs_request(request))) as responses:
         try:
@@ -115,7 +115,7 @@ def _invalid(request: ApiRequest, field: str, message: str) -> StatusError:
 
 
 async def _waits_for_node(request: ApiRequest) -> bool:
-    """Whether the container exists and has no node yet. To Kubernetes its log is then empty."""
+    """Return whether the container exists and has no node yet. To Kubernetes its log is then empty."""
     pod = await request.client.get(core_pb2.Pod, request.name, request.namespace)
     container = request.query.get("container")
     exists = container in pods.container_names(pod) if container else len(pod.spec.containers) == 1

@@ -211,7 +211,7 @@ def _failure(protocol: str, message: str) -> bytes:
 
 
 def _status(protocol: str, **fields: Any) -> bytes:
-    """What the error channel carries: a Status, or before version 4 only its message."""
+    """Return what the error channel carries: a Status, or before version 4 only its message."""
     if protocol.startswith(("v4", "v5")):
         return orjson.dumps({"metadata": {}, **fields})
     return str(fields.get("message", "")).encode()

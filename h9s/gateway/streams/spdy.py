@@ -50,7 +50,7 @@ class SpdyConnection(Multiplexer):
         self._client_has_closed = False
 
     async def accept(self) -> tuple[Channel, dict[str, str]]:
-        """The next stream that the client opens, and its headers with names in lower case."""
+        """Return the next stream that the client opens, and its headers with names in lower case."""
         return await self._opened.get()
 
     async def send(self, number: int, data: bytes) -> None:

@@ -73,7 +73,7 @@ def data_frame(stream: int, data: bytes, *, is_last: bool = False) -> bytes:
 
 
 def control_frame(kind: FrameType, *words: int, rest: bytes = b"") -> bytes:
-    """A frame whose body is some numbers of 32 bits, and then `rest`."""
+    """Return a frame whose body is some numbers of 32 bits, and then `rest`."""
     body = b"".join(word.to_bytes(4) for word in words) + rest
     return _HEAD.pack(_CONTROL | _VERSION << 16 | kind, len(body)) + body
 
@@ -86,7 +86,7 @@ class FrameParser:
         self._decompressor = zlib.decompressobj(zdict=DICTIONARY)
 
     def feed(self, data: bytes) -> Iterator[Frame]:
-        """The frames that `data` completes. Raises ProtocolError."""
+        """Yield the frames that `data` completes. Raises ProtocolError."""
         self._buffer += data
         while len(self._buffer) >= _HEAD.size:
             first, second = _HEAD.unpack_from(self._buffer)

@@ -28,14 +28,14 @@ _SPDY_PROTOCOL_HEADER = "X-Stream-Protocol-Version"
 
 
 def header_values(http: web.BaseRequest, name: str) -> list[str]:
-    """The items of a header that may be repeated, or be a list with commas."""
+    """Return the items of a header that may be repeated, or be a list with commas."""
     return [
         item.strip() for line in http.headers.getall(name, ()) for item in line.split(",") if item.strip()
     ]
 
 
 def websocket_protocols(http: web.BaseRequest) -> list[str]:
-    """The protocols that the client offers, without its token."""
+    """Return the protocols that the client offers, without its token."""
     offered = header_values(http, "Sec-WebSocket-Protocol")
     return [protocol for protocol in offered if not protocol.startswith(TOKEN_PROTOCOL)]
 
@@ -49,7 +49,7 @@ def require_protocol_beside_token(http: web.BaseRequest, supported: Sequence[str
 
 
 def wanted_upgrade(http: web.BaseRequest) -> str:
-    """The protocol that the client wants to switch to, in lower case; "" if none."""
+    """Return the protocol that the client wants to switch to, in lower case; "" if none."""
     if "upgrade" not in map(str.lower, header_values(http, "Connection")):
         return ""
     return http.headers.get("Upgrade", "").strip().lower()
@@ -112,7 +112,7 @@ class WebSocket:
         return cls(response)
 
     async def read(self) -> bytes:
-        """The next message that is not empty. Raises ProtocolError."""
+        """Return the next message that is not empty. Raises ProtocolError."""
         async for message in self.response:
             if message.type is WSMsgType.ERROR:
                 raise ProtocolError(f"broken WebSocket frame: {message.data}")

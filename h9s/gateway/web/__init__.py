@@ -12,7 +12,7 @@ from h9s.gateway.web.files import Files
 
 
 def is_for_page(http: web.BaseRequest) -> bool:
-    """Whether `Page` answers the request. At `/`, only browsers get the page."""
+    """Return whether `Page` answers the request. At `/`, only browsers get the page."""
     path = http.rel_url.raw_path
     if path == "/":
         return http.method == "GET" and "text/html" in http.headers.get("Accept", "")

@@ -22,7 +22,7 @@ _FIXED_BYTES = 5 + 4 + 2 + 32
 
 
 def is_browser(client_hello: bytes) -> bool:
-    """Whether a TLS connection that begins with these bytes comes from Chromium or Firefox."""
+    """Return whether a TLS connection that begins with these bytes comes from Chromium or Firefox."""
     sent = dict(_extensions(client_hello))
     if sent.keys() & _BROWSER_EXTENSIONS:
         return True
@@ -31,13 +31,14 @@ def is_browser(client_hello: bytes) -> bool:
 
 
 def server_name(client_hello: bytes) -> str:
-    """The name that the client asks for (RFC 6066), or ""."""
+    """Return the name that the client asks for (RFC 6066), or ""."""
     # Before it: the length of the list, the type of its one entry, and that one's length.
     return dict(_extensions(client_hello)).get(_SERVER_NAME, b"")[5:].decode(errors="replace").lower()
 
 
 def _extensions(hello: bytes) -> Iterator[tuple[int, bytes]]:
-    """The type and content of each extension, as far as the ClientHello has arrived (RFC 8446, 4.1.2)."""
+    """Yield the type and content of each extension, as far as the ClientHello has arrived (RFC 8446,
+    4.1.2)."""
     offset = _FIXED_BYTES
     # Session id, cipher suites, compression methods.
     for length_bytes in (1, 2, 1):

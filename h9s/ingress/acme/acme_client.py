@@ -237,7 +237,7 @@ class _Session:
 
 
 def _blamed(problem: messages.Error, hosts: Sequence[str]) -> dict[str, str]:
-    """The hosts that the authority does not accept in an order, with the reasons."""
+    """Return the hosts that the authority does not accept in an order, with the reasons."""
     named = {
         str(part.identifier.value): _describe(part)
         for part in (problem, *(problem.subproblems or ()))

@@ -90,11 +90,11 @@ class Session(Protocol):
         ...
 
     async def order(self, url: str) -> Order:
-        """An order as it is now."""
+        """Return an order as it is now."""
         ...
 
     async def authorization(self, url: str) -> Authorization:
-        """An authorization as it is now."""
+        """Return an authorization as it is now."""
         ...
 
     async def validate(self, challenge: str) -> None:
@@ -106,7 +106,7 @@ class Session(Protocol):
         ...
 
     async def certificate(self, url: str) -> bytes:
-        """The certificate with its chain, PEM."""
+        """Return the certificate with its chain, PEM."""
         ...
 
     async def renewal_window(self, certificate_id: str) -> Window | None:

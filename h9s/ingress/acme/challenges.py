@@ -32,18 +32,19 @@ _RETRY_SECONDS = 2.0
 
 
 def answers_in(lease: coordination_pb2.Lease) -> dict[str, str]:
-    """The answers to the challenges in the Lease, by the path of their request."""
+    """Return the answers to the challenges in the Lease, by the path of their request."""
     words = lease.metadata.annotations.get(CHALLENGES_ANNOTATION, "").split()
     return {PATH + word.partition(".")[0]: word for word in words if KEY_AUTHORIZATION.fullmatch(word)}
 
 
 def answered_annotation(class_names: Collection[str]) -> str:
-    """The name of the Node's annotation. A machine may have a howbe-ingress for each class."""
+    """Return the name of the Node's annotation. A machine may have a howbe-ingress for each class."""
     return _ANSWERED_PREFIX + hashlib.sha256(min(class_names).encode()).hexdigest()[:8]
 
 
 def answered_revision(node: core_pb2.Node, annotation: str) -> int | None:
-    """The revision of the challenges that a node's machine answers; 0: none. None if it has never said."""
+    """Return the revision of the challenges that a node's machine answers; 0: none. None if it has never
+    said."""
     text = node.metadata.annotations.get(annotation, "")
     return int(text) if re.fullmatch(r"[0-9]{1,19}", text) else None
 
@@ -51,7 +52,7 @@ def answered_revision(node: core_pb2.Node, annotation: str) -> int | None:
 def silent_addresses(
     addresses: Iterable[str], machines: Sequence[tuple[Collection[str], int | None]], revision: int
 ) -> list[str]:
-    """Those of the addresses that do not answer the challenges of this revision yet. `machines`: the
+    """Return those of the addresses that do not answer the challenges of this revision yet. `machines`: the
     addresses of each, and its `answered_revision`. Machines may share a virtual address."""
 
     def is_silent(address: str) -> bool:

@@ -139,7 +139,7 @@ class Orders:
     async def _place(
         self, session: Session, wanted: Wanted, hosts: Sequence[str], stored: Stored
     ) -> AcmeOrder:
-        """The order in progress for these hosts, or a new one."""
+        """Return the order in progress for these hosts, or a new one."""
         name = "/".join(wanted.secret)
         order = self._store.state.orders.get(name)
         if order is not None and order.url and tuple(order.hosts) == hosts:
@@ -296,7 +296,7 @@ class Orders:
 
 
 async def _cause_of(session: Session, order: Order) -> AuthorityError:
-    """Why an order is invalid."""
+    """Return why an order is invalid."""
     authorizations = [await session.authorization(url) for url in order.authorizations]
     hosts = {one.host: f"validation has failed: {one.error}" for one in authorizations if one.error}
     reason = order.error or next(iter(hosts.values()), f"it is {order.status}")

@@ -54,13 +54,14 @@ class Renewals:
         self._changed.set()
 
     def time_for(self, certificate_id: str) -> float | None:
-        """When to renew it; None if the authority does not say, and infinite until it has been asked."""
+        """Return when to renew it; None if the authority does not say, and infinite until it has been
+        asked."""
         if certificate_id not in self._advice:
             return _NEVER if certificate_id else None
         return self._advice[certificate_id].renewal_time
 
     def is_known(self, certificate_id: str) -> bool:
-        """Whether the authority has named a time for it, and so has issued it."""
+        """Return whether the authority has named a time for it, and so has issued it."""
         return self.time_for(certificate_id) not in (None, _NEVER)
 
     async def run(self) -> NoReturn:

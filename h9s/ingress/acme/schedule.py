@@ -37,7 +37,7 @@ class Backoff(NamedTuple):
     changed: float
 
     def retry_time(self, failure: AcmeFailure | None, version: str) -> float:
-        """The earliest time for the next attempt."""
+        """Return the earliest time for the next attempt."""
         if failure is None or not failure.count:
             return 0.0
         delay = min(self.first * 2.0 ** min(failure.count - 1, 20), self.longest)
@@ -79,8 +79,8 @@ def next_step(
     now: float,
     suggested: float | None = None,
 ) -> Step:
-    """The next step for a certificate. `versions`: see `Demand`. `suggested`: when the authority wants the
-    stored one renewed."""
+    """Return the next step for a certificate. `versions`: see `Demand`. `suggested`: when the authority wants
+    the stored one renewed."""
     if stored.is_foreign:
         return Step()
     notices = [Notice(problem) for problem in wanted.problems]

@@ -48,7 +48,7 @@ class AcmeSettings:
         return self.server or LETS_ENCRYPT
 
     def arguments(self) -> tuple[str, ...]:
-        """The options for howbe-ingress."""
+        """Return the options for howbe-ingress."""
         options = {"email": self.email, "server": self.server, "ca-file": self.ca_file}
         return tuple(f"--acme-{name}={value}" for name, value in options.items() if value)
 
@@ -89,7 +89,7 @@ class AcmeSettings:
 
 
 def given_settings(email: str | None, server: str | None, ca_file: str | None) -> AcmeSettings:
-    """The settings from a command line. Raises UsageError."""
+    """Return the settings from a command line. Raises UsageError."""
     # An unset shell variable must not send orders to the default authority.
     if server == "":
         raise UsageError("--acme-server: is empty")

@@ -27,12 +27,12 @@ _SHORT_MESSAGE = 80
 
 
 def secret_name(directory_url: str) -> str:
-    """The name of the Secret for an authority."""
+    """Return the name of the Secret for an authority."""
     return ACCOUNT_PREFIX + digest(directory_url)
 
 
 def state_in(secret: config_pb2.Secret | None) -> AcmeState:
-    """The state in a Secret; an empty one if that is missing or damaged."""
+    """Return the state in a Secret; an empty one if that is missing or damaged."""
     try:
         return AcmeState.FromString(b"" if secret is None else secret.data.get(_ENTRY, b""))
     except DecodeError:

@@ -32,7 +32,7 @@ class Stored(NamedTuple):
 
 
 def stored_in(secret: config_pb2.Secret | None) -> Stored:
-    """What this Secret has."""
+    """Return what this Secret has."""
     if secret is None:
         return Stored()
     if not is_issued(secret) or secret.metadata.HasField("deletion_timestamp"):
@@ -50,7 +50,7 @@ def stored_in(secret: config_pb2.Secret | None) -> Stored:
 
 
 def certificate_id(certificate: x509.Certificate) -> str:
-    """The id of its issuer's key, and its serial number; "" if it does not name that key."""
+    """Return the id of its issuer's key, and its serial number; "" if it does not name that key."""
     try:
         key = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
     except (x509.ExtensionNotFound, *UNREADABLE):
@@ -63,14 +63,14 @@ def certificate_id(certificate: x509.Certificate) -> str:
 
 
 def new_key() -> bytes:
-    """A private key on the curve P-256, PEM."""
+    """Return a private key on the curve P-256, PEM."""
     return ec.generate_private_key(ec.SECP256R1()).private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
 
 
 def signing_request(key: bytes, hosts: Sequence[str]) -> x509.CertificateSigningRequest:
-    """The request for a certificate. It has no common name, which could have only 64 characters."""
+    """Return the request for a certificate. It has no common name, which could have only 64 characters."""
     private = serialization.load_pem_private_key(key, password=None)
     assert isinstance(private, ec.EllipticCurvePrivateKey)
     names = x509.SubjectAlternativeName([x509.DNSName(host) for host in hosts])
@@ -79,7 +79,7 @@ def signing_request(key: bytes, hosts: Sequence[str]) -> x509.CertificateSigning
 
 
 def checked_expiry(chain: bytes, key: bytes, hosts: Sequence[str], now: float) -> float:
-    """When the certificate expires. Raises AuthorityError unless it is the one that was ordered."""
+    """Return when the certificate expires. Raises AuthorityError unless it is the one that was ordered."""
     try:
         expiry = x509.load_pem_x509_certificates(chain)[0].not_valid_after_utc.timestamp()
         is_ordered = is_pair(chain, key) and set(hosts) <= set(names_of(chain))
@@ -97,7 +97,7 @@ def checked_expiry(chain: bytes, key: bytes, hosts: Sequence[str], now: float) -
 def write_secret(
     name: Key, before: config_pb2.Secret | None, chain: bytes, key: bytes, hosts: Sequence[str]
 ) -> api_pb2.Operation:
-    """The operation that stores a certificate. It fails unless the Secret is still as `before`."""
+    """Return the operation that stores a certificate. It fails unless the Secret is still as `before`."""
     secret = config_pb2.Secret(type=TLS_TYPE)
     if before is not None:
         secret.CopyFrom(before)

@@ -28,7 +28,7 @@ _MAX_RETRY_AFTER = 8 * 24 * 3600.0
 
 
 def retry_after_seconds(header: str, now: float) -> float:
-    """The seconds that a Retry-After header asks to wait; 0 if it cannot be read."""
+    """Return the seconds that a Retry-After header asks to wait; 0 if it cannot be read."""
     try:
         if header.isdecimal():
             seconds = float(header)

@@ -120,7 +120,7 @@ class Validator:
 
 
 def _type_for(authorization: Authorization, wanted: Wanted, dns: DnsSettings | None) -> str:
-    """The type of the challenge to answer. Raises AuthorityError."""
+    """Return the type of the challenge to answer. Raises AuthorityError."""
     host = authorization.host
     if host not in wanted.hosts:
         raise AuthorityError("the authority asks to validate a host that was not ordered", ends_order=True)

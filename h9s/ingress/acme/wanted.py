@@ -49,7 +49,7 @@ class Demand:
 
 
 def digest(*parts: object) -> str:
-    """A short name for these values."""
+    """Return a short name for these values."""
     return hashlib.sha256(repr(parts).encode()).hexdigest()[:16]
 
 
@@ -98,8 +98,8 @@ def demand_of(
 
 
 def _holders(by_age: Sequence[Ingress], recorded: Mapping[str, str]) -> dict[str, str]:
-    """A namespace keeps a host for which it has got a certificate while it names the host. Any other host
-    belongs to the oldest Ingress that names it, or a wildcard for it. No wildcard takes a host from
+    """Return a namespace keeps a host for which it has got a certificate while it names the host. Any other
+    host belongs to the oldest Ingress that names it, or a wildcard for it. No wildcard takes a host from
     h9s-system, which has the web page's name."""
     holders: dict[str, str] = {}
     for ingress in by_age:
@@ -132,7 +132,7 @@ class _Proofs:
                 self._claims[name].add((host, namespace))
 
     def obstacle(self, host: str, namespace: str) -> str:
-        """Why not, or ""."""
+        """Return why not, or ""."""
         if self._dns is None or not self._dns.covers(host):
             if not host.startswith("*."):
                 return ""
@@ -190,7 +190,7 @@ def _wanted(
 
 
 def _obstacle(host: str, namespace: str, holders: Mapping[str, str]) -> str:
-    """Why the namespace gets no certificate for the host, or ""."""
+    """Return why the namespace gets no certificate for the host, or ""."""
     if is_ip(host):
         return "certificates are ordered only for DNS names, not for IP addresses"
     if holders[host] != namespace:

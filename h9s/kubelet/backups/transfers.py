@@ -345,7 +345,7 @@ def _leads_to(path: Path, handle: int) -> bool:
 
 
 def _has_keys(folder: Path, data_dir: Path, volumes: Path) -> bool:
-    """Whether it is above or among h9s' own files. An installed machine and `h9s up` keep those of all
+    """Return whether it is above or among h9s' own files. An installed machine and `h9s up` keep those of all
     their programs beside the howbelet's."""
     state = data_dir.resolve()
     if any(state.with_name(name).exists() for name in ("machine.yaml", "howbectl.yaml")):

@@ -41,12 +41,12 @@ def groups_of(pod: core_pb2.Pod, container: core_pb2.Container) -> tuple[str, ..
 
 
 def name_servers(pod: core_pb2.Pod) -> tuple[str, ...]:
-    """The pod's own servers for names outside the cluster. Raises InvalidError."""
+    """Return the pod's own servers for names outside the cluster. Raises InvalidError."""
     return _of_all(pod, stack_labels.DNS, container_extras.name_server)
 
 
 def gateway_names(pod: core_pb2.Pod) -> tuple[str, ...]:
-    """The names that stand for the pod's machine. Raises InvalidError."""
+    """Return the names that stand for the pod's machine. Raises InvalidError."""
     return _of_all(pod, stack_labels.HOST_GATEWAY, container_extras.host_name)
 
 

@@ -29,7 +29,7 @@ _PORT = 53
 
 
 def answers(address: str, domain: str, port: int = _PORT) -> bool:
-    """Whether the cluster's DNS answers on this machine. Blocks for half a second at most."""
+    """Return whether the cluster's DNS answers on this machine. Blocks for half a second at most."""
     query = dns.message.make_query(f"dns-version.{domain}", "TXT")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking:
         asking.settimeout(_ANSWER_SECONDS)

@@ -26,12 +26,12 @@ _NO_DEVICES = ContainerDevices()
 
 
 def identity(pod: core_pb2.Pod) -> PodIdentity:
-    """The pod's identity."""
+    """Return the pod's identity."""
     return PodIdentity(pod.metadata.uid, pod.metadata.namespace, pod.metadata.name)
 
 
 def grace_seconds(pod: core_pb2.Pod) -> int:
-    """The grace period of its containers: the one of its deletion, else the one in its spec."""
+    """Return the grace period of its containers: the one of its deletion, else the one in its spec."""
     own = _DEFAULT_GRACE_SECONDS
     if pod.spec.HasField("termination_grace_period_seconds"):
         own = pod.spec.termination_grace_period_seconds
@@ -48,7 +48,7 @@ def spec_hash(container: core_pb2.Container) -> str:
 
 
 def size_of(resources: core_pb2.ResourceRequirements) -> Size:
-    """The size with these resources. Raises InvalidError if a quantity is none."""
+    """Return the size with these resources. Raises InvalidError if a quantity is none."""
     limits = resources.limits
     return Size(
         quantity.cpu_millis(resources.requests.get("cpu") or limits.get("cpu") or "0"),
@@ -82,7 +82,7 @@ def _memory_request(pod: core_pb2.Pod, container: core_pb2.Container) -> int:
 def sandbox_config(
     pod: core_pb2.Pod, *, attempt: int, domain: str = etc_files.NO_NAMES.domain
 ) -> SandboxConfig:
-    """The sandbox's configuration. `domain`: the cluster's DNS domain."""
+    """Return the sandbox's configuration. `domain`: the cluster's DNS domain."""
     return SandboxConfig(
         pod=identity(pod),
         attempt=attempt,
@@ -114,8 +114,8 @@ def container_config(
     target_id: str = "",
     domain: str = etc_files.NO_NAMES.domain,
 ) -> ContainerConfig:
-    """The container's configuration. `env` and `mounts` are complete. Raises ContainerConfigError for an
-    invalid quantity or annotation, or if the container would run as root although it must not."""
+    """Return the container's configuration. `env` and `mounts` are complete. Raises ContainerConfigError for
+    an invalid quantity or annotation, or if the container would run as root although it must not."""
     security = security_of(pod, container)
     image_user = security.named_user or image_user
     if problem := non_root_problem(security, image_user):

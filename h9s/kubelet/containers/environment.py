@@ -58,8 +58,8 @@ def environment(
     allocatable: Allocatable,
     services: Mapping[str, str] = MappingProxyType({}),
 ) -> Environment:
-    """All declared variables, and those of `services` that are not overridden. Raises ContainerConfigError
-    if a referenced object does not exist and is not optional."""
+    """Return all declared variables, and those of `services` that are not overridden. Raises
+    ContainerConfigError if a referenced object does not exist and is not optional."""
     seen = core_pb2.Pod()
     seen.CopyFrom(pod)
     seen.status.pod_ip, seen.status.host_ip = pod_ip, host_ip
@@ -97,7 +97,7 @@ def expand(text: str, env: Mapping[str, str]) -> str:
 
 
 def names_in(text: str) -> list[str]:
-    """The variables that a text refers to."""
+    """Return the variables that a text refers to."""
     return [name for _, name in _pieces(text) if name is not None]
 
 
@@ -126,7 +126,7 @@ def _value(
     referenced: Referenced,
     allocatable: Allocatable,
 ) -> str | None:
-    """The value; None where it is optional and not there."""
+    """Return the value; None where it is optional and not there."""
     if source.HasField("config_map_key_ref"):
         config_map = referenced.config_maps.get(source.config_map_key_ref.name)
         return _entry("configmap", source.config_map_key_ref, config_map and config_map.data)
@@ -203,8 +203,8 @@ API_SERVICE = ("default", "kubernetes")
 
 
 def service_variables(pod: core_pb2.Pod, services: Iterable[services_pb2.Service]) -> dict[str, str]:
-    """The variables for the Services that a container of the pod can use. `services`: at least those of
-    its namespace, and the API's."""
+    """Return the variables for the Services that a container of the pod can use. `services`: at least those
+    of its namespace, and the API's."""
     is_linked = not pod.spec.HasField("enable_service_links") or pod.spec.enable_service_links
     chosen: dict[str, services_pb2.Service] = {}
     for service in services:

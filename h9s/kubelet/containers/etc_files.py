@@ -52,7 +52,7 @@ NO_NAMES = ClusterNames()
 def files(
     pod: core_pb2.Pod, *, pod_ip: str, names: ClusterNames = NO_NAMES, connected: bool = False
 ) -> dict[str, str]:
-    """The generated files, by path; the runtime provides those that are missing here. `connected`: the
+    """Return the generated files, by path; the runtime provides those that are missing here. `connected`: the
     howbelet connects pods that have their own network, and has to provide both files. Raises OSError,
     InvalidError."""
     found = {}
@@ -76,7 +76,7 @@ def files(
 
 
 def asks_cluster(pod: core_pb2.Pod) -> bool:
-    """Whether the pod uses the cluster's DNS, by its dnsPolicy."""
+    """Return whether the pod uses the cluster's DNS, by its dnsPolicy."""
     policy = pod.spec.dns_policy
     if policy == "ClusterFirstWithHostNet":
         return True
@@ -84,19 +84,20 @@ def asks_cluster(pod: core_pb2.Pod) -> bool:
 
 
 def hostname(pod: core_pb2.Pod, *, domain: str = NO_NAMES.domain) -> str:
-    """The pod's host name, with its domain if setHostnameAsFQDN is set."""
+    """Return the pod's host name, with its domain if setHostnameAsFQDN is set."""
     if pod.spec.set_hostname_as_fqdn and pod.spec.subdomain:
         return full_name(pod, domain=domain)
     return _short_name(pod)
 
 
 def full_name(pod: core_pb2.Pod, *, domain: str = NO_NAMES.domain) -> str:
-    """The pod's DNS name in the cluster. Only pods with a subdomain have one."""
+    """Return the pod's DNS name in the cluster. Only pods with a subdomain have one."""
     return f"{_short_name(pod)}.{pod.spec.subdomain}.{pod.metadata.namespace}.svc.{domain}"
 
 
 def hosts(pod: core_pb2.Pod, *, pod_ip: str, machine: str = "", domain: str = NO_NAMES.domain) -> str:
-    """The content of /etc/hosts. `machine`: the host's own file, for pods that use the host's network."""
+    """Return the content of /etc/hosts. `machine`: the host's own file, for pods that use the host's
+    network."""
     lines = [machine.rstrip("\n") if machine else _LOCAL_HOSTS.rstrip("\n")]
     if pod_ip and not pod.spec.host_network:
         names = [_short_name(pod)]
@@ -108,7 +109,7 @@ def hosts(pod: core_pb2.Pod, *, pod_ip: str, machine: str = "", domain: str = NO
 
 
 def machine_resolver(pod: core_pb2.Pod, *, read: Callable[[str], str] | None = None) -> str:
-    """The host's /etc/resolv.conf for this pod. If the host uses systemd-resolved, a pod with its own
+    """Return the host's /etc/resolv.conf for this pod. If the host uses systemd-resolved, a pod with its own
     network cannot reach that, and gets the servers that it forwards to."""
     read = read or _read
     text = read(RESOLV_CONF)
@@ -119,8 +120,8 @@ def machine_resolver(pod: core_pb2.Pod, *, read: Callable[[str], str] | None = N
 
 
 def resolv_conf(pod: core_pb2.Pod, *, machine: str, names: ClusterNames = NO_NAMES) -> str:
-    """The content of /etc/resolv.conf: the cluster's or the host's settings, with the pod's dnsConfig. A
-    server on the host's loopback address is left out if the pod has its own network."""
+    """Return the content of /etc/resolv.conf: the cluster's or the host's settings, with the pod's dnsConfig.
+    A server on the host's loopback address is left out if the pod has its own network."""
     config = pod.spec.dns_config
     entries = _entries(machine)
     # Resolvers search the root anyway; with "." in the list, old versions of musl find nothing there.
@@ -148,7 +149,8 @@ def resolv_conf(pod: core_pb2.Pod, *, machine: str, names: ClusterNames = NO_NAM
 
 
 def _machine_address(pod_ip: str) -> str:
-    """The host's address towards the pod: that of its bridge. A node's own may be one of the loopback."""
+    """Return the host's address towards the pod: that of its bridge. A node's own may be one of the
+    loopback."""
     return source_towards(pod_ip or "127.0.0.1", 9)
 
 
@@ -177,6 +179,6 @@ def _is_loopback(address: str) -> bool:
 
 
 def _read(path: str) -> str:
-    """A file of the host; "" if it does not exist."""
+    """Return a file of the host; "" if it does not exist."""
     file = Path(path)
     return file.read_text(encoding="utf-8", errors="replace") if file.exists() else ""

@@ -32,7 +32,7 @@ class Login:
 
 
 def logins_of(secret: config_pb2.Secret) -> list[Login]:
-    """The logins in a Secret. Raises InvalidError if it has another type or cannot be read."""
+    """Return the logins in a Secret. Raises InvalidError if it has another type or cannot be read."""
     key = _KEYS.get(secret.type)
     name = secret.metadata.name
     if key is None:
@@ -48,7 +48,7 @@ def logins_of(secret: config_pb2.Secret) -> list[Login]:
 
 
 def matching(image: str, logins: Iterable[Login]) -> list[Login]:
-    """The logins for this image, the most specific one first."""
+    """Return the logins for this image, the most specific one first."""
     repository = image.partition("@")[0]
     head, _, path = repository.partition("/")
     names_registry = bool(path) and ("." in head or ":" in head or head == "localhost")
@@ -72,7 +72,7 @@ def _matches(pattern: str, host: str, path: str) -> bool:
 
 
 def _registry(url: str) -> str:
-    """The URL without its scheme and API version."""
+    """Return the URL without its scheme and API version."""
     bare = url.removeprefix("https://").removeprefix("http://").rstrip("/")
     return bare.removesuffix("/v1").removesuffix("/v2")
 

@@ -29,7 +29,7 @@ def resource_value(
     selector: meta_pb2.ResourceFieldSelector,
     allocatable: Allocatable,
 ) -> str:
-    """The value in units of the selector's divisor. `container`: the one to use if the selector names
+    """Return the value in units of the selector's divisor. `container`: the one to use if the selector names
     none. Raises InvalidError if there is no such container or resource."""
     owner = _owner(pod, container, selector.container_name)
     which, _, resource = selector.resource.partition(".")

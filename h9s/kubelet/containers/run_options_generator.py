@@ -150,7 +150,7 @@ class RunOptionsGenerator:
         )
 
     async def pull_logins(self, pod: core_pb2.Pod) -> tuple[list[Login], list[PodWarning]]:
-        """The registry logins from the pod's imagePullSecrets, and warnings about those that cannot be
+        """Return the registry logins from the pod's imagePullSecrets, and warnings about those that cannot be
         used."""
         logins: list[Login] = []
         warnings = []
@@ -262,7 +262,8 @@ class RunOptionsGenerator:
     async def _shown(
         self, pod: core_pb2.Pod, volumes: Sequence[volumes_pb2.Volume], no_token: list[str]
     ) -> env.Referenced:
-        """What the volumes show. Adds to `no_token` why a token is missing that the pod does not wait for."""
+        """Return what the volumes show. Adds to `no_token` why a token is missing that the pod does not wait
+        for."""
         names = pods.references_in(volumes=volumes)
         # No watch for each namespace, and no waiting for the controller that publishes this ConfigMap.
         names.config_maps.discard(token_volume.ROOT_CA_CONFIG_MAP)
@@ -284,7 +285,7 @@ class RunOptionsGenerator:
     def _network_files(
         self, pod: core_pb2.Pod, mounts: Iterable[Mount], pod_ip: str, names: ClusterNames
     ) -> tuple[Mount, ...]:
-        """The mounts of /etc/hosts and /etc/resolv.conf, unless the container mounts its own."""
+        """Return the mounts of /etc/hosts and /etc/resolv.conf, unless the container mounts its own."""
         taken = {mount.container_path for mount in mounts}
         try:
             texts = etc_files.files(pod, pod_ip=pod_ip, names=names, connected=self._connects)
@@ -357,7 +358,7 @@ def _without_token(
 
 
 def _holds(file: Path, content: bytes) -> bool:
-    """Whether the file exists and has exactly this content. Containers may write to it."""
+    """Return whether the file exists and has exactly this content. Containers may write to it."""
     try:
         with file.open("rb") as opened:
             return opened.read(len(content) + 1) == content

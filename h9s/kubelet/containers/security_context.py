@@ -45,7 +45,7 @@ class Security:
 
 
 def security_of(pod: core_pb2.Pod, container: core_pb2.Container) -> Security:
-    """The settings of a container."""
+    """Return the settings of a container."""
     shared, own = pod.spec.security_context, container.security_context
     capabilities = own.capabilities
     groups = [*shared.supplemental_groups]
@@ -71,8 +71,8 @@ def security_of(pod: core_pb2.Pod, container: core_pb2.Container) -> Security:
 
 
 def non_root_problem(security: Security, image_user: str) -> str:
-    """Why a container with runAsNonRoot may not start, "" if it may. `image_user`: the image's user as a
-    name or number, optionally with `:group`, or empty."""
+    """Return why a container with runAsNonRoot may not start, "" if it may. `image_user`: the image's user as
+    a name or number, optionally with `:group`, or empty."""
     if not security.non_root:
         return ""
     if security.user is not None:
@@ -91,7 +91,7 @@ def non_root_problem(security: Security, image_user: str) -> str:
 
 
 def sysctls_of(pod: core_pb2.Pod) -> tuple[tuple[str, str], ...]:
-    """The pod's sysctls."""
+    """Return the pod's sysctls."""
     return tuple((sysctl.name, sysctl.value) for sysctl in pod.spec.security_context.sysctls)
 
 

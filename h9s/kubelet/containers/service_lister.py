@@ -30,8 +30,9 @@ class ServiceReader(Protocol):
     """Where a starting container gets its Services."""
 
     async def for_pod(self, pod: core_pb2.Pod) -> list[services_pb2.Service]:
-        """The Services of the pod's namespace and of the namespace `default`, where the API's own Service is.
-        They are shared and must not be changed. Raises UnavailableError while they are unknown."""
+        """Return the Services of the pod's namespace and of the namespace `default`, where the API's own
+        Service is. They are shared and must not be changed. Raises UnavailableError while they are
+        unknown."""
         ...
 
 
@@ -68,7 +69,7 @@ class ServiceLister:
         return [service for namespace in namespaces for service in self._by_namespace.get(namespace)]
 
     def may_select(self, pod: core_pb2.Pod) -> bool:
-        """Whether some Service may select the pod; True before the first list."""
+        """Return whether some Service may select the pod; True before the first list."""
         if not self._informers.has_synced:
             return True
         return bool(self._by_pod.of(pod.metadata.namespace, pod.metadata.labels))

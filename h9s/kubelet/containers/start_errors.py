@@ -24,7 +24,7 @@ def discreet_reason(container: Container) -> str:
 
 
 def _has_secret(text: str, container: Container) -> bool:
-    """Whether a text refers to a Secret's value, directly or through other variables."""
+    """Return whether a text refers to a Secret's value, directly or through other variables."""
     is_secret: dict[str, bool] = {}
     has_whole_secret = any(source.HasField("secret_ref") for source in container.env_from)
 

@@ -41,8 +41,8 @@ def positions(pod: core_pb2.Pod, resource: str) -> dict[str, range]:
 def assign(
     held: Sequence[Device], *, count: int, needed: range, present: Sequence[Device], busy: Collection[str]
 ) -> list[Device] | None:
-    """The pod's `count` devices, of which those at the `needed` positions are present; None if there are too
-    few. `held`: what it has so far. `busy`: the identities of the devices of other pods.
+    """Return the pod's `count` devices, of which those at the `needed` positions are present; None if there
+    are too few. `held`: what it has so far. `busy`: the identities of the devices of other pods.
 
     A device keeps its position while its name exists, so a container that restarts gets the same one.
     """
@@ -63,14 +63,14 @@ def assign(
 
 
 def variable_name(resource: str) -> str:
-    """The environment variable that tells a container its devices: `H9S_DEVICE_SERIAL`."""
+    """Return the environment variable that tells a container its devices: `H9S_DEVICE_SERIAL`."""
     return "H9S_DEVICE_" + re.sub(r"\W", "_", resource.removeprefix(devices.PREFIX)).upper()
 
 
 def extended_capacity(
     stored: Mapping[str, str], present: Mapping[str, Sequence[Device]], retired: Collection[str]
 ) -> dict[str, str]:
-    """The node's extended resources: its devices, and what others have put into its `stored` capacity.
+    """Return the node's extended resources: its devices, and what others have put into its `stored` capacity.
     `retired`: resources that the howbelet no longer offers."""
     others = {name: amount for name, amount in stored.items() if "/" in name and name not in retired}
     return others | {name: str(len(found)) for name, found in present.items()}

@@ -20,8 +20,8 @@ _GPU = re.compile(r"\(UUID: (GPU-[\w-]+)\)")
 
 
 def find_device_files(patterns: Sequence[DevicePattern]) -> tuple[dict[str, list[Device]], set[str]]:
-    """The devices by resource, and the matching paths that are no devices. A device that several paths lead
-    to belongs to the first. Blocks."""
+    """Return the devices by resource, and the matching paths that are no devices. A device that several paths
+    lead to belongs to the first. Blocks."""
     found: dict[str, list[Device]] = {resource: [] for resource, _ in patterns}
     seen: set[str] = set()
     others: set[str] = set()
@@ -43,12 +43,12 @@ def find_device_files(patterns: Sequence[DevicePattern]) -> tuple[dict[str, list
 
 
 def has_nvidia_driver() -> bool:
-    """Whether this machine may have GPUs."""
+    """Return whether this machine may have GPUs."""
     return shutil.which(_NVIDIA_SMI) is not None
 
 
 async def find_gpus() -> tuple[list[Device], str]:
-    """The GPUs that work, and what the driver complains about, if anything. Raises OSError."""
+    """Return the GPUs that work, and what the driver complains about, if anything. Raises OSError."""
     try:
         ended = await run_program([_NVIDIA_SMI, "-L"], seconds=_NVIDIA_SMI_SECONDS)
     except TimeoutError as error:

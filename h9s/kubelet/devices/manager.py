@@ -63,11 +63,11 @@ class DeviceManager:
         self._lock = asyncio.Lock()
 
     def capacity(self, stored: Mapping[str, str]) -> dict[str, str]:
-        """The node's extended resources. `stored`: the capacity in its object."""
+        """Return the node's extended resources. `stored`: the capacity in its object."""
         return assignment.extended_capacity(stored, self._present, self._known - self._offered)
 
     def uids(self) -> set[str]:
-        """The pods that hold devices or wait for some."""
+        """Return the pods that hold devices or wait for some."""
         return self._held.keys() | self._waiting
 
     async def run(self) -> None:
@@ -83,8 +83,8 @@ class DeviceManager:
                 group.create_task(self._follow_gpus(), name="GPUs")
 
     async def grant(self, pod: core_pb2.Pod, container: core_pb2.Container) -> Grant:
-        """The devices of a container that is about to be created. Raises DeviceError; the pod is woken when
-        another attempt may succeed."""
+        """Return the devices of a container that is about to be created. Raises DeviceError; the pod is woken
+        when another attempt may succeed."""
         containers = (*pod.spec.init_containers, *pod.spec.containers)
         resources = {name for each in containers for name in each.resources.limits if self._is_device(name)}
         mine = await self._assign(pod, container.name, sorted(resources)) if resources else {}
@@ -118,7 +118,8 @@ class DeviceManager:
         return is_ours or resource == GPU or resource.startswith(PREFIX)
 
     async def _assign(self, pod: core_pb2.Pod, container: str, resources: Sequence[str]) -> Devices:
-        """All of the pod's devices or none: two pods that each held a part would wait for each other."""
+        """Return all of the pod's devices or none: two pods that each held a part would wait for each
+        other."""
         uid = pod.metadata.uid
         async with self._lock:
             before = self._held.get(uid, {})

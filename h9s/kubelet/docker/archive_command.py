@@ -105,7 +105,7 @@ class DockerArchive:
             yield chunk
 
     async def _reachable_volumes(self) -> list[str]:
-        """Where this machine has what is unpacked to. An engine on another machine is out of reach."""
+        """Return where this machine has what is unpacked to. An engine on another machine is out of reach."""
         return [
             mount["Source"]
             for mount in await self._mounts()
@@ -142,7 +142,7 @@ async def _sync(volumes: list[str]) -> None:
 
 
 def _names(volume: str) -> Generator[bytes, None, None]:
-    """All below the folder, in pieces, as `END_OF_NAMES` describes it. No link is followed."""
+    """Yield all below the folder, in pieces, as `END_OF_NAMES` describes it. No link is followed."""
     waiting, piece = [""], bytearray()
     try:
         while waiting:

@@ -24,8 +24,8 @@ _BLOCK_DEVICES = Path("/sys/dev/block")
 def container_stats(
     reader: CgroupReader, process_ids: Mapping[str, int], *, devices: Path = _BLOCK_DEVICES
 ) -> dict[str, ContainerStats]:
-    """The usage of containers by id, from the pids of their main processes. Containers that cannot be read
-    are left out."""
+    """Return the usage of containers by id, from the pids of their main processes. Containers that cannot be
+    read are left out."""
     found, uncounted = {}, {}
     for container_id, process_id in process_ids.items():
         folders = reader.folders(container_id, process_id)
@@ -50,7 +50,7 @@ def container_stats(
 def sandbox_interfaces(
     reader: CgroupReader, process_ids: Mapping[str, int]
 ) -> dict[str, tuple[Interface, ...]]:
-    """The network interfaces of sandboxes by id. Sandboxes that cannot be read are left out."""
+    """Return the network interfaces of sandboxes by id. Sandboxes that cannot be read are left out."""
     found = {}
     for sandbox_id, process_id in process_ids.items():
         try:
@@ -151,7 +151,7 @@ def _device(devices: Path, number: str) -> str:
 
 
 def _rows(folder: Path | None, name: str) -> list[list[str]]:
-    """The words of each line; none if the file is missing."""
+    """Return the words of each line; none if the file is missing."""
     try:
         text = (folder / name).read_text(encoding="ascii") if folder is not None else ""
     except OSError:

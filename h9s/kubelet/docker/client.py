@@ -69,12 +69,12 @@ class Response:
         self._http = http
 
     async def read(self) -> bytes:
-        """The whole body. Raises RuntimeUnavailableError if the connection breaks."""
+        """Return the whole body. Raises RuntimeUnavailableError if the connection breaks."""
         return b"".join([piece async for piece in self.pieces()])
 
     async def pieces(self) -> AsyncGenerator[bytes, None]:
-        """The body as it arrives; after an upgrade, all that the engine sends. Raises RuntimeUnavailableError
-        if the connection breaks."""
+        """Yield the body as it arrives; after an upgrade, all that the engine sends. Raises
+        RuntimeUnavailableError if the connection breaks."""
         read = self._http.read_body
         if self.status == 101:
             read = self._http.stream.read
@@ -87,7 +87,7 @@ class Response:
             raise RuntimeUnavailableError(f"the Docker Engine's answer is incomplete: {error}") from error
 
     async def json_lines(self) -> AsyncGenerator[dict[str, Any], None]:
-        """The body as one JSON object per line."""
+        """Yield the body as one JSON object per line."""
         rest = b""
         async for piece in self.pieces():
             *lines, rest = (rest + piece).split(b"\n")
@@ -96,14 +96,14 @@ class Response:
                     yield json.loads(line)
 
     async def frames(self) -> AsyncGenerator[ExecOutput, None]:
-        """The frames of a body in which the engine multiplexes stdout and stderr: each has a header of
+        """Yield the frames of a body in which the engine multiplexes stdout and stderr: each has a header of
         eight bytes."""
         async for together in self.frame_blocks():
             for frame in together:
                 yield frame
 
     async def frame_blocks(self) -> AsyncGenerator[list[ExecOutput], None]:
-        """The same, with the frames that arrived together. Raises RuntimeFailureError where the engine
+        """Yield the same, with the frames that arrived together. Raises RuntimeFailureError where the engine
         reports an error of its own in between, for example because it cannot read a log."""
         rest = b""
         async for piece in self.pieces():
@@ -300,8 +300,8 @@ class DockerClient:
 
 
 def _is_open(writer: asyncio.StreamWriter) -> bool:
-    """Whether the engine has not closed an idle connection. Asks the kernel: the event loop may not have seen
-    it yet. An idle connection has nothing to read but its end."""
+    """Return whether the engine has not closed an idle connection. Asks the kernel: the event loop may not
+    have seen it yet. An idle connection has nothing to read but its end."""
     if writer.is_closing():
         return False
     poller = select.poll()
@@ -310,7 +310,7 @@ def _is_open(writer: asyncio.StreamWriter) -> bool:
 
 
 def says_not_running(error: RuntimeFailureError) -> bool:
-    """Whether the engine refuses something because the container does not run."""
+    """Return whether the engine refuses something because the container does not run."""
     return any(text in error.message for text in _NOT_RUNNING)
 
 

@@ -109,11 +109,11 @@ class ContainerCache:
         self._legacy: defaultdict[str, set[str]] = defaultdict(set)
 
     def get(self, container_id: str) -> InspectedContainer | None:
-        """The cached inspection, if there is one."""
+        """Return the cached inspection, if there is one."""
         return self._known.get(container_id)
 
     def running(self) -> dict[str, InspectedContainer]:
-        """The cached inspections of what was running, by id."""
+        """Return the cached inspections of what was running, by id."""
         return {container_id: each for container_id, each in self._known.items() if each.is_running}
 
     def invalidate(self, container_id: str) -> None:
@@ -144,7 +144,7 @@ class ContainerCache:
             over.set()
 
     def is_external_change(self, container_id: str, action: str) -> bool:
-        """Whether an event reports something that this howbelet has not done itself. If so, the cached
+        """Return whether an event reports something that this howbelet has not done itself. If so, the cached
         inspection is dropped. Only the first start of a container is expected; any other start follows an
         end, which is an external change."""
         if action == "start" and container_id in self._starts:
@@ -162,18 +162,18 @@ class ContainerCache:
                 del self._legacy[uid]
 
     async def get_or_inspect(self, container_id: str) -> InspectedContainer:
-        """The cached inspection, else a new one. Raises GoneError."""
+        """Return the cached inspection, else a new one. Raises GoneError."""
         return self._known.get(container_id) or await self.inspect(container_id)
 
     async def observe_pod(self, pod_uid: str) -> ObservedPod:
-        """All sandboxes and containers of one pod."""
+        """Return all sandboxes and containers of one pod."""
         former = await asyncio.gather(*map(self._get_legacy, self._legacy.get(pod_uid, ())))
         listed = await self._list(pod_uid)
         found = _by_pod([*listed, *(one for one in former if one is not None)])
         return found.get(pod_uid) or ObservedPod(PodIdentity(pod_uid, "", ""))
 
     async def observe_all(self) -> dict[str, ObservedPod]:
-        """All sandboxes and containers of this node, by pod uid."""
+        """Return all sandboxes and containers of this node, by pod uid."""
         remembered = self._oom_events.containers()
         found = _by_pod(await self._list(_ALL_PODS))
         present = {sandbox.id for pod in found.values() for sandbox in pod.sandboxes}
@@ -239,7 +239,7 @@ class ContainerCache:
         return health.TIMED_OUT in run.health_message and not was_unhealthy and not is_excused
 
     async def _is_held_up(self) -> bool:
-        """Whether containerd, without which no check runs, is away or late. Waits for a frozen one."""
+        """Return whether containerd, without which no check runs, is away or late. Waits for a frozen one."""
         began = self._clock.monotonic()
         # For its version, the engine asks containerd.
         await self._engine.connect()
@@ -317,7 +317,7 @@ class ContainerCache:
     async def _get_listed(
         self, entry: Mapping[str, Any], number: int, timeout: float | None
     ) -> InspectedContainer | None:
-        """The inspection that belongs to a list entry: one made in the listed state, or after the list
+        """Return the inspection that belongs to a list entry: one made in the listed state, or after the list
         request `number`. None if the container has gone, or is still starting after `timeout` seconds."""
         start = self._starting.get(entry["Id"])
         if start is not None and not await is_set_within(start, timeout):
@@ -333,7 +333,7 @@ class ContainerCache:
 
 
 def _sandbox(inspected: Mapping[str, Any], problem: str) -> ObservedSandbox:
-    """A sandbox that is not connected is not ready."""
+    """Return a sandbox that is not connected is not ready."""
     found = engine_answers.observed_sandbox(inspected)
     return replace(found, ready=False) if problem else found
 

@@ -61,7 +61,7 @@ class ContainerCreator:
         return created
 
     def caveats(self, config: ContainerConfig) -> Iterator[str]:
-        """What a container that was just created lacks on this engine, as texts for people."""
+        """Yield what a container that was just created lacks on this engine, as texts for people."""
         if self._drops_log_lines:
             yield (
                 "its log loses lines when it writes faster than Docker stores them: remove "
@@ -91,8 +91,8 @@ class ContainerCreator:
         return refusal
 
     async def _open_files(self, sandbox_id: str) -> tuple[int, int] | None:
-        """The soft and hard limit to ask for. None if the engine's `default-ulimits` decide, or if its own
-        hard limit, which the sandbox has inherited, cannot be seen from here: more may not start."""
+        """Return the soft and hard limit to ask for. None if the engine's `default-ulimits` decide, or if its
+        own hard limit, which the sandbox has inherited, cannot be seen from here: more may not start."""
         sandbox = await self._cache.get_or_inspect(sandbox_id)
         if sandbox.has_open_files_limit:
             return None

@@ -36,7 +36,7 @@ async def disk_use(engine: DockerClient, pod: ObservedPod) -> dict[str, DiskUse]
 
 
 def _measure(inspected: Mapping[str, Any]) -> tuple[DiskUse, bool]:
-    """What can be read from here, and whether the layer is part of it."""
+    """Return what can be read from here, and whether the layer is part of it."""
     # The howbelet mounts by path: every volume is one that the image asks for, and goes with the container.
     folders = [mount["Source"] for mount in inspected.get("Mounts") or () if mount["Type"] == "volume"]
     if log := inspected.get("LogPath"):
@@ -47,8 +47,8 @@ def _measure(inspected: Mapping[str, Any]) -> tuple[DiskUse, bool]:
 
 
 def _layer(inspected: Mapping[str, Any]) -> str:
-    """The directory of the writable layer; "" if it is not known. With containerd's image store, only the
-    mounts of a running container tell."""
+    """Return the directory of the writable layer; "" if it is not known. With containerd's image store, only
+    the mounts of a running container tell."""
     if layer := ((inspected.get("GraphDriver") or {}).get("Data") or {}).get("UpperDir"):
         return str(layer)
     process = Path("/proc", str(inspected["State"].get("Pid", 0)))

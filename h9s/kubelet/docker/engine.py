@@ -32,7 +32,8 @@ class EngineMemory(NamedTuple):
 
 
 def recall(file: Path) -> EngineMemory | None:
-    """What an earlier howbelet has saved; None if the machine has restarted since, so that no pod runs."""
+    """Return what an earlier howbelet has saved; None if the machine has restarted since, so that no pod
+    runs."""
     memory = _checkpoint(file).load()
     return memory if memory is not None and memory.boot_id == _boot_id() else None
 

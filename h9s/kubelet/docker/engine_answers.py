@@ -38,13 +38,13 @@ _PODMAN_PROBLEM = "the engine is Podman, which h9s is not tested with: install D
 
 
 def address_of(inspected: Mapping[str, Any]) -> IPv4Interface | None:
-    """The address of a sandbox that the howbelet connects itself; None for any other."""
+    """Return the address of a sandbox that the howbelet connects itself; None for any other."""
     text = inspected["Config"]["Labels"].get(labels.ADDRESS)
     return IPv4Interface(text) if text else None
 
 
 def host_ports_of(inspected: Mapping[str, Any]) -> tuple[HostPort, ...]:
-    """The host ports of such a sandbox."""
+    """Return the host ports of such a sandbox."""
     address = address_of(inspected)
     texts = json.loads(inspected["Config"]["Labels"].get(labels.HOST_PORTS, "[]"))
     if address is None:
@@ -56,12 +56,12 @@ def host_ports_of(inspected: Mapping[str, Any]) -> tuple[HostPort, ...]:
 
 
 def host_address(host_ip: str) -> IPv4Address:
-    """The address of a pod's `hostIP`. "" and "::" mean all addresses. Raises ValueError."""
+    """Return the address of a pod's `hostIP`. "" and "::" mean all addresses. Raises ValueError."""
     return EVERY_ADDRESS if host_ip in ("", "::") else IPv4Address(host_ip)
 
 
 def identity_of(inspected: Mapping[str, Any]) -> PodIdentity:
-    """The pod that an inspected container belongs to."""
+    """Return the pod that an inspected container belongs to."""
     known = inspected["Config"]["Labels"]
     if known[labels.ROLE] == legacy_sandboxes.ROLE:
         return legacy_sandboxes.assigned_pod(inspected["Name"])[0]
@@ -69,7 +69,7 @@ def identity_of(inspected: Mapping[str, Any]) -> PodIdentity:
 
 
 def observed_sandbox(inspected: Mapping[str, Any]) -> ObservedSandbox:
-    """An inspected sandbox."""
+    """Return an inspected sandbox."""
     is_legacy = inspected["Config"]["Labels"][labels.ROLE] == legacy_sandboxes.ROLE
     state = inspected["State"]
     own = address_of(inspected)
@@ -90,14 +90,14 @@ def observed_sandbox(inspected: Mapping[str, Any]) -> ObservedSandbox:
 
 
 def has_open_files_limit(inspected: Mapping[str, Any]) -> bool:
-    """An inspection also shows the engine's `default-ulimits`."""
+    """Return an inspection also shows the engine's `default-ulimits`."""
     return any(limit["Name"] == "nofile" for limit in inspected["HostConfig"].get("Ulimits") or ())
 
 
 def observed_container(
     inspected: Mapping[str, Any], *, now: float = 0.0, held_up_until: float = 0.0
 ) -> ObservedContainer:
-    """An inspected container. The times are those of `health.verdict`."""
+    """Return an inspected container. The times are those of `health.verdict`."""
     known, state = inspected["Config"]["Labels"], inspected["State"]
     created_at = seconds(inspected["Created"]) or 0.0
     where = _state(state)
@@ -125,7 +125,7 @@ def observed_container(
 
 
 def _exposed_ports(inspected: Mapping[str, Any]) -> tuple[str, ...]:
-    """The lowest ones: an image can expose a range of thousands."""
+    """Return the lowest ones: an image can expose a range of thousands."""
     ports = (each if "/" in each else f"{each}/tcp" for each in inspected["Config"].get("ExposedPorts") or ())
     return tuple(sorted(ports, key=lambda port: (port.index("/"), port))[:_MAX_EXPOSED_PORTS])
 
@@ -156,7 +156,7 @@ def _end(state: Mapping[str, Any], created_at: float) -> dict[str, Any]:
 
 
 def runtime_info(info: Mapping[str, Any]) -> RuntimeInfo:
-    """What the engine reports about its machine."""
+    """Return what the engine reports about its machine."""
     architecture = info["Architecture"]
     return RuntimeInfo(
         version=f"docker://{info['ServerVersion']}",
@@ -175,7 +175,7 @@ def runtime_info(info: Mapping[str, Any]) -> RuntimeInfo:
 
 
 def is_snap(info: Mapping[str, Any]) -> bool:
-    """Whether the engine is confined in a snap."""
+    """Return whether the engine is confined in a snap."""
     # Whatever its data directory is, an engine in a snap sees the snap's base as its system.
     has_snap_base = str(info.get("OperatingSystem")).startswith("Ubuntu Core")
     return has_snap_base or str(info.get("DockerRootDir")).startswith("/var/snap/")
@@ -186,12 +186,12 @@ def _is_podman(info: Mapping[str, Any]) -> bool:
 
 
 def uses_selinux(info: Mapping[str, Any]) -> bool:
-    """Whether the engine confines containers with SELinux."""
+    """Return whether the engine confines containers with SELinux."""
     return "name=selinux" in (info.get("SecurityOptions") or ())
 
 
 def live_restore_problem(info: Mapping[str, Any]) -> str:
-    """What to change so that containers keep running while the engine restarts; "" if they do."""
+    """Return what to change so that containers keep running while the engine restarts; "" if they do."""
     # Podman has no engine that could restart.
     if info.get("LiveRestoreEnabled") or _is_podman(info):
         return ""
@@ -205,13 +205,13 @@ def live_restore_problem(info: Mapping[str, Any]) -> str:
 
 
 def is_in_swarm(info: Mapping[str, Any]) -> bool:
-    """Whether the engine belongs to a Docker Swarm."""
+    """Return whether the engine belongs to a Docker Swarm."""
     state: str = (info.get("Swarm") or {}).get("LocalNodeState", "inactive")
     return state != "inactive"
 
 
 def seconds(moment: str) -> float | None:
-    """A time of the engine in seconds since 1970; None for its zero time, year 1."""
+    """Return a time of the engine in seconds since 1970; None for its zero time, year 1."""
     return None if moment.startswith("0001-") else parse_seconds(moment)
 
 
@@ -220,7 +220,7 @@ def _number(inspected: Mapping[str, Any], label: str) -> int:
 
 
 def container_sample(stats: Mapping[str, Any]) -> ContainerSample | None:
-    """The usage in a stats answer; None where the container does not run. The two cgroup versions use
+    """Return the usage in a stats answer; None where the container does not run. The two cgroup versions use
     different names for the cache that can be dropped."""
     cpu = (stats.get("cpu_stats") or {}).get("cpu_usage") or {}
     memory = stats.get("memory_stats") or {}
@@ -232,7 +232,7 @@ def container_sample(stats: Mapping[str, Any]) -> ContainerSample | None:
 
 
 def with_advice(message: str) -> str:
-    """The engine's reason why a container cannot start, with the remedy if it is known."""
+    """Return the engine's reason why a container cannot start, with the remedy if it is known."""
     if "could not select device driver" in message:
         return f"{message}: install the NVIDIA Container Toolkit on this node, and restart Docker"
     if "CDI device" in message or re.search(r"error mounting .*(libnvidia|libcuda)", message):

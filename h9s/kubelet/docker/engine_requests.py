@@ -44,7 +44,7 @@ _MINIMUM_MEMORY_BYTES = 6 << 20
 def sandbox_body(
     config: SandboxConfig, *, owner: labels.Owner, image: str, address: IPv4Interface | None = None
 ) -> dict[str, Any]:
-    """The body that creates a sandbox. With `address`, the howbelet connects the sandbox itself."""
+    """Return the body that creates a sandbox. With `address`, the howbelet connects the sandbox itself."""
     if address is not None:
         return _with_address(
             sandbox_body(replace(config, ports=()), owner=owner, image=image), config, address
@@ -93,7 +93,7 @@ def _with_address(body: dict[str, Any], config: SandboxConfig, address: IPv4Inte
 def container_body(
     config: ContainerConfig, *, owner: labels.Owner, node_memory_bytes: int = 0, may_protect: bool = False
 ) -> dict[str, Any]:
-    """The body that creates a container. `may_protect`: see `container_score`."""
+    """Return the body that creates a container. `may_protect`: see `container_score`."""
     sandbox = f"container:{config.sandbox_id}"
     host_config: dict[str, Any] = {
         "NetworkMode": sandbox,
@@ -140,7 +140,7 @@ def container_body(
 
 
 def size_settings(size: Size) -> dict[str, int]:
-    """The part of HostConfig that an update can change."""
+    """Return the part of HostConfig that an update can change."""
     settings = {"CpuShares": cpu_shares(size)}
     if quota := cpu_quota(size):
         settings.update(CpuPeriod=CPU_PERIOD_MICROSECONDS, CpuQuota=quota)
@@ -156,7 +156,7 @@ def cpu_shares(size: Size) -> int:
 
 
 def cpu_quota(size: Size) -> int:
-    """The microseconds that it may use in each period; 0: all."""
+    """Return the microseconds that it may use in each period; 0: all."""
     quota = size.cpu_limit_millis * CPU_PERIOD_MICROSECONDS // 1000
     return quota and max(quota, _MINIMUM_CPU_QUOTA_MICROSECONDS)
 
@@ -167,7 +167,7 @@ def memory_limit(size: Size) -> int:
 
 
 def unsupported(size: Size) -> tuple[str, ...]:
-    """What a container does not get of its size, as texts for people."""
+    """Return what a container does not get of its size, as texts for people."""
     if 0 < (limit := size.memory_limit_bytes) < _MINIMUM_MEMORY_BYTES:
         return (f"its memory limit of {limit} bytes is raised to 6Mi, the minimum that Docker accepts",)
     return ()
@@ -221,12 +221,12 @@ def _mount(mount: Mount) -> dict[str, Any]:
 
 
 def event_filters(label_filters: list[str], names: tuple[str, ...]) -> str:
-    """The filters of an events request for containers."""
+    """Return the filters of an events request for containers."""
     return json.dumps({"type": ["container"], "label": label_filters, "event": list(names)})
 
 
 def log_query(options: LogOptions) -> dict[str, str]:
-    """The query of a logs request."""
+    """Return the query of a logs request."""
     query = {
         "stdout": "1",
         "stderr": "1",
@@ -240,7 +240,7 @@ def log_query(options: LogOptions) -> dict[str, str]:
 
 
 def host_settings(security: Security) -> dict[str, Any]:
-    """The part of HostConfig that follows from the security context."""
+    """Return the part of HostConfig that follows from the security context."""
     settings: dict[str, Any] = {}
     if security.privileged:
         settings["Privileged"] = True

@@ -98,7 +98,7 @@ class HijackedSession(ABC):
 
 
 async def _state_of(engine: DockerClient, container_id: str) -> dict[str, Any] | None:
-    """The container's state; None where the container is gone."""
+    """Return the container's state; None where the container is gone."""
     try:
         return dict((await engine.call("inspect", "GET", f"/containers/{container_id}/json"))["State"])
     except GoneError:
@@ -108,8 +108,8 @@ async def _state_of(engine: DockerClient, container_id: str) -> dict[str, Any] |
 async def _next_before(
     end: asyncio.Task[None], pieces: AsyncGenerator[ExecOutput, None]
 ) -> ExecOutput | None:
-    """The next piece of output; None at the end of the stream, or if none arrives soon after the program's
-    end."""
+    """Return the next piece of output; None at the end of the stream, or if none arrives soon after the
+    program's end."""
     coming = asyncio.ensure_future(anext(pieces, None))
     try:
         await asyncio.wait([coming, end], return_when=asyncio.FIRST_COMPLETED)
@@ -222,7 +222,7 @@ class DockerExec(HijackedSession):
         self._is_exit_missed = True
 
     async def _main_process(self) -> int:
-        """The pid of its container's own program; 0 if the engine knows that this has ended."""
+        """Return the pid of its container's own program; 0 if the engine knows that this has ended."""
         state = await _state_of(self._engine, self._container_id)
         return 0 if state is None else int(state["Pid"])
 
@@ -260,7 +260,7 @@ class DockerExec(HijackedSession):
         return code
 
     async def _is_ending(self) -> bool:
-        """Whether its container has ended, or ends within a second."""
+        """Return whether its container has ended, or ends within a second."""
         try:
             async with time_limit(_ENDING_SECONDS):
                 while True:
@@ -295,8 +295,8 @@ class DockerExec(HijackedSession):
             )
 
     async def _is_running_elsewhere(self) -> bool:
-        """Whether it still runs, in a container on another machine. The engine's word is not enough: it may
-        learn of an end seconds later."""
+        """Return whether it still runs, in a container on another machine. The engine's word is not enough:
+        it may learn of an end seconds later."""
         inspected = await self._inspect()
         if inspected is None or not inspected["Running"]:
             return False
@@ -309,7 +309,8 @@ def _exists(pid: int) -> bool:
 
 
 def _is_in(pid: int, container_id: str) -> bool:
-    """Whether a pid on this machine is a process of that container. No other process may ever be killed."""
+    """Return whether a pid on this machine is a process of that container. No other process may ever be
+    killed."""
     if pid <= 1 or not container_id:
         return False
     try:

@@ -28,12 +28,12 @@ _ENGINE_FAILURE = re.compile(
 
 
 def is_engine_failure(message: str) -> bool:
-    """Whether the engine's reason why a command has not run says nothing about the container."""
+    """Return whether the engine's reason why a command has not run says nothing about the container."""
     return _ENGINE_FAILURE.search(message) is not None
 
 
 def request(settings: Mapping[str, int] | None) -> dict[str, Any]:
-    """A new container's `Healthcheck`. The engine takes from the image what is left out or 0."""
+    """Return a new container's `Healthcheck`. The engine takes from the image what is left out or 0."""
     if settings is None:
         return {"Test": ["NONE"]}
     durations = {field: settings.get(name, 0) * 10**9 for name, field in _DURATIONS.items()}
@@ -41,8 +41,8 @@ def request(settings: Mapping[str, int] | None) -> dict[str, Any]:
 
 
 def verdict(inspected: Mapping[str, Any], *, now: float = 0.0, held_up_until: float = 0.0) -> tuple[str, str]:
-    """The health of a running container, "" if it has no check, and why it is unhealthy. The engine's own
-    status would not do: a pause makes it unhealthy, whatever the checks have said. `now`: the time of the
+    """Return the health of a running container, "" if it has no check, and why it is unhealthy. The engine's
+    own status would not do: a pause makes it unhealthy, whatever the checks have said. `now`: the time of the
     inspection, in seconds since 1970. `held_up_until`: the timeouts of earlier checks are excused."""
     health = inspected["State"].get("Health")
     if not health:

@@ -76,7 +76,7 @@ def _names(listed: list[str] | None) -> tuple[str, ...]:
 
 
 def image_folder(info: Mapping[str, Any]) -> str:
-    """Where the engine with this information keeps images and the layers of containers."""
+    """Return where the engine with this information keeps images and the layers of containers."""
     root = str(info["DockerRootDir"])
     # A containerd that the engine has started itself keeps its data in the engine's directory.
     is_apart = _CONTAINERD_STORE in (info.get("DriverStatus") or ()) and not os.path.isdir(

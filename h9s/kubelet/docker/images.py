@@ -103,13 +103,14 @@ class Images:
         self.on_use: Callable[[str, str, str | None], None] = lambda name, image_id, replaced: None
 
     async def find(self, image: str) -> Image | None:
-        """The image with this name or id, if it is here."""
+        """Return the image with this name or id, if it is here."""
         return await self._lookups.get(image) if is_reference(image) else None
 
     async def ensure(
         self, image: str, pull_policy: str, logins: Sequence[Login] = (), *, fallback: Image | None = None
     ) -> Image:
-        """The image, by its pull policy. `fallback` serves if the registry is down. Raises ImagePullError."""
+        """Return the image, by its pull policy. `fallback` serves if the registry is down. Raises
+        ImagePullError."""
         before = await self._find_valid(image)
         if pull_policy == "Never" and before is None:
             raise ImagePullError(
@@ -140,7 +141,7 @@ class Images:
             return replace(spare, warning=warning)
 
     async def pull(self, image: str, logins: Sequence[Login]) -> Image:
-        """What the name means in its registry now. Raises ImagePullError."""
+        """Return what the name means in its registry now. Raises ImagePullError."""
         before = await self._find_valid(image)
         try:
             return await self._pulled(image, before, logins, _TIMEOUT_SECONDS)
@@ -277,7 +278,7 @@ def _seconds(text: object) -> float:
 
 
 async def inspect_image(engine: DockerClient, image: str) -> Any:
-    """What the engine has of the image with this name or id; None if there is none."""
+    """Return what the engine has of the image with this name or id; None if there is none."""
     try:
         return await engine.call("inspect_image", "GET", f"/images/{image}/json")
     except GoneError:
@@ -304,7 +305,7 @@ def raise_if_failed(line: dict[str, Any]) -> None:
 
 
 def credentials(registry: str) -> dict[str, str]:
-    """The registry's entry in this user's Docker configuration, as a header for the engine. Raises
+    """Return the registry's entry in this user's Docker configuration, as a header for the engine. Raises
     RuntimeFailureError if it cannot be read."""
     # The library takes 5 MiB, and most machines have none of the files that it would read.
     files = map(os.path.expanduser, ("~/.docker/config.json", "~/.dockercfg"))

@@ -39,20 +39,20 @@ class Owner:
     node: str
 
     def filters(self, **further: str) -> list[str]:
-        """The values of the engine's label filter."""
+        """Return the values of the engine's label filter."""
         wanted = {CLUSTER: self.cluster, NODE: self.node, **further}
         return [f"{label}={value}" for label, value in wanted.items()]
 
     def pod_filters(self, pod_uid: str) -> list[str]:
-        """The same for one pod."""
+        """Return the same for one pod."""
         return self.filters(**{POD_UID: pod_uid})
 
     def of_sandbox(self, config: SandboxConfig) -> dict[str, str]:
-        """The labels of a sandbox."""
+        """Return the labels of a sandbox."""
         return {**self._of_pod(config.pod), ROLE: SANDBOX_ROLE, ATTEMPT: str(config.attempt)}
 
     def of_container(self, config: ContainerConfig) -> dict[str, str]:
-        """The labels of a container."""
+        """Return the labels of a container."""
         return {
             **self._of_pod(config.pod),
             ROLE: CONTAINER_ROLE,
@@ -75,16 +75,16 @@ class Owner:
 
 
 def pod_identity(labels: Mapping[str, str]) -> PodIdentity:
-    """The pod that a container with these labels belongs to."""
+    """Return the pod that a container with these labels belongs to."""
     return PodIdentity(labels[POD_UID], labels.get(POD_NAMESPACE, ""), labels.get(POD_NAME, ""))
 
 
 def container_name(pod: PodIdentity, name: str, attempt: int) -> str:
-    """The container's name in the engine. It contains the attempt, so that a repeated creation conflicts
-    with the first one."""
+    """Return the container's name in the engine. It contains the attempt, so that a repeated creation
+    conflicts with the first one."""
     return f"h9s_{name}_{pod.name}_{pod.namespace}_{pod.uid[:8]}_{attempt}"
 
 
 def sandbox_name(pod: PodIdentity, attempt: int) -> str:
-    """The sandbox's name in the engine. Container names are never in capitals."""
+    """Return the sandbox's name in the engine. Container names are never in capitals."""
     return f"h9s_POD_{pod.name}_{pod.namespace}_{pod.uid}_{attempt}"

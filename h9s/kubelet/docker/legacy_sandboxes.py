@@ -28,18 +28,19 @@ PROC = Path("/proc")
 
 
 def is_unassigned(name: str) -> bool:
-    """Whether the sandbox of this name has no pod."""
+    """Return whether the sandbox of this name has no pod."""
     return name.removeprefix("/").startswith(_UNTAKEN_PREFIX)
 
 
 def assigned_pod(name: str) -> tuple[PodIdentity, int]:
-    """The pod that the sandbox belongs to, and the sandbox's attempt. Names in Kubernetes contain no `_`."""
+    """Return the pod that the sandbox belongs to, and the sandbox's attempt. Names in Kubernetes contain no
+    `_`."""
     pod, namespace, uid, attempt = name.removeprefix("/").removeprefix(_TAKEN_PREFIX).split("_")
     return PodIdentity(uid, namespace, pod), int(attempt)
 
 
 def waits_for_hostname(inspected: Mapping[str, Any]) -> bool:
-    """Whether a container has not started its own program yet."""
+    """Return whether a container has not started its own program yet."""
     if HOSTNAME_LABEL not in inspected["Config"]["Labels"] or not inspected["State"]["Running"]:
         return False
     try:

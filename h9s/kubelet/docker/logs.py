@@ -73,9 +73,9 @@ async def _from_engine(
 
 
 def _files(inspected: Mapping[str, Any]) -> list[Path]:
-    """The container's log files, the newest first. None if the howbelet cannot read them: it is not root,
-    the engine is on another machine, or they have another format. Podman writes another one under the name
-    `json-file`, and containers of an earlier howbelet may have compressed files."""
+    """Return the container's log files, the newest first. None if the howbelet cannot read them: it is not
+    root, the engine is on another machine, or they have another format. Podman writes another one under the
+    name `json-file`, and containers of an earlier howbelet may have compressed files."""
     config = inspected["HostConfig"]["LogConfig"]
     path = inspected.get("LogPath") or ""
     if config["Type"] != _JSON_FILE or not path.endswith("-json.log") or not os.access(path, os.R_OK):
@@ -111,6 +111,6 @@ class JsonFormatter:
 
 
 def _fixed(moment: str) -> bytes:
-    """A time with nine digits after the second, and a space. The engine omits trailing zeros."""
+    """Return a time with nine digits after the second, and a space. The engine omits trailing zeros."""
     whole, _, fraction = moment.removesuffix("Z").partition(".")
     return f"{whole}.{fraction:0<9}Z ".encode("ascii")

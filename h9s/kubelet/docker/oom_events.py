@@ -45,7 +45,7 @@ class OomEvents:
         self._settled[container_id].set()
 
     def containers(self) -> set[str]:
-        """The containers about which something is remembered."""
+        """Return the containers about which something is remembered."""
         return set(self._settled)
 
     def forget(self, container_ids: Iterable[str]) -> None:
@@ -55,8 +55,8 @@ class OomEvents:
             self._settled.pop(container_id, None)
 
     async def is_oom_killed(self, inspected: Mapping[str, Any]) -> bool:
-        """Whether an inspected container ran out of memory. Waits for a late event, once, if the container
-        has a memory limit, or shares that of all pods, and somebody else has killed it."""
+        """Return whether an inspected container ran out of memory. Waits for a late event, once, if the
+        container has a memory limit, or shares that of all pods, and somebody else has killed it."""
         container_id, state = inspected["Id"], inspected["State"]
         if state["OOMKilled"] or state["ExitCode"] != _KILLED:
             return bool(state["OOMKilled"])
@@ -70,7 +70,8 @@ class OomEvents:
 
 
 def _logs_kill(kernel_log: Path, container_id: str) -> bool:
-    """Whether the kernel's log has an OOM kill in the container's cgroup. False if it may not be read."""
+    """Return whether the kernel's log has an OOM kill in the container's cgroup. False if it may not be
+    read."""
     try:
         descriptor = os.open(kernel_log, os.O_RDONLY | os.O_NONBLOCK)
     except (FileNotFoundError, PermissionError):

@@ -29,7 +29,7 @@ _MACHINES = {
 
 
 def executable(architecture: str, code: Mapping[str, bytes]) -> bytes:
-    """An ELF file for Linux with the instructions in `code`, by architecture family (x86_64, aarch64).
+    """Return an ELF file for Linux with the instructions in `code`, by architecture family (x86_64, aarch64).
     Raises UnsupportedError for other architectures."""
     family, machine = _MACHINES.get(architecture, ("", 0))
     if family not in code:
@@ -86,12 +86,12 @@ _AARCH64 = (
 
 
 def program(architecture: str) -> bytes:
-    """The executable. Raises UnsupportedError for other architectures."""
+    """Return the executable. Raises UnsupportedError for other architectures."""
     return executable(architecture, {"x86_64": _X86_64, "aarch64": _AARCH64})
 
 
 def archive(architecture: str) -> bytes:
-    """The image's file system, as `docker import` takes it; the same every time."""
+    """Return the image's file system, as `docker import` takes it; the same every time."""
     content = program(architecture)
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as tar:
@@ -107,5 +107,5 @@ def digest(architecture: str) -> str:
 
 
 def changes(architecture: str) -> list[str]:
-    """The image's settings, as `docker import --change` takes them."""
+    """Return the image's settings, as `docker import --change` takes them."""
     return ['ENTRYPOINT ["/pause"]', f"LABEL {DIGEST_LABEL}={digest(architecture)}"]

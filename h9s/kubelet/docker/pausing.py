@@ -80,7 +80,7 @@ class Pauses:
         return self._locks.setdefault(container_id, asyncio.Lock())
 
     async def _unstarted_commands(self, container_id: str) -> list[dict[str, Any]]:
-        """The engine answers a request to start a command before the command has a process."""
+        """Return the engine answers a request to start a command before the command has a process."""
         container = await self._inspect(container_id)
         found = []
         for exec_id in container.get("ExecIDs") or ():

@@ -127,7 +127,7 @@ class PodCgroups:
         return self._mount / ("" if self._is_version_2 else name.partition(".")[0]) / path / name
 
     def _limits(self, size: Size) -> dict[str, str]:
-        """The kernel's files, with what they say once the limits are in force."""
+        """Return the kernel's files, with what they say once the limits are in force."""
         quota, memory = cpu_quota(size), memory_limit(size) // mmap.PAGESIZE * mmap.PAGESIZE
         files = {}
         if quota and self._is_version_2:

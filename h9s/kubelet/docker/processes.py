@@ -24,8 +24,8 @@ class Process(NamedTuple):
 def find_processes(
     container_ids: Collection[str], *, pod_uid: str = "", proc: Path = Path("/proc")
 ) -> Iterator[Process]:
-    """The processes of these containers. With `pod_uid`, also those of its containers whose ids nobody has
-    learned: each has mounted a file for its termination message, which is named after the pod."""
+    """Yield the processes of these containers. With `pod_uid`, also those of its containers whose ids nobody
+    has learned: each has mounted a file for its termination message, which is named after the pod."""
     for pid in filter(str.isdigit, os.listdir(proc)):
         try:
             groups = _read(proc, pid, "cgroup")

@@ -27,7 +27,7 @@ class RequestCoalescer(Generic[K, V]):
         self._task: asyncio.Task[None] | None = None
 
     async def get(self, key: K) -> V:
-        """The key's value. Raises what `load` does."""
+        """Return the key's value. Raises what `load` does."""
         future: asyncio.Future[V] = asyncio.get_running_loop().create_future()
         self._waiting.append((key, future))
         if self._task is None:

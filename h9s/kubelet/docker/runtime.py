@@ -69,7 +69,7 @@ _CLOSE_SECONDS = 2.0
 
 
 def _is_local(address: str, root: str) -> bool:
-    """Whether the engine runs on this machine. A loopback address may be a tunnel to another."""
+    """Return whether the engine runs on this machine. A loopback address may be a tunnel to another."""
     is_loopback = urlsplit(address).hostname in ("localhost", "127.0.0.1", "::1")
     return "unix://" in address or (is_loopback and os.path.isdir(root))
 
@@ -240,7 +240,7 @@ class DockerRuntime:
             raise CreateContainerError(error.message) from error
 
     async def _limit_pod(self, uid: str, size: Size) -> str:
-        """The pod's own cgroup; "" if it cannot have one."""
+        """Return the pod's own cgroup; "" if it cannot have one."""
         if self._pod_cgroups is None:
             self._unbounded[uid] = "that requires root, and an engine on this machine that runs as root"
             return ""

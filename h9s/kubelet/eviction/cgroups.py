@@ -35,7 +35,7 @@ class Cgroup:
         return _number(self.memory_limit_file)
 
     def memory_used(self) -> int | None:
-        """The bytes that the kernel cannot reclaim: no cached files, but what is in a tmpfs."""
+        """Return the bytes that the kernel cannot reclaim: no cached files, but what is in a tmpfs."""
         words = _read(self._memory_stat).split()
         if not words:
             return None
@@ -46,11 +46,11 @@ class Cgroup:
         return max((_number(self._memory_current) or 0) - caches, 0)
 
     def pid_limit(self) -> int | None:
-        """How many processes and threads it may have."""
+        """Return how many processes and threads it may have."""
         return _number(self.pid_limit_file)
 
     def pids_used(self) -> int | None:
-        """How many it has."""
+        """Return how many it has."""
         return _number(self._pids_current)
 
 
@@ -110,8 +110,8 @@ def remove_pods_cgroup(mount: Path = MOUNT) -> None:
 
 
 def read_small(file: Path) -> bytes:
-    """The content of a short file of the kernel, with a third of the system calls of `Path.read_bytes`. A
-    dozen of them are read every second. Raises OSError."""
+    """Return the content of a short file of the kernel, with a third of the system calls of
+    `Path.read_bytes`. A dozen of them are read every second. Raises OSError."""
     descriptor = os.open(file, os.O_RDONLY)
     try:
         return os.read(descriptor, _LONGEST_FILE)

@@ -54,7 +54,7 @@ class Reading(NamedTuple):
     has_pods: bool = True
 
     def short(self, condition: str) -> list[Signal]:
-        """The condition's signals that are below their thresholds."""
+        """Return the condition's signals that are below their thresholds."""
         return [each for each in SIGNALS[condition] if each in self.levels and self.levels[each].is_short]
 
 
@@ -68,7 +68,7 @@ class PodDisk:
     in_runtime: tuple[DiskUse, ...] = ()
 
     def amount(self, signal: Signal, *, is_one_disk: bool) -> int:
-        """How much of it counts for the signal."""
+        """Return how much of it counts for the signal."""
         parts = [*self.in_runtime] if is_one_disk or signal in ON_IMAGE_DISK else []
         parts += self.volumes.values() if is_one_disk or signal not in ON_IMAGE_DISK else ()
         return sum(part.inodes if signal in _INODES else part.bytes for part in parts)
@@ -85,7 +85,7 @@ class Use(NamedTuple):
 
 
 def victim(signal: Signal, level: Level, uses: Iterable[Use]) -> Use | None:
-    """The pod to evict. None if no pod's end would help: what is short is somebody else's.
+    """Return the pod to evict. None if no pod's end would help: what is short is somebody else's.
 
     Pods that have ended go first. Then Kubernetes' order: those that use more than they request, the lowest
     priority, the most above the request. Small pods are passed over where larger ones suffice. If an
@@ -126,13 +126,13 @@ def _request(pod: core_pb2.Pod, signal: Signal) -> int:
 
 
 def shortage(signal: Signal, level: Level) -> str:
-    """A shortage in words."""
+    """Return a shortage in words."""
     available, threshold = _text(signal, level.available), _text(signal, level.threshold)
     return f"{signal} was {available}, below the threshold of {threshold}"
 
 
 def eviction_message(signal: Signal, level: Level, use: Use) -> str:
-    """Why the pod is evicted. It begins as Kubernetes' does: people and alerts search for that."""
+    """Return why the pod is evicted. It begins as Kubernetes' does: people and alerts search for that."""
     resource, request = _RESOURCES.get(signal, EPHEMERAL_STORAGE), _request(use.pod, signal)
     return (
         f"The node was low on resource: {resource}. {shortage(signal, level)}. The pod used"
@@ -141,7 +141,7 @@ def eviction_message(signal: Signal, level: Level, use: Use) -> str:
 
 
 def has_disk_limits(pod: core_pb2.Pod) -> bool:
-    """Whether `exceeded_limit` can find anything."""
+    """Return whether `exceeded_limit` can find anything."""
     return any(volume.empty_dir.size_limit for volume in pod.spec.volumes) or any(
         EPHEMERAL_STORAGE in container.resources.limits
         for container in (*pod.spec.init_containers, *pod.spec.containers)
@@ -149,8 +149,8 @@ def has_disk_limits(pod: core_pb2.Pod) -> bool:
 
 
 def exceeded_limit(pod: core_pb2.Pod, disk: PodDisk) -> str:
-    """Which limit the pod exceeds, in words; "" if none. The pod's own limit is the sum of its containers',
-    or that of one init container. Raises InvalidError."""
+    """Return which limit the pod exceeds, in words; "" if none. The pod's own limit is the sum of its
+    containers', or that of one init container. Raises InvalidError."""
     checks = [
         (f"emptyDir volume {each.name!r}", disk.volumes[each.name].bytes, each.empty_dir.size_limit)
         for each in pod.spec.volumes
@@ -176,7 +176,8 @@ def exceeded_limit(pod: core_pb2.Pod, disk: PodDisk) -> str:
 
 
 def pause(before: Reading, after: Reading, seconds: float) -> float:
-    """How long to wait with the next measurement: shorter the sooner a falling level would be short."""
+    """Return how long to wait with the next measurement: shorter the sooner a falling level would be
+    short."""
     found = _LONGEST_PAUSE
     for signal, level in after.levels.items():
         fall = before.levels.get(signal, level).available - level.available

@@ -101,7 +101,7 @@ class EvictionManager:
         self._warned: set[str] = set()
 
     def conditions(self) -> list[meta_pb2.Condition]:
-        """The node's."""
+        """Return the node's."""
         return [
             meta_pb2.Condition(
                 type=condition,
@@ -113,8 +113,8 @@ class EvictionManager:
         ]
 
     def admit(self, pod: core_pb2.Pod, waited: float) -> Waiting | None:
-        """What a new pod has to wait for; None if it may start, and is subject to all limits from now on.
-        After it has `waited` long enough it is evicted, so that its owner can try another node."""
+        """Return what a new pod has to wait for; None if it may start, and is subject to all limits from now
+        on. After it has `waited` long enough it is evicted, so that its owner can try another node."""
         uid, owner = pod.metadata.uid, controller_of(pod)
         for condition, (message, _) in self._pressure.items():
             losses = self._losses[condition][owner.uid] if owner is not None else 0

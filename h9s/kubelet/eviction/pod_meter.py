@@ -23,7 +23,7 @@ class PodMeter:
     async def amounts(
         self, signal: Signal, pods: Sequence[tuple[core_pb2.Pod, ObservedPod]], *, is_one_disk: bool
     ) -> list[int]:
-        """What each pod uses of the signal's resource."""
+        """Return what each pod uses of the signal's resource."""
         if signal not in (Signal.MEMORY, Signal.PIDS):
             return [(await self.disk(*each)).amount(signal, is_one_disk=is_one_disk) for each in pods]
         stats = await self._runtime.stats([run.id for _, observed in pods for run in observed.running])
@@ -37,7 +37,7 @@ class PodMeter:
         ]
 
     async def disk(self, pod: core_pb2.Pod, observed: ObservedPod) -> PodDisk:
-        """What the pod has on disk."""
+        """Return what the pod has on disk."""
         runs = await self._runtime.disk_use(observed)
         newest = {run.name: run.id for run in sorted(observed.containers, key=lambda run: run.attempt)}
         containers = {name: runs[run] for name, run in {**newest, "": ""}.items() if run in runs}

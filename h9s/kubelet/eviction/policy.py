@@ -42,7 +42,7 @@ class Amount(NamedTuple):
     at_least: int = 0
 
     def of(self, capacity: int) -> int:
-        """The amount for this capacity."""
+        """Return the amount for this capacity."""
         return max(int(min(self.share * capacity, self.at_most)), min(self.at_least, capacity // 3))
 
 
@@ -78,7 +78,7 @@ class EvictionPolicy:
         return self.thresholds.get(signal, _THRESHOLDS[signal]).of(capacity)
 
     def reserve(self, resource: str, capacity: int) -> int:
-        """What is kept for h9s and the system; cpu in thousandths."""
+        """Return what is kept for h9s and the system; cpu in thousandths."""
         if resource in self.reserved and not self.leaves_nothing(resource, capacity):
             return self.reserved[resource].of(capacity)
         match resource:
@@ -94,12 +94,12 @@ class EvictionPolicy:
         return min(GI, capacity // 10)
 
     def leaves_nothing(self, resource: str, capacity: int) -> bool:
-        """Whether the reserve that was set is too large for this machine. The default holds then."""
+        """Return whether the reserve that was set is too large for this machine. The default holds then."""
         given = self.reserved.get(resource)
         return given is not None and 0 < capacity <= given.of(capacity) + self._margin(resource, capacity)
 
     def allocatable(self, resource: str, capacity: int) -> int:
-        """What pods can use together before one of them is evicted."""
+        """Return what pods can use together before one of them is evicted."""
         left = max(capacity - self.reserve(resource, capacity) - self._margin(resource, capacity), 0)
         return left if resource in ("cpu", "pid") else left // MI * MI
 
@@ -116,7 +116,7 @@ def eviction_policy(
     is_server: bool = False,
     is_guest: bool = False,
 ) -> EvictionPolicy:
-    """The policy of the howbelet's options. `is_guest`: the node is on somebody's own computer. Raises
+    """Return the policy of the howbelet's options. `is_guest`: the node is on somebody's own computer. Raises
     UsageError."""
     if enforce_node_allocatable not in ("", *ENFORCEMENTS):
         raise UsageError(

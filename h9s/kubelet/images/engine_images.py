@@ -50,12 +50,12 @@ class EngineImages:
         return self._records
 
     async def find(self, name: str, image_id: str) -> str | None:
-        """The engine's id for the image, if it was loaded under this name and is still there."""
+        """Return the engine's id for the image, if it was loaded under this name and is still there."""
         record = self._records.get(name)
         return await self._loader.find(record.engine_id) if record and record.id == image_id else None
 
     async def has(self, name: str, image_id: str) -> bool:
-        """Whether the image is there, and still has its tag."""
+        """Return whether the image is there, and still has its tag."""
         record = self._records.get(name)
         if record is None or record.id != image_id:
             return False

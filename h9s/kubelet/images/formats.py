@@ -22,12 +22,12 @@ _UTF16 = (b"\xff\xfe", b"\xfe\xff")
 
 
 def damaged(cause: str) -> InvalidError:
-    """The error for an archive whose content is wrong."""
+    """Return the error for an archive whose content is wrong."""
     return InvalidError(f"the archive is damaged: {cause}")
 
 
 def compression_of(head: bytes) -> str:
-    """The module that decompresses a file with this beginning; "" for a plain tar archive. Raises
+    """Return the module that decompresses a file with this beginning; "" for a plain tar archive. Raises
     InvalidError if it is neither. `head`: `HEAD_BYTES`, or the whole file."""
     if not head:
         raise InvalidError("it is empty")
@@ -46,7 +46,7 @@ def compression_of(head: bytes) -> str:
 
 
 def decompressed(path: Path, module_name: str) -> Generator[bytes, None, None]:
-    """The content of a compressed file, in chunks. Blocks. Raises InvalidError."""
+    """Yield the content of a compressed file, in chunks. Blocks. Raises InvalidError."""
     try:
         module = importlib.import_module(module_name)
     except ImportError as error:

@@ -53,7 +53,7 @@ class ImageStore(Protocol):
         ...
 
     async def images(self) -> list[StoredImage]:
-        """All images, also those of other users of the runtime."""
+        """Return all images, also those of other users of the runtime."""
         ...
 
     async def remove(self, image: StoredImage) -> None:
@@ -144,7 +144,7 @@ class ImageGarbageCollector:
             logger.warning("unused images cannot be removed: %s", error)
 
     async def make_room(self, count: int) -> bool:
-        """Whether a standby image of that many bytes could stay. Removes unused images for it. Raises
+        """Return whether a standby image of that many bytes could stay. Removes unused images for it. Raises
         RuntimeFailureError."""
 
         def missing(usage: DiskUsage) -> int:
@@ -161,7 +161,7 @@ class ImageGarbageCollector:
         return not missing(usage)
 
     def was_pulled(self, image_id: str) -> bool:
-        """Whether this node has pulled the image."""
+        """Return whether this node has pulled the image."""
         return image_id in self._records and bool(self._records[image_id].pulled_as)
 
     def adopt(self, image_id: str) -> None:

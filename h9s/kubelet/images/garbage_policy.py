@@ -28,7 +28,7 @@ class ImageGcPolicy:
 
 
 def image_gc_policy(*, high: int, low: int, minimum_age: str, scope: str) -> ImageGcPolicy:
-    """The policy of the howbelet's options. Raises UsageError."""
+    """Return the policy of the howbelet's options. Raises UsageError."""
     if not 0 <= low < high <= 100:
         raise UsageError(
             f"image GC thresholds: the low one ({low}) must be less than the high one ({high}), and both from"
@@ -46,7 +46,8 @@ def image_gc_policy(*, high: int, low: int, minimum_age: str, scope: str) -> Ima
 
 
 def usual_name(image: str) -> str:
-    """The one form in which names are compared. A digest makes a tag meaningless; an id stays as it is."""
+    """Return the one form in which names are compared. A digest makes a tag meaningless; an id stays as it
+    is."""
     name, _, digest = image.partition("@")
     return f"{short_name(name).rpartition(':')[0]}@{digest}" if digest else short_name(name)
 
@@ -63,7 +64,7 @@ class DiskUsage(NamedTuple):
         return 100 * self.used / ((self.used + self.available) or 1)
 
     def above(self, percent: int) -> int:
-        """How many bytes must go until it is that full."""
+        """Return how many bytes must go until it is that full."""
         return max(0, math.ceil(self.used - (self.used + self.available) * percent / 100))
 
 
@@ -94,7 +95,7 @@ class ImageRecord:
 def updated_records(
     records: Mapping[str, ImageRecord], images: Iterable[StoredImage], now: float
 ) -> dict[str, ImageRecord]:
-    """The records, by id, of exactly these images."""
+    """Return the records, by id, of exactly these images."""
     updated = {}
     for image in images:
         record = records.get(image.id) or ImageRecord(now)
@@ -112,7 +113,8 @@ def removable(
     policy: ImageGcPolicy,
     now: float,
 ) -> list[StoredImage]:
-    """The images that may go, the longest unused first. `wanted`: ids and usual names of those that stay."""
+    """Return the images that may go, the longest unused first. `wanted`: ids and usual names of those that
+    stay."""
 
     def may_go(image: StoredImage) -> bool:
         record = records[image.id]

@@ -91,7 +91,7 @@ class LoadedImages:
         self._news = asyncio.Event()
 
     def engine_ids(self) -> frozenset[str]:
-        """The engine's ids of the loaded images."""
+        """Return the engine's ids of the loaded images."""
         return (
             frozenset(each.engine_id for each in self._engine.records.values())
             if self._engine
@@ -99,7 +99,7 @@ class LoadedImages:
         )
 
     def platforms(self, reference: str, engine_id: str) -> Sequence[PlatformImage]:
-        """The images of the LoadedImage with this name, if the engine has it under this id."""
+        """Return the images of the LoadedImage with this name, if the engine has it under this id."""
         name = short_name(reference)
         image = self._informer.get("", loaded_images.object_name(name))
         record = self._engine.records.get(name) if self._engine else None
@@ -111,8 +111,8 @@ class LoadedImages:
         self._changed.set()
 
     async def resolve(self, reference: str) -> str | None:
-        """The engine's id of the image with this name; None if it is not a loaded one. Waits while the node
-        fetches it. Raises ImagePullError if that has failed."""
+        """Return the engine's id of the image with this name; None if it is not a loaded one. Waits while the
+        node fetches it. Raises ImagePullError if that has failed."""
         if self._engine is None:
             return None
         await self._known.wait()

@@ -21,7 +21,7 @@ class ImagePuller(Protocol):
     """The images of a runtime. Its coroutines raise RuntimeFailureError, for a pull ImagePullError."""
 
     async def find(self, image: str) -> Image | None:
-        """The image with this name or id, if it is here."""
+        """Return the image with this name or id, if it is here."""
         ...
 
     async def ensure(
@@ -31,12 +31,12 @@ class ImagePuller(Protocol):
         ...
 
     async def pull(self, image: str, logins: Sequence[Login]) -> Image:
-        """What the name means in its registry now."""
+        """Return what the name means in its registry now."""
         ...
 
 
 def digest_of(image: Image, name: str) -> str:
-    """The digest under which the registry in `name` has the image; "" if it is not from there."""
+    """Return the digest under which the registry in `name` has the image; "" if it is not from there."""
     repository, _, given = usual_name(name).partition("@")
     prefix = f"{repository if given else repository.rpartition(':')[0]}@"
     found = (each.removeprefix(prefix) for each in map(usual_name, image.digests) if each.startswith(prefix))
@@ -57,12 +57,12 @@ class PinnedImages:
         return self._loaded.platform
 
     async def loaded(self, name: str) -> Image | None:
-        """The LoadedImage of this name, if there is one. Waits while the node fetches it."""
+        """Return the LoadedImage of this name, if there is one. Waits while the node fetches it."""
         found = await self._loaded.resolve(name)
         return None if found is None else replace(await self.puller.ensure(found, NEVER), by_id=True)
 
     def describe(self, container: Container, image: Image) -> PinnedImage:
-        """The entry for a container that has this image."""
+        """Return the entry for a container that has this image."""
         entry = PinnedImage(image=container.image, pull_policy=container.image_pull_policy)
         entry.size_bytes = image.size_bytes
         entry.platforms.add(platform=self.platform, id=image.id, content=image.content)
@@ -76,7 +76,7 @@ class PinnedImages:
         return entry
 
     async def find(self, entry: PinnedImage) -> Image | None:
-        """The entry's image, if it is here."""
+        """Return the entry's image, if it is here."""
         ids = [each.id for each in entry.platforms if each.platform == self.platform]
         for name in (*ids, *[_by_digest(entry)] * bool(entry.digest)):
             if found := await self.puller.find(name):
@@ -84,7 +84,7 @@ class PinnedImages:
         return self._if_same(await self.puller.find(entry.image), entry)
 
     async def provide(self, entry: PinnedImage, logins: Sequence[Login]) -> Image:
-        """The entry's image, which is pulled if it is not here. Raises ImagePullError."""
+        """Return the entry's image, which is pulled if it is not here. Raises ImagePullError."""
         found = await self.find(entry) or self._if_same(await self.loaded(entry.image), entry)
         if found is not None:
             return replace(await self.puller.ensure(found.id, NEVER), by_id=True)

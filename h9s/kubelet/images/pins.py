@@ -89,7 +89,8 @@ class ImagePins:
     async def get(
         self, pod: Pod, container: Container, logins: Sequence[Login], last: ObservedContainer | None
     ) -> Image:
-        """The image for a start of the container. `last`: its run before. Raises RuntimeFailureError."""
+        """Return the image for a start of the container. `last`: its run before. Raises
+        RuntimeFailureError."""
         name, policy, state = container.image, container.image_pull_policy, self._state(pod)
         if container not in image_pins.containers(pod):
             return await self._images.loaded(name) or await self._puller.ensure(name, policy, logins)
@@ -117,7 +118,8 @@ class ImagePins:
         last: ObservedContainer | None,
         pull: bool,
     ) -> Image:
-        """What the container's image name has come to mean on this node; with `pull`, in its registry."""
+        """Return what the container's image name has come to mean on this node; with `pull`, in its
+        registry."""
         name, policy = container.image, container.image_pull_policy
         if loaded := await self._images.loaded(name):
             return loaded
@@ -130,14 +132,15 @@ class ImagePins:
         return await self._puller.ensure(name, policy, logins)
 
     async def _image_of(self, run: ObservedContainer | None, container: Container) -> Image | None:
-        """The image of a run, if it is still here, and the container has not been given another since."""
+        """Return the image of a run, if it is still here, and the container has not been given another
+        since."""
         if run is None or not run.image_id or run.image not in (container.image, run.image_id):
             return None
         found = await self._puller.find(run.image_id)
         return found and replace(found, by_id=True)
 
     async def _last_run_here(self, pod: Pod, container: Container) -> Image | None:
-        """The image that pods of this revision have run, if it is here."""
+        """Return the image that pods of this revision have run, if it is here."""
         revision = self._state(pod).revision
         if revision is None:
             return None
@@ -153,7 +156,7 @@ class ImagePins:
         return None if entry is None else await self._images.find(entry)
 
     def _known_entry(self, pod: Pod, container: Container) -> PinnedImage | None:
-        """What is known without asking an apiserver, as it is in a failover."""
+        """Return what is known without asking an apiserver, as it is in a failover."""
         revision, key = self._state(pod).revision, image_pins.pin_key(pod)
         if revision is None or key is None:
             return None
@@ -196,7 +199,7 @@ class ImagePins:
     async def _look_up(
         self, pod: Pod, container: Container, logins: Sequence[Login], before: ImagePin | None
     ) -> Image:
-        """What the tag means for a new revision. `before`: the pin of the revision before it."""
+        """Return what the tag means for a new revision. `before`: the pin of the revision before it."""
         name, policy = container.image, container.image_pull_policy
         if loaded := await self._images.loaded(name):
             return loaded
@@ -240,7 +243,7 @@ class ImagePins:
         return (await self._client.look_up(ImagePin, name, namespace))[0]
 
     async def _stored_or_new(self, pod: Pod) -> tuple[ImagePin, ImagePin | None]:
-        """The pod's pin, and that of the revision before. A new pin may inherit its images."""
+        """Return the pod's pin, and that of the revision before. A new pin may inherit its images."""
         new = image_pins.new_pin(pod)
         if not image_pins.keeps_version(pod):
             return await self._stored(pod) or new, None
@@ -344,8 +347,8 @@ class ImagePins:
 
 
 def _current(tagged: Image | None, ran: Image | None, since: float) -> Image | None:
-    """The image that has the name on this node, unless that is a leftover: older than the one that ran, and
-    not given the name since then."""
+    """Return the image that has the name on this node, unless that is a leftover: older than the one that
+    ran, and not given the name since then."""
     if tagged is None or ran is None:
         return tagged or ran
     return ran if tagged.created_at < ran.created_at and tagged.tagged_at < since else tagged

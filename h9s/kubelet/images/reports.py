@@ -36,7 +36,7 @@ class Reports:
         self._changed.set()
 
     def get(self, image: images_pb2.LoadedImage) -> images_pb2.LoadedImageReport | None:
-        """The report about the image's present spec."""
+        """Return the report about the image's present spec."""
         report = self._reports.get(image.metadata.uid)
         return report if report and report.observed_generation == image.metadata.generation else None
 
@@ -58,7 +58,7 @@ class Reports:
                 self._changed.set()
 
     async def _write(self, name: str) -> bool:
-        """Whether the status is right now."""
+        """Return whether the status is right now."""
         image = self._images.get("", name)
         report = None if image is None else self.get(image)
         if image is None or report is None or report == report_of(image, report.name):

@@ -60,11 +60,11 @@ class StandbyImages:
         self._entries: dict[str, _Entry] = {}
 
     def ids(self) -> set[str]:
-        """The engine's ids of the images."""
+        """Return the engine's ids of the images."""
         return {each.image_id for each in self._entries.values() if each.image_id}
 
     def entries(self, pin: Key) -> list[PinnedImage]:
-        """What the node keeps for this ImagePin."""
+        """Return what the node keeps for this ImagePin."""
         wanted = (each.wanted for each in self._entries.values())
         return [each.image for each in wanted if (each.namespace, each.pin) == pin]
 

@@ -31,7 +31,7 @@ _DEVICE_ERRORS = (errno.EIO, errno.ENXIO, errno.ENODEV)
 
 
 def disk_error(error: OSError) -> H9sError:
-    """What to tell users about a failed file operation."""
+    """Return what to tell users about a failed file operation."""
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
         return DiskFullError("its disk is full")
     if error.errno in _DEVICE_ERRORS:
@@ -87,13 +87,13 @@ class ArchiveStore:
             left.unlink()
 
     def path(self, digest: str) -> Path:
-        """Where the archive is, if the node has it. Raises InvalidError."""
+        """Return where the archive is, if the node has it. Raises InvalidError."""
         if not DIGEST.fullmatch(digest):
             raise InvalidError(f"{digest[:80]!r} is not a SHA-256 digest")
         return self.folder / f"{digest.partition(':')[2]}.tar"
 
     def has(self, digest: str) -> bool:
-        """Whether the node has the archive."""
+        """Return whether the node has the archive."""
         return self.path(digest).exists()
 
     def require_room(self, count: int) -> None:
@@ -145,7 +145,7 @@ class ArchiveStore:
         return discarded, is_waiting
 
     def chunks(self, digest: str, offset: int = 0) -> Generator[bytes, None, None]:
-        """The content of an archive from `offset` on."""
+        """Yield the content of an archive from `offset` on."""
         with self.path(digest).open("rb") as file:
             file.seek(offset)
             while chunk := file.read(CHUNK_BYTES):

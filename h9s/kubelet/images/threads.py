@@ -25,7 +25,7 @@ async def in_thread(function: Callable[[*Arguments], T], *arguments: *Arguments)
 
 
 async def steps_in_thread(steps: Generator[T, None, None]) -> AsyncGenerator[T, None]:
-    """What a blocking generator yields. Closes it."""
+    """Yield what a blocking generator yields. Closes it."""
 
     def step() -> list[T]:
         for item in steps:

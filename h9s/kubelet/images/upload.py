@@ -48,7 +48,7 @@ async def receive(
 def specs_of(
     images: Sequence[ArchivedImage], *, name: str, platforms: Sequence[str]
 ) -> list[images_pb2.LoadedImageSpec]:
-    """The names and their images. `name`: replaces the archive's own. `platforms`: those of the nodes.
+    """Return the names and their images. `name`: replaces the archive's own. `platforms`: those of the nodes.
     Raises InvalidError. Pure."""
     if name and len({(image.platform, image.id) for image in images}) > len({i.platform for i in images}):
         raise InvalidError("the archive has several images, and --name is for one")

@@ -18,13 +18,13 @@ _POD_DEVICE = "h9p"
 
 
 def gateway(pods: IPv4Network) -> IPv4Interface:
-    """The bridge's address in a node's pod range."""
+    """Return the bridge's address in a node's pod range."""
     return IPv4Interface((pods.network_address + 1, pods.prefixlen))
 
 
 def choose(pods: IPv4Network, used: Collection[IPv4Address], *, after: IPv4Address) -> IPv4Address | None:
-    """The next free address after `after`, starting again at the end of the range; None if all are in use.
-    So an address that has just become free is used last."""
+    """Return the next free address after `after`, starting again at the end of the range; None if all are in
+    use. So an address that has just become free is used last."""
     first, last = int(pods.network_address) + 2, int(pods.broadcast_address) - 1
     count = last - first + 1
     begin = int(after) + 1 - first if first <= int(after) <= last else 0
@@ -33,17 +33,17 @@ def choose(pods: IPv4Network, used: Collection[IPv4Address], *, after: IPv4Addre
 
 
 def hardware_address(address: IPv4Address) -> str:
-    """The hardware address of the device with this IP address."""
+    """Return the hardware address of the device with this IP address."""
     return ":".join([_OF_ADDRESS, *(f"{byte:02x}" for byte in address.packed)])
 
 
 def pod_device(address: IPv4Address) -> str:
-    """The name of the host's end of the pod's veth pair."""
+    """Return the name of the host's end of the pod's veth pair."""
     return f"{_POD_DEVICE}{address.packed.hex()}"
 
 
 def address_of_device(name: str) -> IPv4Address | None:
-    """The address of the pod that the device belongs to; None if it is no pod's."""
+    """Return the address of the pod that the device belongs to; None if it is no pod's."""
     digits = name.removeprefix(_POD_DEVICE)
     if not name.startswith(_POD_DEVICE) or len(digits) != 8:
         return None
@@ -54,7 +54,7 @@ def address_of_device(name: str) -> IPv4Address | None:
 
 
 def bridge_name(cluster: str) -> str:
-    """The bridge of a cluster's pods on one host; all howbelets there share it."""
+    """Return the bridge of a cluster's pods on one host; all howbelets there share it."""
     return f"h9s-{_short(cluster)}"
 
 
@@ -65,17 +65,17 @@ def bridge_hardware_address(cluster: str) -> str:
 
 
 def overlay_name(cluster: str) -> str:
-    """The VXLAN device through which hosts are reached that are not on the same link."""
+    """Return the VXLAN device through which hosts are reached that are not on the same link."""
     return f"h9v-{_short(cluster)}"
 
 
 def tunnel_name(cluster: str, node: str) -> str:
-    """The WireGuard device of a node."""
+    """Return the WireGuard device of a node."""
     return f"{TUNNEL_PREFIX}{_short(f'{cluster}/{node}')}"
 
 
 def table_name(cluster: str, node: str) -> str:
-    """The nftables table of one howbelet."""
+    """Return the nftables table of one howbelet."""
     return f"h9s-pods-{_short(cluster)}-{_short(node)}"
 
 
@@ -85,8 +85,8 @@ def comment(cluster: str) -> str:
 
 
 def overlay_number(pods: IPv4Network) -> int:
-    """The VXLAN id of a cluster with this pod range: 24 bits, the same on all nodes. Clusters on the same
-    hosts have different ranges, and so most likely different ids."""
+    """Return the VXLAN id of a cluster with this pod range: 24 bits, the same on all nodes. Clusters on the
+    same hosts have different ranges, and so most likely different ids."""
     return int(_short(str(pods))[:6], 16) or 1
 
 

@@ -48,7 +48,7 @@ class HostDevices:
     # -- looking
 
     def devices(self) -> list[Device]:
-        """The host's devices without h9s's own."""
+        """Return the host's devices without h9s's own."""
         links = {link.index: link for link in self._kernel.links()}
         return [
             Device(link.name, address, link.mtu)
@@ -57,7 +57,7 @@ class HostDevices:
         ]
 
     def local_addresses(self) -> set[str]:
-        """All addresses of the host."""
+        """Return all addresses of the host."""
         return {str(address.ip) for _, address in self._kernel.addresses()}
 
     def watch(self, watch_filter: WatchFilter, connected_sandboxes: set[int]) -> None:
@@ -72,7 +72,7 @@ class HostDevices:
     # -- the bridge and the veth pairs
 
     def bridge(self) -> int:
-        """The bridge's index; 0 if there is none."""
+        """Return the bridge's index; 0 if there is none."""
         try:
             return socket.if_nametoindex(addresses.bridge_name(self._cluster))
         except OSError:
@@ -109,7 +109,7 @@ class HostDevices:
             self._kernel.remove_address(bridge.index, gateway)
 
     def connected_sandboxes(self, bridge: int) -> dict[IPv4Address, Link]:
-        """The veth devices that are in the bridge and up, by the address of their pod."""
+        """Return the veth devices that are in the bridge and up, by the address of their pod."""
         links = (link for link in self._kernel.links(master=bridge) if link.is_up)
         return {address: link for link in links if (address := addresses.address_of_device(link.name))}
 
@@ -305,7 +305,7 @@ def _configure_pod(address: IPv4Address, gateway: IPv4Address, gateway_hardware_
 
 
 def _is_as(link: Link, overlay: Overlay) -> bool:
-    """Whether those settings agree that cannot be changed on an existing device."""
+    """Return whether those settings agree that cannot be changed on an existing device."""
     return (link.kind, link.number, link.local, link.port, link.hardware_address) == (
         "vxlan",
         overlay.number,

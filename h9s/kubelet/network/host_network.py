@@ -41,7 +41,7 @@ class ConnectedSandbox:
     ports: tuple[HostPort, ...]
 
     def is_alive(self) -> bool:
-        """Whether the sandbox still runs."""
+        """Return whether the sandbox still runs."""
         return namespace_number(self.process_id) == self.namespace
 
 
@@ -54,7 +54,8 @@ class DesiredNetwork:
     connected_sandboxes: tuple[ConnectedSandbox, ...]
 
     def gateways(self) -> set[IPv4Interface]:
-        """The gateways of the node's pod range, and of earlier ranges that running sandboxes still use."""
+        """Return the gateways of the node's pod range, and of earlier ranges that running sandboxes still
+        use."""
         networks = {self.own.pods, *(sandbox.address.network for sandbox in self.connected_sandboxes)}
         return {addresses.gateway(network) for network in networks}
 
@@ -137,7 +138,7 @@ class HostNetwork:
         self._allow_forwarding(own.ranges.pods)
 
     def awaits_handshake(self) -> bool:
-        """Whether a peer of the tunnel is silent, so that the next check should come soon."""
+        """Return whether a peer of the tunnel is silent, so that the next check should come soon."""
         now = self._clock.monotonic()
         return any(heard.silent_from <= now for heard in self._applied.heard.values())
 
@@ -263,7 +264,7 @@ class HostNetwork:
         return self._nftables
 
     def _listing(self, what: str) -> str:
-        """A table or chain as the kernel has it; "" if there is none."""
+        """Return a table or chain as the kernel has it; "" if there is none."""
         try:
             return self._rules().run(f"list {what}")
         except NftablesError:
@@ -292,7 +293,7 @@ class HostNetwork:
             self._nftables.close()
 
     def _devices(self) -> HostDevices:
-        """The instance of this thread."""
+        """Return the instance of this thread."""
         thread = threading.get_ident()
         if thread not in self._devices_by_thread:
             self._devices_by_thread[thread] = HostDevices(cluster=self._cluster, tunnel=self._tunnel)
@@ -300,7 +301,7 @@ class HostNetwork:
 
 
 def namespace_number(process_id: int) -> int | None:
-    """The inode number of a process's network namespace; None if there is no such process."""
+    """Return the inode number of a process's network namespace; None if there is no such process."""
     try:
         return os.stat(namespaces.namespace_of(process_id)).st_ino
     except (FileNotFoundError, ProcessLookupError):

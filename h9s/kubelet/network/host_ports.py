@@ -80,7 +80,7 @@ def forget_stale(changed: Iterable[HostPort], ports: Collection[HostPort], *, lo
 
 
 def is_stale(flow: Flow, ports: Iterable[HostPort], *, local: Collection[str]) -> bool:
-    """Whether a UDP flow to the host goes elsewhere than the ports say. Pure."""
+    """Return whether a UDP flow to the host goes elsewhere than the ports say. Pure."""
     if flow.destination not in local:
         return False
     led = {

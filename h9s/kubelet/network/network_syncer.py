@@ -185,7 +185,7 @@ class NetworkSyncer:
 
 
 def _annotated(node: core_pb2.Node, annotations: Mapping[str, str]) -> core_pb2.Node:
-    """A copy with these annotations, and without those whose value is empty."""
+    """Return a copy with these annotations, and without those whose value is empty."""
     copy = core_pb2.Node()
     copy.CopyFrom(node)
     for name, value in annotations.items():
@@ -197,7 +197,7 @@ def _annotated(node: core_pb2.Node, annotations: Mapping[str, str]) -> core_pb2.
 
 
 def ranges_of(spec: network_pb2.ClusterNetworkSpec) -> ClusterRanges:
-    """The cluster's ranges, as a node's network needs them."""
+    """Return the cluster's ranges, as a node's network needs them."""
     ranges = cluster_network.ranges_of(network_pb2.ClusterNetwork(spec=spec))
     return ClusterRanges(ranges.pods, ranges.services, addresses.overlay_number(ranges.pods))
 

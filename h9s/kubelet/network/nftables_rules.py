@@ -45,7 +45,7 @@ class HostPort:
 def ruleset(
     *, cluster: str, node: str, own: NodeRange, peers: Collection[Peer] | None, host_ports: Iterable[HostPort]
 ) -> str:
-    """The nft commands that create the first table. `peers` None: the other nodes are not known."""
+    """Return the nft commands that create the first table. `peers` None: the other nodes are not known."""
     ranges, bridge, tunnel = own.ranges, addresses.bridge_name(cluster), addresses.tunnel_name(cluster, node)
     overlay = addresses.overlay_name(cluster)
     # If two pods have the same port, only one gets it: nftables would refuse duplicate entries.
@@ -179,7 +179,7 @@ def _encryption(own: NodeRange, peers: Collection[Peer], *, bridge: str, tunnel:
 
 
 def bridge_ruleset(*, cluster: str, node: str, ranges: Iterable[IPv4Network]) -> str:
-    """The nft commands that create or renew the second table, for the node's pod ranges.
+    """Return the nft commands that create or renew the second table, for the node's pod ranges.
 
     A pod may send only with its own addresses, and only to the gateway. With raw sockets it could otherwise
     pose as another pod, or send frames to it that pass no NetworkPolicy unless `br_netfilter` is loaded.
@@ -213,7 +213,7 @@ flush {table}
 
 
 def _hooks(ranges: ClusterRanges, suffix: str, later: int) -> str:
-    """The chains that the kernel sends packets through. There are two of each: while new rules replace
+    """Return the chains that the kernel sends packets through. There are two of each: while new rules replace
     old ones, a packet may meet parts of both and match neither, but then the second chain has the new
     rules. Only this machine's own programs reach host ports at a loopback address."""
     return f"""\

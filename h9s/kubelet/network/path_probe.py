@@ -52,7 +52,7 @@ class ProbeTiming:
 
 
 def probed_nodes(nodes: Iterable[core_pb2.Node], *, own_name: str) -> dict[str, IPv4Network]:
-    """The pod ranges of the other nodes that should answer: they are ready, and have a probe. Pure."""
+    """Return the pod ranges of the other nodes that should answer: they are ready, and have a probe. Pure."""
     return {
         node.metadata.name: pods
         for node in nodes
@@ -99,7 +99,7 @@ class PathProbe:
         self._since: dict[str, float] = {}
 
     def conditions(self) -> list[meta_pb2.Condition]:
-        """The node's condition; none while that of the last run still stands."""
+        """Return the node's condition; none while that of the last run still stands."""
         return [self._condition] if self._condition is not None else []
 
     async def run(self) -> NoReturn:
@@ -189,7 +189,7 @@ class PathProbe:
         return PathProblem(Cause.MTU, full, passes) if passes < full else None
 
     async def _largest(self, endpoint: ProbeEndpoint, address: IPv4Address, full: int) -> int:
-        """The size of the largest packet that passes, up to `full`."""
+        """Return the size of the largest packet that passes, up to `full`."""
         passes, lost = _SMALL_BYTES, full + 1
         while lost - passes > 1:
             size = (passes + lost) // 2

@@ -76,7 +76,7 @@ class PathProblem:
 
 
 def cause_of_silence(device: str, *, machine_answers: bool) -> Cause:
-    """Why not even small packets reach another node's pods. `device`: that of the route to them.
+    """Return why not even small packets reach another node's pods. `device`: that of the route to them.
     `machine_answers`: their gateway does, so the way between the machines is open."""
     if machine_answers or device.startswith("h9s-"):
         return Cause.NOT_FORWARDED
@@ -97,7 +97,7 @@ def condition_of(problems: Mapping[str, PathProblem]) -> meta_pb2.Condition:
 
 
 def undecided(reason: str, message: str) -> meta_pb2.Condition:
-    """The condition of a node that has not tried its paths."""
+    """Return the condition of a node that has not tried its paths."""
     return meta_pb2.Condition(type=POD_NETWORK_READY, status="Unknown", reason=reason, message=message)
 
 

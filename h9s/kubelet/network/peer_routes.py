@@ -114,8 +114,8 @@ class PeerRoutes:
 
 
 def peers_of(nodes: Iterable[core_pb2.Node], *, own_name: str) -> list[Peer]:
-    """The other nodes that have an address and a pod range, by name. If two have the same range, the first
-    one gets it."""
+    """Return the other nodes that have an address and a pod range, by name. If two have the same range, the
+    first one gets it."""
     found: dict[IPv4Network, Peer] = {}
     for node in sorted(nodes, key=lambda one: one.metadata.name):
         pods, address = range_of(node), _address(node, "InternalIP")
@@ -142,7 +142,7 @@ def _peer(node: core_pb2.Node, address: IPv4Address, pods: IPv4Network) -> Peer:
 
 
 def range_of(node: core_pb2.Node) -> IPv4Network | None:
-    """The node's pod range; None if it has none (yet)."""
+    """Return the node's pod range; None if it has none (yet)."""
     for text in (node.spec.pod_cidr, *node.spec.pod_cidrs):
         try:
             return IPv4Network(text)
@@ -152,7 +152,7 @@ def range_of(node: core_pb2.Node) -> IPv4Network | None:
 
 
 def peers_on_this_host(peers: Iterable[Peer], devices: Iterable[Device]) -> list[Peer]:
-    """The nodes on the host with these devices."""
+    """Return the nodes on the host with these devices."""
     local = {device.address.ip for device in devices}
     return [peer for peer in peers if peer.address in local or peer.address.is_loopback]
 
@@ -168,8 +168,8 @@ def compute_routes(
     transport: str = DIRECT,
     tunnel: str = "",
 ) -> PeerRoutes:
-    """The routes to the pods of other hosts. `devices`: the host's devices without h9s's own. Nodes with
-    one of the host's addresses are on this host, except with WireGuard, whose device is `tunnel`."""
+    """Return the routes to the pods of other hosts. `devices`: the host's devices without h9s's own. Nodes
+    with one of the host's addresses are on this host, except with WireGuard, whose device is `tunnel`."""
     peers = list(peers)
     near = peers_on_this_host(peers, devices) if transport != WIREGUARD else []
     routes: set[Route] = set()
@@ -210,7 +210,7 @@ def compute_routes(
 
 
 def pod_mtu(own_address: IPv4Address | None, devices: Iterable[Device], transport: str = DIRECT) -> int:
-    """The MTU of pods: that of the host's own uplink, less what the transport adds to every packet."""
+    """Return the MTU of pods: that of the host's own uplink, less what the transport adds to every packet."""
     uplinks = (_longest_packet(device) for device in devices if device.address.ip == own_address)
     mtu = next(uplinks, _DEFAULT_MTU)
     if transport == WIREGUARD:
@@ -225,7 +225,8 @@ def _longest_packet(device: Device) -> int:
 
 
 def _device_towards(address: IPv4Address, devices: Iterable[Device]) -> Device | None:
-    """The device on whose link the address is: the one with the longest prefix, then the first by name."""
+    """Return the device on whose link the address is: the one with the longest prefix, then the first by
+    name."""
     linked = [device for device in devices if address in device.address.network]
     return min(linked, key=lambda device: (-device.address.network.prefixlen, device.name), default=None)
 

@@ -44,7 +44,7 @@ def _sockets(hosts: Sequence[str]) -> list[tuple[str, socket.socket]]:
 
 
 async def _first_taken(sockets: Sequence[tuple[str, socket.socket]], port: int) -> socket.socket:
-    """The first socket that connects; the others are closed. If none does, raises the first error."""
+    """Return the first socket that connects; the others are closed. If none does, raises the first error."""
     with contextlib.ExitStack() as stack:
         for _, each in sockets:
             stack.callback(each.close)

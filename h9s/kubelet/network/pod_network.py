@@ -209,7 +209,7 @@ class PodNetwork:
     # -- the probe of the paths
 
     async def ready_range(self) -> NodeRange:
-        """The node's range, as soon as pods can be connected."""
+        """Return the node's range, as soon as pods can be connected."""
         await self._ready.wait()
         assert self._own is not None
         return self._own

@@ -87,7 +87,7 @@ class ProbeEndpoint:
             logger.debug("cannot answer another node's probe: %s", error)
 
     async def full_size(self, address: IPv4Address) -> int:
-        """The size of the largest packets that a pod would send there now."""
+        """Return the size of the largest packets that a pod would send there now."""
         with await self._socket() as asking:
             asking.connect((str(address), _PORT))
             return asking.getsockopt(socket.IPPROTO_IP, _IP_MTU)
@@ -111,12 +111,12 @@ class ProbeEndpoint:
             return Outcome.LOST
 
     async def ping(self, address: IPv4Address, *, seconds: float) -> bool:
-        """Whether the kernel at this address answers."""
+        """Return whether the kernel at this address answers."""
         with await self._socket(socket.SOCK_RAW, socket.IPPROTO_ICMP) as asking:
             return bool(await _ask(asking, (str(address), 0), _PING, seconds))
 
     async def ask(self, address: tuple[str, int], question: bytes, *, seconds: float) -> bytes:
-        """The answer to a UDP packet; empty if none comes."""
+        """Return the answer to a UDP packet; empty if none comes."""
         with await self._socket() as asking:
             return await _ask(asking, address, question, seconds)
 
@@ -127,7 +127,7 @@ class ProbeEndpoint:
 
 
 async def _ask(asking: socket.socket, address: tuple[str, int], question: bytes, seconds: float) -> bytes:
-    """The answer; empty if none comes in time, or an ICMP error does."""
+    """Return the answer; empty if none comes in time, or an ICMP error does."""
     tries = math.ceil(seconds / _RESEND_SECONDS)
     with contextlib.suppress(OSError):
         asking.connect(address)

@@ -41,7 +41,7 @@ class TunnelKeys:
         self._keys = self._file.load() or _Keys()
 
     def private_key(self) -> str:
-        """The key to use now."""
+        """Return the key to use now."""
         return self._keys.current or self._coming()
 
     def follow(self, published: str) -> str:
@@ -69,7 +69,7 @@ class TunnelKeys:
 
 
 def new_key() -> str:
-    """A private key, clamped as in RFC 7748: WireGuard does that too, and would show another key."""
+    """Return a private key, clamped as in RFC 7748: WireGuard does that too, and would show another key."""
     key = bytearray(X25519PrivateKey.generate().private_bytes_raw())
     key[0] &= 248
     key[31] = key[31] & 127 | 64

@@ -31,8 +31,8 @@ class Heard:
 def update_heard(
     before: Mapping[str, Heard], keys: Collection[str], present: Mapping[str, WireGuardPeer], now: float
 ) -> dict[str, Heard]:
-    """What is known of the peers with these keys, now that the device has `present`. A handshake's own time
-    is not used, since the wall clock may jump."""
+    """Return what is known of the peers with these keys, now that the device has `present`. A handshake's own
+    time is not used, since the wall clock may jump."""
     found = {}
     for key in keys:
         handshake = present[key].handshake if key in present else 0
@@ -44,7 +44,8 @@ def update_heard(
 
 
 def tunnelled_addresses(peers: Collection[Peer]) -> set[IPv4Address]:
-    """The nodes' own addresses that the tunnel leads to. Nodes behind two NATs may have the same one."""
+    """Return the nodes' own addresses that the tunnel leads to. Nodes behind two NATs may have the same
+    one."""
     counts = Counter(peer.address for peer in peers if peer.key)
     return {address for address, count in counts.items() if count == 1}
 
@@ -52,7 +53,7 @@ def tunnelled_addresses(peers: Collection[Peer]) -> set[IPv4Address]:
 def compute_peers(
     peers: Collection[Peer], present: Mapping[str, WireGuardPeer], heard: Mapping[str, Heard], now: float
 ) -> dict[str, WireGuardPeer]:
-    """What the device should have for these nodes, which have keys and are sorted by name."""
+    """Return what the device should have for these nodes, which have keys and are sorted by name."""
     wanted = {peer.key: WireGuardPeer(endpoint=_endpoint(peer, present, heard, now)) for peer in peers}
     addresses = tunnelled_addresses(peers)
     # Without a majority, a server that is lost stays Ready.

@@ -50,13 +50,13 @@ class EngineWatch:
         return self.ping_problem or self.list_problem or silent
 
     def is_healthy(self) -> bool:
-        """Whether the node is of any use."""
+        """Return whether the node is of any use."""
         return self._silence < self._limit or any(
             worker.outage.survives for worker in self._workers.by_uid.values()
         )
 
     def conditions(self) -> list[meta_pb2.Condition]:
-        """The node's condition."""
+        """Return the node's condition."""
         if problem := self._problem:
             message = f"{problem}; the node accepts no new pods, and those that work keep running"
             return [

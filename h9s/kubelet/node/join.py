@@ -33,7 +33,7 @@ logger = logging.getLogger(__name__)
 
 
 def config_path(data_dir: Path) -> Path:
-    """The configuration of a node that has joined."""
+    """Return the configuration of a node that has joined."""
     return data_dir / "howbelet.yaml"
 
 
@@ -47,8 +47,8 @@ async def join(
     rng: random.Random,
     retry: RetryPolicy = DEFAULT_POLICY,
 ) -> ClientConfig:
-    """The node's client configuration, from any of these join addresses. Its certificate is also the one of
-    the node's own server.
+    """Return the node's client configuration, from any of these join addresses. Its certificate is also the
+    one of the node's own server.
 
     A node that has joined before keeps its configuration and needs no token, unless its certificate has
     expired: then it joins again, or if that fails, goes on running its pods without the cluster.
@@ -123,7 +123,7 @@ _LONGEST = 64 * 1024
 
 
 def read_token(*, argument: str, file: str) -> str:
-    """The token, "" if there is none. `file`: "-" for standard input. Raises UsageError."""
+    """Return the token, "" if there is none. `file`: "-" for standard input. Raises UsageError."""
     if argument and file:
         raise UsageError("specify --token or --token-file, not both")
     if argument:
@@ -136,8 +136,8 @@ def read_token(*, argument: str, file: str) -> str:
 
 
 def find_token(file: str, *, variable: str, prompt: str) -> str:
-    """The token in a file ("-": standard input), else in an environment variable, else from a prompt on a
-    terminal; "" if there is none. Without `prompt` nobody is asked. Raises UsageError."""
+    """Return the token in a file ("-": standard input), else in an environment variable, else from a prompt
+    on a terminal; "" if there is none. Without `prompt` nobody is asked. Raises UsageError."""
     # Child processes must not inherit it.
     inherited = os.environ.pop(variable, "")
     if file:

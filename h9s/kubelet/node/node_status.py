@@ -56,7 +56,7 @@ _NETWORK_SECONDS = 2.0
 
 
 def allocatable(capacity: Allocatable, policy: EvictionPolicy) -> Allocatable:
-    """What pods get of the machine. Pure."""
+    """Return what pods get of the machine. Pure."""
     return Allocatable(
         policy.allocatable("cpu", capacity.cpu_millis),
         policy.allocatable("memory", capacity.memory_bytes),
@@ -76,7 +76,7 @@ def _quantities(amounts: Allocatable, *, has_disk: bool) -> dict[str, str]:
 def node_status(
     info: RuntimeInfo, capacity: Allocatable, settings: HowbeletSettings, *, machine_id: str
 ) -> core_pb2.NodeStatus:
-    """The node's resources and addresses. Pure."""
+    """Return the node's resources and addresses. Pure."""
     has_disk = capacity.storage_bytes > 0
     status = core_pb2.NodeStatus(
         capacity=_quantities(capacity, has_disk=has_disk),
@@ -116,7 +116,7 @@ def node_status(
 
 
 def node_labels(info: RuntimeInfo, settings: HowbeletSettings) -> dict[str, str]:
-    """The labels that every node has. The node's own settings may give them other values."""
+    """Return the labels that every node has. The node's own settings may give them other values."""
     labels = {
         "kubernetes.io/hostname": settings.node_name,
         "kubernetes.io/os": info.operating_system,
@@ -129,7 +129,7 @@ def node_labels(info: RuntimeInfo, settings: HowbeletSettings) -> dict[str, str]
 
 
 def network_condition(problem: str) -> meta_pb2.Condition:
-    """The NetworkUnavailable condition; `problem`: why pods cannot be connected, "" if they can."""
+    """Return the NetworkUnavailable condition; `problem`: why pods cannot be connected, "" if they can."""
     return meta_pb2.Condition(
         type="NetworkUnavailable",
         status="True" if problem else "False",
@@ -139,7 +139,7 @@ def network_condition(problem: str) -> meta_pb2.Condition:
 
 
 def node_annotations(settings: HowbeletSettings) -> dict[str, str]:
-    """The node's annotations."""
+    """Return the node's annotations."""
     directory = settings.local_path_directory
     found = {storage.LOCAL_PATH_DIRECTORY: directory, snapshots.NODE_SUPPORT: "true"} if directory else {}
     return found | ({scrape_ports.ANNOTATION: str(settings.scrape_port)} if settings.scrape_port else {})

@@ -52,7 +52,8 @@ async def follow_restores(
 
 
 async def _successor(client: Client, transport: GrpcTransport) -> str:
-    """A server of the latest generation; "" if there is no later one, or the node's own has a leader."""
+    """Return a server of the latest generation; "" if there is no later one, or the node's own has a
+    leader."""
     working: dict[int, str] = {}
 
     async def ask(server: str) -> None:

@@ -33,8 +33,8 @@ class Measurement(NamedTuple):
 
 
 def choose_base(earlier: Iterable[Measurement], now: float) -> Measurement | None:
-    """The earlier measurement to compare with: the one nearest to the best window; None if none is old enough
-    and not too old."""
+    """Return the earlier measurement to compare with: the one nearest to the best window; None if none is old
+    enough and not too old."""
     fit = [moment for moment in earlier if MIN_WINDOW <= now - moment.at <= MAX_AGE]
     return min(fit, key=lambda moment: abs(now - moment.at - BEST_WINDOW), default=None)
 
@@ -47,14 +47,14 @@ class CpuRates(NamedTuple):
 
 
 def nano_cores(before_nanos: int, after_nanos: int, seconds: float) -> int:
-    """The average usage between two moments, in billionths of a core. A counter that went back has started
-    again at 0."""
+    """Return the average usage between two moments, in billionths of a core. A counter that went back has
+    started again at 0."""
     spent = after_nanos - before_nanos if after_nanos >= before_nanos else after_nanos
     return round(spent / seconds)
 
 
 def cpu_millis(before_nanos: int, after_nanos: int, seconds: float) -> int:
-    """The same in thousandths of a core."""
+    """Return the same in thousandths of a core."""
     return round(nano_cores(before_nanos, after_nanos, seconds) / 1e6)
 
 
@@ -65,13 +65,13 @@ class HostCounters:
     proc: Path = Path("/proc")
 
     def cpu_nanos(self) -> int:
-        """The CPU time that all processes have used since the machine started."""
+        """Return the CPU time that all processes have used since the machine started."""
         line = self.proc.joinpath("stat").read_text(encoding="ascii").splitlines()[0]
         user, nice, system, _idle, _iowait, irq, softirq = (int(word) for word in line.split()[1:8])
         return (user + nice + system + irq + softirq) * 10_000_000  # USER_HZ is 100 everywhere
 
     def memory_bytes(self) -> int:
-        """The memory in use that the kernel cannot free at once."""
+        """Return the memory in use that the kernel cannot free at once."""
         lines = self.proc.joinpath("meminfo").read_text(encoding="ascii").splitlines()
         kilobytes = {name: int(rest.split()[0]) for name, _, rest in (line.partition(":") for line in lines)}
         return (kilobytes["MemTotal"] - kilobytes["MemAvailable"]) * 1024
@@ -99,11 +99,11 @@ class UsageMeter:
         self._turn = asyncio.Lock()
 
     async def usage(self, namespace: str = "") -> api_pb2.UsageResponse:
-        """The usage of the node, and of the running containers of all pods, or of one namespace's."""
+        """Return the usage of the node, and of the running containers of all pods, or of one namespace's."""
         return self._response(*await self._window(), namespace)
 
     async def cpu_rates(self) -> CpuRates:
-        """The usage of the node, and of its running containers."""
+        """Return the usage of the node, and of its running containers."""
         base, latest = await self._window()
         running = [container for pod in self._observed() for container in pod.running]
         containers = {
@@ -167,8 +167,8 @@ class UsageMeter:
     def _compared(
         self, running: Iterable[ObservedContainer], base: Measurement, latest: Measurement
     ) -> Iterator[tuple[ObservedContainer, ContainerSample, ContainerSample, float]]:
-        """The containers that were in both measurements, or have started since the first: each with its two
-        samples and the seconds between them."""
+        """Yield the containers that were in both measurements, or have started since the first: each with its
+        two samples and the seconds between them."""
         wall = self._clock.wall()
         for container in running:
             after = latest.containers.get(container.id)

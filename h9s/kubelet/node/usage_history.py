@@ -61,8 +61,8 @@ class Series:
     def message(
         self, *, epoch: float, present: Reading | None = None, age: float | None = None
     ) -> api_pb2.UsageSeries:
-        """All points, and one for `present` as `add` would make it. `epoch`: the wall time at monotonic
-        time 0, so that a step of the wall clock does not disorder the points."""
+        """Return all points, and one for `present` as `add` would make it. `epoch`: the wall time at
+        monotonic time 0, so that a step of the wall clock does not disorder the points."""
         points = list(zip(self._times, self._cpu, self._memory, strict=True))
         is_due = present is not None and (not points or present.at - points[-1][0] >= _PRESENT_WINDOW)
         if present is not None and is_due and (point := self._point(present, age)):
@@ -116,7 +116,7 @@ class UsageHistory:
             await asyncio.sleep(INTERVAL)
 
     async def read(self, request: api_pb2.UsageHistoryRequest) -> api_pb2.UsageHistoryResponse:
-        """The history of the pods that the request names, or else of the node. Each series ends with a
+        """Return the history of the pods that the request names, or else of the node. Each series ends with a
         recent point, so a new container has a point after a second."""
         response = api_pb2.UsageHistoryResponse(interval_seconds=INTERVAL)
         epoch = self._clock.wall() - self._clock.monotonic()
@@ -161,8 +161,8 @@ class UsageHistory:
                 series.forget_before(oldest)
 
     def _age(self, run: ObservedContainer) -> float | None:
-        """How long a new container has run. None for one that ran before this howbelet: its average since
-        then says little about now."""
+        """Return how long a new container has run. None for one that ran before this howbelet: its average
+        since then says little about now."""
         age = None if run.started_at is None else self._clock.wall() - run.started_at
         return age if age is not None and age <= 2 * INTERVAL else None
 

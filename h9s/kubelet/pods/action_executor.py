@@ -278,7 +278,8 @@ class ActionExecutor:
     async def image_id(
         self, pod: core_pb2.Pod, container: core_pb2.Container, last: ObservedContainer | None, *, pull: bool
     ) -> str:
-        """The image that the container's image name means now. Pulls as its policy says, or if told so."""
+        """Return the image that the container's image name means now. Pulls as its policy says, or if told
+        so."""
         logins, _ = await self._context.run_options.pull_logins(pod)
         if self._context.image_pins is not None:
             return (await self._context.image_pins.newest(pod, container, logins, last, pull)).id
@@ -304,8 +305,8 @@ class ActionExecutor:
         )
 
     async def _before_news(self, getting: Coroutine[Any, Any, Image]) -> Image | None:
-        """The image; None where the pull takes long and the pod should be looked at first, since it may
-        have been deleted. The pull continues, and the next call joins it."""
+        """Return the image; None where the pull takes long and the pod should be looked at first, since it
+        may have been deleted. The pull continues, and the next call joins it."""
         image = asyncio.create_task(getting)
         news = asyncio.create_task(self._news.wait())
         self._waiting += 1

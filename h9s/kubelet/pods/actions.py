@@ -112,7 +112,7 @@ class PodActions:
 
 
 def merge(parts: Iterable[PodActions]) -> PodActions:
-    """All actions together. `finished` is never set."""
+    """Return all actions together. `finished` is never set."""
     parts = list(parts)
     moments = [pod_actions.wake_at for pod_actions in parts if pod_actions.wake_at is not None]
     waiting = {name: why for pod_actions in parts for name, why in pod_actions.waiting.items()}

@@ -15,7 +15,7 @@ class BackoffPolicy:
     reset_after: float = 600.0
 
     def delay(self, failures: int) -> float:
-        """The delay after that many failures in a row, from 1."""
+        """Return the delay after that many failures in a row, from 1."""
         # The exponent is bounded so that a pod that fails for months does not overflow a float.
         return min(self.initial * self.factor ** min(failures - 1, 64), self.maximum)
 
@@ -29,14 +29,14 @@ class Backoff:
 
 
 def retry_at(policy: BackoffPolicy, backoff: Backoff | None, failed_at: float) -> float | None:
-    """When something that ended at `failed_at` may start again; None: at once."""
+    """Return when something that ended at `failed_at` may start again; None: at once."""
     if backoff is None or failed_at - backoff.since > policy.reset_after:
         return None
     return failed_at + backoff.delay
 
 
 def advance(policy: BackoffPolicy, backoff: Backoff | None, failed_at: float, now: float) -> Backoff:
-    """The back-off after a restart at `now`: at first the initial delay, then doubled each time."""
+    """Return the back-off after a restart at `now`: at first the initial delay, then doubled each time."""
     if backoff is None or failed_at - backoff.since > policy.reset_after:
         return Backoff(policy.initial, now)
     return Backoff(min(backoff.delay * policy.factor, policy.maximum), now)

@@ -23,7 +23,7 @@ class Hold(enum.Enum):
 
 
 def claims_of(pod: core_pb2.Pod) -> frozenset[ClaimKey]:
-    """The claims that the pod uses. One that only carries files in or out is never held."""
+    """Return the claims that the pod uses. One that only carries files in or out is never held."""
     if is_helper(pod):
         return frozenset()
     names = (*storage.claim_names(pod), *host_folders.possible_claims(pod))
@@ -33,6 +33,6 @@ def claims_of(pod: core_pb2.Pod) -> frozenset[ClaimKey]:
 def hold_on(
     pod: core_pb2.Pod | None, claims: Iterable[ClaimKey], holds: Mapping[ClaimKey, Hold]
 ) -> Hold | None:
-    """The hold of a pod with these claims. A namespace has at most one at a time."""
+    """Return the hold of a pod with these claims. A namespace has at most one at a time."""
     asked = Hold.STOPPED if pod is not None and pod.metadata.annotations.get(TRANSFER) == STOPPED else None
     return next((holds[claim] for claim in claims if claim in holds), asked)

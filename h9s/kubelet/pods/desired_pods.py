@@ -52,7 +52,7 @@ class PodCheckpoint:
         self._run(partial(self._delete, uid))
 
     def load(self) -> list[core_pb2.Pod]:
-        """All saved pods. A damaged file is logged and ignored."""
+        """Return all saved pods. A damaged file is logged and ignored."""
         pods = (self._file(path.stem).load() for path in sorted(self._folder.glob("*.pod")))
         # Earlier versions did not sync: after a power loss, their file may be empty.
         return [pod for pod in pods if pod is not None and pod.metadata.uid]
@@ -113,11 +113,11 @@ class DesiredPods:
         self.complete = False
 
     def get(self, uid: str) -> core_pb2.Pod | None:
-        """The pod, with the resources that the node has granted; it must not be changed."""
+        """Return the pod, with the resources that the node has granted; it must not be changed."""
         return self._pods.get(uid)
 
     def last_known(self, uid: str) -> core_pb2.Pod | None:
-        """The pod, also if the API has dropped it, until `forget` is called."""
+        """Return the pod, also if the API has dropped it, until `forget` is called."""
         return self._pods.get(uid) or self._departed.get(uid)
 
     def forget(self, uid: str) -> None:
@@ -125,12 +125,12 @@ class DesiredPods:
         self._departed.pop(uid, None)
 
     def resize_request(self, uid: str) -> core_pb2.Pod | None:
-        """The pod as the API has it, if it asks for other resources than are granted."""
+        """Return the pod as the API has it, if it asks for other resources than are granted."""
         asked = self._asked.get(uid)
         return None if asked is self._pods.get(uid) else asked
 
     def sizes(self, uid: str) -> PodSizes:
-        """What is granted to the pod, and what its containers have."""
+        """Return what is granted to the pod, and what its containers have."""
         return self._sizes.get(uid) or PodSizes()
 
     def set_sizes(self, uid: str, value: PodSizes) -> None:
@@ -146,14 +146,14 @@ class DesiredPods:
             self.set_sizes(uid, self._sizes[uid].after_resize(run))
 
     def find(self, namespace: str, name: str) -> core_pb2.Pod | None:
-        """The pod with this name."""
+        """Return the pod with this name."""
         for pod in self._pods.values():
             if pod.metadata.namespace == namespace and pod.metadata.name == name:
                 return pod
         return None
 
     def uids(self) -> set[str]:
-        """The uids of all pods."""
+        """Return the uids of all pods."""
         return set(self._pods)
 
     def update(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> None:

@@ -41,7 +41,7 @@ class EndpointWithdrawals(Protocol):
         ...
 
     def is_over(self, uid: str) -> bool:
-        """Whether the wait is over. The pod's worker is woken when that changes."""
+        """Return whether the wait is over. The pod's worker is woken when that changes."""
         ...
 
     def forget(self, uid: str) -> None:

@@ -44,7 +44,7 @@ _HELD_BACK_SECONDS = 2.0
 def compute_pod_actions(
     pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, *, now: float, policy: BackoffPolicy
 ) -> PodActions:
-    """The next actions for a pod that the API has. `sync_state` has been updated with `observed`."""
+    """Return the next actions for a pod that the API has. `sync_state` has been updated with `observed`."""
     is_deleted, is_shutdown = pod.metadata.HasField("deletion_timestamp"), sync_state.shutdown_at is not None
     if not is_deleted and (sync_state.eviction is not None or pod.status.reason == EVICTED):
         # Killed before they are removed, so that the status tells how the containers ended.
@@ -78,14 +78,14 @@ def compute_pod_actions(
 
 
 def creating(pod: core_pb2.Pod) -> Waiting:
-    """What a container waits for before its first start."""
+    """Return what a container waits for before its first start."""
     return Waiting("PodInitializing" if pod.spec.init_containers else "ContainerCreating")
 
 
 def _after_the_end(
     pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, now: float, *, why: str
 ) -> PodActions:
-    """The containers of a finished pod stay for their logs, but without a network."""
+    """Return the containers of a finished pod stay for their logs, but without a network."""
     grace = node_shutdown.remaining_grace(pod, sync_state)
     stops = stop_all(pod, observed, sync_state, now, grace=grace, why=why)
     return stops or PodActions(tuple(RemoveSandbox(box.id) for box in observed.sandboxes))
@@ -94,7 +94,7 @@ def _after_the_end(
 def _during_a_restore(
     pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, now: float
 ) -> PodActions:
-    """The sandbox goes too, so that init containers run again on the restored content."""
+    """Return the sandbox goes too, so that init containers run again on the restored content."""
     why = "one of its volumes is being restored"
     stops = _after_the_end(pod, observed, sync_state, now, why=why)
     names = (container.name for container in pod.spec.containers)
@@ -104,8 +104,8 @@ def _during_a_restore(
 def _after_the_restart(
     pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, now: float
 ) -> PodActions:
-    """A pod that ended with the machine's last shutdown. Its owner has replaced it, so nothing of it stays;
-    without an owner, the object tells what became of the pod."""
+    """Return a pod that ended with the machine's last shutdown. Its owner has replaced it, so nothing of it
+    stays; without an owner, the object tells what became of the pod."""
     removal = teardown(pod, observed, sync_state, now=now)
     return replace(removal, finished=removal.finished and controller_of(pod) is not None)
 
@@ -139,8 +139,8 @@ class _ActionComputer:
         return pod_actions
 
     def _has_work_under_way(self) -> bool:
-        """Whether a container runs that should end by itself. Stopped for a new sandbox, it would count as
-        failed, or do its work twice."""
+        """Return whether a container runs that should end by itself. Stopped for a new sandbox, it would
+        count as failed, or do its work twice."""
         running = {run.name for run in self.observed.running}
         return any(
             container.name in running and restart_policy(self.pod, container) != "Always"
@@ -214,7 +214,7 @@ class _ActionComputer:
         return replace(start, actions=tuple(actions))
 
     def _is_initialized(self, sandbox: ObservedSandbox | None) -> bool:
-        """Whether one of the pod's main containers was started in this sandbox."""
+        """Return whether one of the pod's main containers was started in this sandbox."""
         names = {container.name for container in self.pod.spec.containers}
         return sandbox is not None and any(
             run.name in names and run.sandbox_id == sandbox.id and run.state is not State.CREATED
@@ -258,7 +258,7 @@ class _ActionComputer:
         return self._run(container, last, sandbox)
 
     def _may_run_again(self, container: core_pb2.Container, last: ObservedContainer) -> bool:
-        """An init container that succeeded is only considered here if a new sandbox needs it again."""
+        """Return an init container that succeeded is only considered here if a new sandbox needs it again."""
         is_repeated = last.exit_code == 0 and container_roles.is_regular_init_container(
             self.pod, container.name
         )

@@ -26,8 +26,8 @@ DISRUPTION_TARGET = "DisruptionTarget"
 
 
 def remaining_grace(pod: core_pb2.Pod, sync_state: PodSyncState) -> float:
-    """The pod's grace period, counted from when it had to end; shorter if the machine shuts down before,
-    and none if it is evicted."""
+    """Return the pod's grace period, counted from when it had to end; shorter if the machine shuts down
+    before, and none if it is evicted."""
     grace = float(grace_seconds(pod)) if sync_state.eviction is None else 0.0
     if sync_state.shutdown_at is None or sync_state.ending_since is None:
         return grace
@@ -35,7 +35,7 @@ def remaining_grace(pod: core_pb2.Pod, sync_state: PodSyncState) -> float:
 
 
 def failure_reason(pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, now: float) -> str:
-    """The reason with which the pod fails because its machine shuts down; "" if it does not."""
+    """Return the reason with which the pod fails because its machine shuts down; "" if it does not."""
     if sync_state.shutdown_at is None or observed.running or pods.is_terminal(pod):
         return ""
     if pod.metadata.HasField("deletion_timestamp"):
@@ -60,12 +60,12 @@ def set_failure(status: core_pb2.PodStatus, reason: str) -> meta_pb2.Condition:
 
 
 def disruption(message: str) -> meta_pb2.Condition:
-    """The condition of a pod that its node has ended."""
+    """Return the condition of a pod that its node has ended."""
     return meta_pb2.Condition(
         type=DISRUPTION_TARGET, status="True", reason="TerminationByKubelet", message=message
     )
 
 
 def was_terminated(pod: core_pb2.Pod) -> bool:
-    """Whether the pod has failed because its machine was shut down."""
+    """Return whether the pod has failed because its machine was shut down."""
     return pod.status.phase == pods.FAILED and pod.status.reason == TERMINATED

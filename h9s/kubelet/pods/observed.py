@@ -101,12 +101,12 @@ class ObservedPod:
     containers: tuple[ObservedContainer, ...] = ()
 
     def newest(self, name: str) -> ObservedContainer | None:
-        """The container of that name with the highest attempt."""
+        """Return the container of that name with the highest attempt."""
         mine = (container for container in self.containers if container.name == name)
         return max(mine, key=lambda container: container.attempt, default=None)
 
     def newest_run(self, name: str) -> ObservedContainer | None:
-        """The same, but only of runs that were started."""
+        """Return the same, but only of runs that were started."""
         mine = (run for run in self.containers if run.name == name and run.state is not State.CREATED)
         return max(mine, key=lambda run: run.attempt, default=None)
 
@@ -122,12 +122,12 @@ class ObservedPod:
         return tuple(container for container in self.containers if container.state is State.RUNNING)
 
     def at_address(self, address: str) -> ObservedPod:
-        """A copy with that address for sandboxes that have none of their own."""
+        """Return a copy with that address for sandboxes that have none of their own."""
         sandboxes = (replace(box, address=box.address or address) for box in self.sandboxes)
         return replace(self, sandboxes=tuple(sandboxes))
 
     def with_messages(self, messages: Mapping[str, str]) -> ObservedPod:
-        """A copy with these termination messages, by container id, in place of the runtime's."""
+        """Return a copy with these termination messages, by container id, in place of the runtime's."""
         containers = (replace(run, message=messages.get(run.id, run.message)) for run in self.containers)
         return replace(self, containers=tuple(containers))
 

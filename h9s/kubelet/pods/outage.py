@@ -82,7 +82,7 @@ class PodOutage:
             await self._end(engine, pod, ids)
 
     def _pod(self) -> core_pb2.Pod | None:
-        """The pod with its latest status."""
+        """Return the pod with its latest status."""
         pod = copy.deepcopy(self._context.desired.get(self._uid))
         if pod is not None:
             pod.status.CopyFrom(copy.deepcopy(self._context.statuses.latest(pod)))

@@ -243,7 +243,7 @@ class PodWorker:
         self._sync_state = replace(self._sync_state, resize_pending=pending)
 
     def _remember(self, pod: core_pb2.Pod, observed: ObservedPod, now: float) -> PodSyncState:
-        """The sync state, updated with what was observed."""
+        """Return the sync state, updated with what was observed."""
         self._probe_manager.adopt(pod, observed)
         sync_state = remember(
             self._sync_state, pod, observed, now, reported=self._context.statuses.latest(pod)
@@ -259,7 +259,8 @@ class PodWorker:
     def _hold_back(
         self, pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState
     ) -> Waiting | None:
-        """What the pod has to wait for, if it is new, or known only from before the machine went down."""
+        """Return what the pod has to wait for, if it is new, or known only from before the machine went
+        down."""
         is_down = observed.sandbox is None and not observed.running
         if is_down and not self._context.desired.complete and runs_once(pod):
             return Waiting("ContainerCreating", "no apiserver has confirmed that the pod was not replaced")
@@ -271,7 +272,7 @@ class PodWorker:
     def _await_endpoint_removal(
         self, pod: core_pb2.Pod, sync_state: PodSyncState, now: float
     ) -> PodSyncState:
-        """A pod that has to end keeps running until no traffic is sent to it any more."""
+        """Return a pod that has to end keeps running until no traffic is sent to it any more."""
         if not pod.metadata.HasField("deletion_timestamp") and sync_state.shutdown_at is None:
             return sync_state
         if sync_state.traffic_until is None:

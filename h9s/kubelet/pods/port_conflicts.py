@@ -20,7 +20,7 @@ _SIGNS = ("address already in use", "eaddrinuse", "address in use", "addrinuse")
 
 
 def find_address_in_use(output: str) -> str:
-    """The last line that says that an address is in use; "" if there is none. Pure."""
+    """Return the last line that says that an address is in use; "" if there is none. Pure."""
     lines = [line.strip() for line in output.splitlines()]
     found = [line for line in lines if any(sign in line.lower() for sign in _SIGNS)]
     return found[-1][:_LINE_CHARACTERS] if found else ""

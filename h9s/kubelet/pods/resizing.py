@@ -20,8 +20,8 @@ from h9s.syntax import quantity
 def obstacle(
     asked: core_pb2.Pod, granted: core_pb2.Pod, others: Iterable[core_pb2.Pod], allocatable: Resources
 ) -> Waiting | None:
-    """Why the pod cannot get what it asks for, beside the node's other pods as they are granted. A request
-    that does not grow always fits."""
+    """Return why the pod cannot get what it asks for, beside the node's other pods as they are granted. A
+    request that does not grow always fits."""
     free = allocatable
     for other in others:
         if not pods.is_terminal(other):
@@ -37,7 +37,7 @@ def obstacle(
 
 
 def grant(sizes: PodSizes, asked: core_pb2.Pod, granted: core_pb2.Pod, observed: ObservedPod) -> PodSizes:
-    """The sizes once the pod has what it asks for. `observed` is with `sizes` applied."""
+    """Return the sizes once the pod has what it asks for. `observed` is with `sizes` applied."""
     runs = {}
     for new, old in zip(resize.containers(asked), resize.containers(granted), strict=True):
         for run in observed.containers:
@@ -51,7 +51,8 @@ def grant(sizes: PodSizes, asked: core_pb2.Pod, granted: core_pb2.Pod, observed:
 def _is_replaced(
     pod: core_pb2.Pod, container: core_pb2.Container, run: ObservedContainer, has: ResourceRequirements
 ) -> bool:
-    """A container that has failed gets its new size without a back-off; one that is done stays done."""
+    """Return a container that has failed gets its new size without a back-off; one that is done stays
+    done."""
     if run.state is State.EXITED:
         return run.exit_code != 0
     wanted = container.resources

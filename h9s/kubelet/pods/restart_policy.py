@@ -42,7 +42,7 @@ def _policy_after_exit(pod: core_pb2.Pod, container: core_pb2.Container) -> str:
 
 
 def may_restart(pod: core_pb2.Pod, container: core_pb2.Container, last: ObservedContainer) -> bool:
-    """Whether the container may run again after `last`, which has ended."""
+    """Return whether the container may run again after `last`, which has ended."""
     if any(_applies(rule.exit_codes, last.exit_code) for rule in container.restart_policy_rules):
         return True
     match _policy_after_exit(pod, container):
@@ -54,7 +54,7 @@ def may_restart(pod: core_pb2.Pod, container: core_pb2.Container, last: Observed
 
 
 def is_outdated(container: core_pb2.Container, run: ObservedContainer) -> bool:
-    """Whether the run was created from another spec."""
+    """Return whether the run was created from another spec."""
     if not run.spec_hash or run.spec_hash == spec_hash(container):
         return False
     if container.resources.ByteSize():
@@ -66,7 +66,7 @@ def is_outdated(container: core_pb2.Container, run: ObservedContainer) -> bool:
 
 
 def is_finished(pod: core_pb2.Pod, sync_state: PodSyncState, now: float) -> bool:
-    """Whether the pod's phase is final, or will be when the running containers have ended: all main
+    """Return whether the pod's phase is final, or will be when the running containers have ended: all main
     containers have ended and may not restart, or an init container failed for good, or the deadline has
     passed, or it is evicted."""
     if pods.is_terminal(pod) or is_past_deadline(pod, now) or sync_state.eviction is not None:
@@ -85,7 +85,7 @@ def is_finished(pod: core_pb2.Pod, sync_state: PodSyncState, now: float) -> bool
 
 
 def update_ending(pod: core_pb2.Pod, sync_state: PodSyncState, now: float) -> PodSyncState:
-    """The sync state, updated with whether the whole pod has to end, and since when."""
+    """Return the sync state, updated with whether the whole pod has to end, and since when."""
     has_to_end = pod.metadata.HasField("deletion_timestamp") or sync_state.shutdown_at is not None
     if has_to_end or is_finished(pod, sync_state, now):
         return sync_state.start_ending(now)
@@ -93,7 +93,7 @@ def update_ending(pod: core_pb2.Pod, sync_state: PodSyncState, now: float) -> Po
 
 
 def has_failed_for_good(pod: core_pb2.Pod, container: core_pb2.Container, sync_state: PodSyncState) -> bool:
-    """Whether its last run failed and it may not restart."""
+    """Return whether its last run failed and it may not restart."""
     last = sync_state.of(container.name).last
     return _has_ended_for_good(pod, container, sync_state) and last is not None and last.exit_code != 0
 
@@ -111,7 +111,7 @@ def deadline(pod: core_pb2.Pod) -> float | None:
 
 
 def is_past_deadline(pod: core_pb2.Pod, now: float) -> bool:
-    """Whether the pod has reached its activeDeadlineSeconds."""
+    """Return whether the pod has reached its activeDeadlineSeconds."""
     limit = deadline(pod)
     return limit is not None and now >= limit
 

@@ -34,16 +34,16 @@ class PodSizes:
     generation: int = 0
 
     def is_behind(self, run: ObservedContainer) -> bool:
-        """Whether the run has other resources than are granted."""
+        """Return whether the run has other resources than are granted."""
         return run.id in self.runs and self.runs[run.id].resources != self.granted[run.name]
 
     def after_resize(self, run: ObservedContainer) -> PodSizes:
-        """A copy in which the run has what is granted."""
+        """Return a copy in which the run has what is granted."""
         resized = self.runs[run.id]._replace(resources=self.granted[run.name])
         return replace(self, runs={**self.runs, run.id: resized})
 
     def applied_to(self, observed: ObservedPod) -> ObservedPod:
-        """A copy in which no run is outdated by a resize that needs no restart."""
+        """Return a copy in which no run is outdated by a resize that needs no restart."""
         if not self.runs:
             return observed
         containers = (
@@ -72,7 +72,7 @@ def encode(sizes: PodSizes) -> bytes:
 
 
 def decode(data: bytes) -> PodSizes:
-    """The reverse of `encode`."""
+    """Return the reverse of `encode`."""
     saved = json.loads(data)
     return PodSizes(
         {name: ResourceRequirements(**resources) for name, resources in saved["granted"].items()},

@@ -39,7 +39,7 @@ def stop(
     since: float | None = None,
     is_crash: bool = False,
 ) -> PodActions:
-    """The next action towards a container's end. `grace` seconds count from `since`, or else from the
+    """Return the next action towards a container's end. `grace` seconds count from `since`, or else from the
     first action. `hook_address`: the pod's address, if the container has a preStop hook. `is_crash`: the
     end counts for the back-off."""
     known = sync_state.stops.get(container.id)
@@ -75,8 +75,8 @@ def stop_all(
     grace: float | None,
     why: str,
 ) -> PodActions | None:
-    """The next actions to stop everything that runs; None: nothing runs. Without `grace`, each container's
-    own grace period counts."""
+    """Return the next actions to stop everything that runs; None: nothing runs. Without `grace`, each
+    container's own grace period counts."""
     if not observed.running:
         return None
     return merge(
@@ -115,7 +115,8 @@ def teardown(
     now: float,
     grace: float | None = None,
 ) -> PodActions:
-    """The actions for a pod that has to be removed. `pod` is None if its spec is not known any more."""
+    """Return the actions for a pod that has to be removed. `pod` is None if its spec is not known any
+    more."""
     # Without a grace period, the containers are removed at once.
     stops = stop_all(pod, observed, sync_state, now, grace=grace, why="the pod ends") if grace != 0 else None
     if stops is not None:
@@ -126,7 +127,7 @@ def teardown(
 
 
 def hook_address(pod: core_pb2.Pod | None, observed: ObservedPod, name: str) -> str | None:
-    """The pod's address for the preStop hook of this container; None if it has no such hook, or no
+    """Return the pod's address for the preStop hook of this container; None if it has no such hook, or no
     network."""
     container = container_roles.find(pod, name) if pod is not None else None
     if container is None or not container.lifecycle.HasField("pre_stop") or observed.sandbox is None:

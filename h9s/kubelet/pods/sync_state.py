@@ -148,13 +148,13 @@ class PodSyncState:
     resize_pending: Waiting | None = None
 
     def of(self, name: str) -> ContainerSyncState:
-        """The sync state of the container of that name."""
+        """Return the sync state of the container of that name."""
         return self.containers.get(name) or ContainerSyncState()
 
     def is_no_crash(self, run: ObservedContainer) -> bool:
-        """Whether the run's end needs no back-off: the howbelet stopped it, or it was removed or killed
-        from outside. No program can end by SIGKILL by itself. But an out-of-memory kill that the runtime
-        does not report looks the same, so only a few kills in a row are accepted."""
+        """Return whether the run's end needs no back-off: the howbelet stopped it, or it was removed or
+        killed from outside. No program can end by SIGKILL by itself. But an out-of-memory kill that the
+        runtime does not report looks the same, so only a few kills in a row are accepted."""
         if run.reason == STATUS_UNKNOWN:
             return True
         stop = self.stops.get(run.id)
@@ -163,34 +163,34 @@ class PodSyncState:
         return self.was_killed(run) and self.of(run.name).kills < _MAX_KILLS_WITHOUT_BACKOFF
 
     def was_killed(self, run: ObservedContainer) -> bool:
-        """Whether the run was killed from outside, as far as that can be seen."""
+        """Return whether the run was killed from outside, as far as that can be seen."""
         has_signal = run.exit_code == EXIT_KILLED and run.reason == ERROR
         return has_signal or run.sandbox_id in self.ended_sandboxes
 
     def with_container(self, name: str, sync_state: ContainerSyncState) -> PodSyncState:
-        """A copy with this sync state for the container of that name."""
+        """Return a copy with this sync state for the container of that name."""
         return replace(self, containers=MappingProxyType({**self.containers, name: sync_state}))
 
     def with_hook(self, container_id: str, kind: HookKind, state: HookState) -> PodSyncState:
-        """A copy with this state of a hook."""
+        """Return a copy with this state of a hook."""
         return replace(self, hooks=MappingProxyType({**self.hooks, (container_id, kind): state}))
 
     def with_probe_results(
         self, health: Mapping[str, ContainerHealth], hooks: Mapping[tuple[str, HookKind], HookState]
     ) -> PodSyncState:
-        """A copy with the current results of probes and hooks."""
+        """Return a copy with the current results of probes and hooks."""
         return replace(self, health=MappingProxyType(dict(health)), hooks=MappingProxyType(dict(hooks)))
 
     def start_ending(self, now: float) -> PodSyncState:
-        """A copy in which the whole pod has to end, from `now` on at the latest."""
+        """Return a copy in which the whole pod has to end, from `now` on at the latest."""
         return self if self.ending_since is not None else replace(self, ending_since=now)
 
     def gets_traffic(self, now: float) -> bool:
-        """Whether the pod has to end, but may still get traffic."""
+        """Return whether the pod has to end, but may still get traffic."""
         return self.traffic_until is not None and self.traffic_until > now
 
     def with_stop(self, container_id: str, stop: StopState) -> PodSyncState:
-        """A copy with this about stopping the container of that id."""
+        """Return a copy with this about stopping the container of that id."""
         return replace(self, stops=MappingProxyType({**self.stops, container_id: stop}))
 
 
@@ -234,8 +234,8 @@ def remember(
 
 
 def after_start(sync_state: PodSyncState, name: str, policy: BackoffPolicy, now: float) -> PodSyncState:
-    """The state after a start of the container. If the previous run crashed, the next restart has to wait
-    longer."""
+    """Return the state after a start of the container. If the previous run crashed, the next restart has to
+    wait longer."""
     known = sync_state.of(name)
     last = known.last
     if last is None or last.state is not State.EXITED:
@@ -259,7 +259,7 @@ def after_failure(
     message: str,
     spec_hash: str,
 ) -> PodSyncState:
-    """The sync state after the container could not be started."""
+    """Return the sync state after the container could not be started."""
     known = sync_state.of(name)
     before = known.failure
     count = before.count + 1 if before is not None and before.spec_hash == spec_hash else 1
@@ -270,7 +270,7 @@ def after_failure(
 def after_resize(
     sync_state: PodSyncState, name: str, policy: BackoffPolicy, now: float, *, problem: str, spec_hash: str
 ) -> PodSyncState:
-    """The sync state after a container was resized, or with a problem, could not be."""
+    """Return the sync state after a container was resized, or with a problem, could not be."""
     known = sync_state.of(name)
     before = known.resize_failure
     count = before.count + 1 if before is not None and before.spec_hash == spec_hash else 1
@@ -279,7 +279,7 @@ def after_resize(
 
 
 def without_failures(sync_state: PodSyncState, reasons: Container[str]) -> PodSyncState:
-    """The sync state in which containers that wait for one of these reasons can be retried at once."""
+    """Return the sync state in which containers that wait for one of these reasons can be retried at once."""
     for name, known in sync_state.containers.items():
         if known.failure is not None and known.failure.reason in reasons:
             sync_state = sync_state.with_container(name, replace(known, failure=None))
@@ -289,7 +289,7 @@ def without_failures(sync_state: PodSyncState, reasons: Container[str]) -> PodSy
 def after_sandbox_attempt(
     sync_state: PodSyncState, policy: BackoffPolicy, now: float, *, reason: str = "", message: str = ""
 ) -> PodSyncState:
-    """The sync state after a sandbox was created, or with a message, could not be created."""
+    """Return the sync state after a sandbox was created, or with a message, could not be created."""
     if not message:
         return replace(sync_state, sandbox_failure=None)
     count = sync_state.sandbox_failure.count + 1 if sync_state.sandbox_failure else 1
@@ -308,7 +308,7 @@ def _vanished(container: ObservedContainer, now: float) -> ObservedContainer:
 
 
 def as_reported(status: core_pb2.ContainerStatus) -> ObservedContainer | None:
-    """The last run that the API knows; None if there was none."""
+    """Return the last run that the API knows; None if there was none."""
     if status.state.HasField("terminated"):
         ended = status.state.terminated
     elif status.state.HasField("running"):

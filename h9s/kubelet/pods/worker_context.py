@@ -23,7 +23,7 @@ class StatusReporter(Protocol):
     """Takes the statuses of pods; implemented by `StatusManager`."""
 
     def latest(self, pod: core_pb2.Pod) -> core_pb2.PodStatus:
-        """The latest known status of a pod."""
+        """Return the latest known status of a pod."""
         ...
 
     def report(self, pod: core_pb2.Pod, status: core_pb2.PodStatus) -> None:

@@ -37,7 +37,7 @@ class DesiredProbe:
 def desired_probes(
     pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState
 ) -> dict[ProbeKey, DesiredProbe]:
-    """The startup probe first, and the others once it has succeeded. For a container that is being
+    """Return the startup probe first, and the others once it has succeeded. For a container that is being
     stopped, only the readiness probe runs."""
     sandbox, wanted = observed.sandbox, {}
     if sandbox is None:
@@ -74,8 +74,8 @@ def _probes(
 
 
 def health_from_status(pod: core_pb2.Pod) -> dict[str, ContainerHealth]:
-    """The results that a previous howbelet reported, by container id. So no pod becomes unready because
-    its howbelet restarts."""
+    """Return the results that a previous howbelet reported, by container id. So no pod becomes unready
+    because its howbelet restarts."""
     found = {}
     for status in (*pod.status.init_container_statuses, *pod.status.container_statuses):
         if status.state.HasField("running") and status.started:

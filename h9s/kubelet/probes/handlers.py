@@ -240,7 +240,8 @@ async def check_grpc(target: ProbedContainer, action: probes_pb2.GRPCAction) -> 
 
 
 def port_number(container: core_pb2.Container, port: meta_pb2.IntOrString) -> int:
-    """The number of a port, also of a named one. Raises ProbeError if the container has no such port."""
+    """Return the number of a port, also of a named one. Raises ProbeError if the container has no such
+    port."""
     if port.WhichOneof("value") != "string_value":
         return port.int_value
     for declared in container.ports:

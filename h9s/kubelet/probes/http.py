@@ -58,7 +58,7 @@ def connection_error(message: str, port: int, *, is_refused: bool) -> ProbeError
 
 
 async def get(request: HttpRequest) -> HttpAnswer:
-    """The answer, after redirects on the same host. Raises ProbeError if there is none."""
+    """Return the answer, after redirects on the same host. Raises ProbeError if there is none."""
     for _ in range(_MOST_REDIRECTIONS):
         answer = await _get_once(request)
         target = _redirection(request, answer)
@@ -103,7 +103,7 @@ async def _get_once(request: HttpRequest) -> HttpAnswer:
 
 
 def _is_sendable(name: str, value: str) -> bool:
-    """The API accepts headers that HTTP does not. They are no reason to restart a container."""
+    """Return the API accepts headers that HTTP does not. They are no reason to restart a container."""
     if name == "content-length":
         return value.strip().isdecimal()
     return name.isascii() and name not in ("connection", "transfer-encoding")

@@ -214,7 +214,7 @@ class ProbeManager:
 
 
 def handler_of(container: core_pb2.Container, kind: HookKind) -> probes_pb2.LifecycleHandler:
-    """The container's hook of that kind; empty if it has none."""
+    """Return the container's hook of that kind; empty if it has none."""
     lifecycle = container.lifecycle
     return lifecycle.post_start if kind is HookKind.POST_START else lifecycle.pre_stop
 

@@ -39,7 +39,7 @@ class Timings:
 
     @classmethod
     def of(cls, probe: probes_pb2.Probe) -> Timings:
-        """The probe's settings; 0 means the default where it makes no sense, as in Kubernetes."""
+        """Return the probe's settings; 0 means the default where it makes no sense, as in Kubernetes."""
         return cls(
             float(probe.initial_delay_seconds),
             float(probe.period_seconds or cls.period_seconds),
@@ -64,7 +64,7 @@ class ProbeHistory:
 
 
 def record_answer(history: ProbeHistory, timings: Timings, *, is_success: bool, now: float) -> ProbeHistory:
-    """The history with one more answer: here a probe's result changes."""
+    """Return the history with one more answer: here a probe's result changes."""
     answers = history.answers + 1
     if is_success:
         successes = history.successes + 1
@@ -90,8 +90,8 @@ def record_answer(history: ProbeHistory, timings: Timings, *, is_success: bool, 
 
 
 def next_delay_seconds(history: ProbeHistory, timings: Timings, kind: ProbeKind, *, now: float) -> float:
-    """When the probe runs again, counted from the answer at `now`. Counted failures are one period apart;
-    until the first success, the probe also runs in between."""
+    """Return when the probe runs again, counted from the answer at `now`. Counted failures are one period
+    apart; until the first success, the probe also runs in between."""
     if history.has_succeeded or kind is ProbeKind.LIVENESS or history.failed_at is None:
         return timings.period_seconds
     # The exponent is bounded so that a probe that fails for months does not overflow a float.
@@ -100,7 +100,7 @@ def next_delay_seconds(history: ProbeHistory, timings: Timings, kind: ProbeKind,
 
 
 def is_final(history: ProbeHistory, kind: ProbeKind) -> bool:
-    """Whether further answers do not matter: the container has started, or will be stopped."""
+    """Return whether further answers do not matter: the container has started, or will be stopped."""
     if kind is ProbeKind.STARTUP:
         return history.result is not ProbeResult.UNKNOWN
     return kind is ProbeKind.LIVENESS and history.result is ProbeResult.FAILURE

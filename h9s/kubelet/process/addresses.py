@@ -20,8 +20,8 @@ _MAX_TRIES = 1000
 
 
 def candidates(pod_uid: str) -> Iterator[str]:
-    """The addresses to try, in order; always the same for the same pod. Excluded are 127.0.0.0/16, which
-    the machine itself uses, everything from 127.128.0.0 on, which local clusters use for services, and
+    """Yield the addresses to try, in order; always the same for the same pod. Excluded are 127.0.0.0/16,
+    which the machine itself uses, everything from 127.128.0.0 on, which local clusters use for services, and
     addresses that end in 0 or 255."""
     for number in range(_MAX_TRIES):
         digest = hashlib.sha256(f"{pod_uid}/{number}".encode()).digest()
@@ -90,7 +90,7 @@ def _holder_of(path: Path) -> str | None:
 
 
 def _may_be_alive(holder: str) -> bool:
-    """Whether the directory exists; True if that cannot be checked."""
+    """Return whether the directory exists; True if that cannot be checked."""
     try:
         os.stat(holder)
     except FileNotFoundError:

@@ -34,14 +34,14 @@ PROGRAMS: Mapping[str, Program] = {
 
 
 def find(image: str) -> Program | None:
-    """The program for an image, whatever its registry and tag."""
+    """Return the program for an image, whatever its registry and tag."""
     if image.partition(":")[0] == SANDBOX_REPOSITORY:
         return Program(entrypoint=(*PYTHON, "-c", "import signal; signal.pause()"))
     return PROGRAMS.get(image.partition("@")[0].rpartition("/")[2].partition(":")[0])
 
 
 def archive_command(verb: str, path: str = "") -> tuple[str, ...]:
-    """What does the work of `stack_volumes.ARCHIVE`. Without images, there are no VOLUMEs to list."""
+    """Return what does the work of `stack_volumes.ARCHIVE`. Without images, there are no VOLUMEs to list."""
     if verb == LIST:
         return ("true",)
     if verb == PACK:
@@ -52,8 +52,8 @@ def archive_command(verb: str, path: str = "") -> tuple[str, ...]:
 
 
 def command_line(image: str, command: Sequence[str], arguments: Sequence[str]) -> tuple[str, ...]:
-    """The command to run, from the container's command and arguments. Raises ImagePullError if there is
-    none."""
+    """Return the command to run, from the container's command and arguments. Raises ImagePullError if there
+    is none."""
     if command:
         return (*command, *arguments)
     program = find(image)
@@ -63,7 +63,7 @@ def command_line(image: str, command: Sequence[str], arguments: Sequence[str]) -
 
 
 def explanation(image: str) -> str:
-    """Why an image cannot run here."""
+    """Return why an image cannot run here."""
     return (
         f"the process runtime has no images: it knows no program for {image!r} (it knows "
         f"{', '.join(sorted(PROGRAMS))}). Give the container a command of this machine, or use Docker"

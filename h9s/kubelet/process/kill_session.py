@@ -48,7 +48,7 @@ def kill_session(leader: int, *, is_meant: Callable[[int], bool]) -> bool:
 
 
 def session_members(leader: int, other_sessions: Collection[int] = ()) -> list[int]:
-    """The running processes of these sessions, and their descendants in other sessions."""
+    """Return the running processes of these sessions, and their descendants in other sessions."""
     processes = {
         int(name): found for name in os.listdir("/proc") if name.isdecimal() and (found := _read(name))
     }

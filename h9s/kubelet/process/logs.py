@@ -34,8 +34,8 @@ class LineFormatter:
 
 
 def read_log(directory: Path, options: LogOptions) -> AsyncGenerator[bytes, None]:
-    """The log in a container's directory, in blocks of whole lines. Following ends when the container has
-    ended and everything is read, or when the directory is gone."""
+    """Return the log in a container's directory, in blocks of whole lines. Following ends when the container
+    has ended and everything is read, or when the directory is gone."""
 
     async def has_ended() -> bool:
         return await asyncio.to_thread(_has_ended, directory)

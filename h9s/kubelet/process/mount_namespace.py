@@ -104,7 +104,8 @@ def make_target(target: str, is_directory: bool, work: str, own: list[str]) -> s
 
 
 def is_own(directory: str, own: list[str]) -> bool:
-    """Whether the directory is in one of `own`, and not in a mount of the host that is shown below that."""
+    """Return whether the directory is in one of `own`, and not in a mount of the host that is shown below
+    that."""
     while directory not in own:
         if os.path.ismount(directory):
             return False
@@ -134,7 +135,7 @@ def cover(directory: str, work: str) -> None:
 
 
 def mounts_below(directory: str) -> list[str]:
-    """The mounts directly below a directory, without nested ones."""
+    """Return the mounts directly below a directory, without nested ones."""
     with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as file:
         paths = sorted({line.split(" ")[4] for line in file})
     found: list[str] = []
@@ -146,7 +147,8 @@ def mounts_below(directory: str) -> list[str]:
 
 
 def is_there(path: str) -> bool:
-    """Whether the path exists. Unlike stat(2), this does not ask the server of a mount, which may hang."""
+    """Return whether the path exists. Unlike stat(2), this does not ask the server of a mount, which may
+    hang."""
     try:
         os.close(os.open(path, os.O_PATH))
     except OSError:

@@ -16,7 +16,7 @@ from h9s.kubelet.runtime import ContainerConfig, CreateContainerError, Mount
 
 
 def wanted_mounts(config: ContainerConfig, *, may_mount: bool) -> list[Mount]:
-    """The mounts, the outer ones first. Raises CreateContainerError if they are not possible."""
+    """Return the mounts, the outer ones first. Raises CreateContainerError if they are not possible."""
     if may_mount:
         return sorted(config.mounts, key=lambda mount: mount.container_path.count("/"))
     if any(mount.container_path not in etc_files.PATHS for mount in config.mounts):
@@ -27,7 +27,7 @@ def wanted_mounts(config: ContainerConfig, *, may_mount: bool) -> list[Mount]:
 
 
 def unsupported(config: ContainerConfig, *, may_mount: bool) -> list[str]:
-    """The unsupported settings of the mounts."""
+    """Return the unsupported settings of the mounts."""
     found = []
     if not may_mount and any(mount.container_path in etc_files.PATHS for mount in config.mounts):
         found.append("the pod uses the machine's /etc/hosts and /etc/resolv.conf: mounting others needs root")
@@ -37,7 +37,7 @@ def unsupported(config: ContainerConfig, *, may_mount: bool) -> list[str]:
 
 
 def record(mounts: Sequence[Mount]) -> list[dict[str, Any]]:
-    """The mounts in the format that a shim reads."""
+    """Return the mounts in the format that a shim reads."""
     return [
         {"host_path": one.host_path, "container_path": one.container_path, "read_only": one.read_only}
         for one in mounts
@@ -45,7 +45,7 @@ def record(mounts: Sequence[Mount]) -> list[dict[str, Any]]:
 
 
 def working_directory(work: Path, working_dir: str, mounts: Sequence[Mount]) -> Path:
-    """The directory itself if it is in a mount, else below `work`, the pod's own directory."""
+    """Return the directory itself if it is in a mount, else below `work`, the pod's own directory."""
     for mount in mounts:
         if working_dir and Path(working_dir).is_relative_to(mount.container_path):
             return Path(working_dir)
@@ -53,5 +53,5 @@ def working_directory(work: Path, working_dir: str, mounts: Sequence[Mount]) -> 
 
 
 def command_inside(config: dict[str, Any], pid: int, command: Sequence[str]) -> tuple[str, ...]:
-    """The command line that runs a command in the mount namespace of the container's process `pid`."""
+    """Return the command line that runs a command in the mount namespace of the container's process `pid`."""
     return (*images.PYTHON, str(mount_namespace.__file__), str(pid), config["cwd"], *command)

@@ -59,8 +59,8 @@ def resume(main: int, shim: int) -> None:
 
 
 def _processes(main: int, shim: int) -> set[int]:
-    """The main process, its session and its descendants. If the container has a mount namespace of its own,
-    all in it: that includes daemons and the commands of `exec`."""
+    """Return the main process, its session and its descendants. If the container has a mount namespace of its
+    own, all in it: that includes daemons and the commands of `exec`."""
     found = set(session_members(main))
     namespace = _mount_namespace(main)
     others = {_mount_namespace(pid) for pid in (shim, os.getpid())}
@@ -85,7 +85,7 @@ def _signal(pids: Iterable[int], number: signal.Signals, *ignored: type[OSError]
 
 
 def _is_in(pid: int, states: bytes) -> bool:
-    """Whether all threads of the process are in one of these states of proc(5)."""
+    """Return whether all threads of the process are in one of these states of proc(5)."""
     try:
         stats = [(task / "stat").read_bytes() for task in Path(f"/proc/{pid}/task").iterdir()]
     except (FileNotFoundError, ProcessLookupError):

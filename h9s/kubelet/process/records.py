@@ -54,11 +54,11 @@ class PodDirectory:
         return self.path / "work"
 
     def container(self, name: str, attempt: int) -> Path:
-        """The directory of one run of a container."""
+        """Return the directory of one run of a container."""
         return self.path / "containers" / f"{name}.{attempt}"
 
     def sandbox(self, attempt: int) -> Path:
-        """The file of one sandbox."""
+        """Return the file of one sandbox."""
         return self.path / f"sandbox.{attempt}.json"
 
     def sandboxes(self) -> Iterator[tuple[int, Path]]:
@@ -73,13 +73,13 @@ class PodDirectory:
             yield name, int(attempt), path
 
     def identity(self) -> PodIdentity:
-        """The pod's identity."""
+        """Return the pod's identity."""
         known = read_json(self.path / "pod.json") or {}
         return PodIdentity(self.uid, str(known.get("namespace", "")), str(known.get("name", "")))
 
 
 def pod_directories(root: Path) -> list[PodDirectory]:
-    """The directories of all pods of this node."""
+    """Return the directories of all pods of this node."""
     return [PodDirectory(root, path.name) for path in sorted(root.iterdir()) if path.is_dir()]
 
 
@@ -91,7 +91,7 @@ def write_json(path: Path, content: dict[str, Any]) -> None:
 
 
 def read_json(path: Path) -> dict[str, Any] | None:
-    """The file's content; None if it is missing or damaged."""
+    """Return the file's content; None if it is missing or damaged."""
     try:
         content = json.loads(path.read_text(encoding="utf-8"))
     except (FileNotFoundError, NotADirectoryError, ValueError):
@@ -100,7 +100,8 @@ def read_json(path: Path) -> dict[str, Any] | None:
 
 
 def is_alive(record: dict[str, Any]) -> bool:
-    """Whether the process in a shim's record still runs: not a zombie, nor another process with its pid."""
+    """Return whether the process in a shim's record still runs: not a zombie, nor another process with its
+    pid."""
     try:
         stat = Path(f"/proc/{record['pid']}/stat").read_bytes()
     except (FileNotFoundError, ProcessLookupError):
@@ -156,7 +157,7 @@ def observed_container(
 
 
 def stop_signal(name: str) -> int:
-    """The signal of that name (`SIGUSR1`, `SIGRTMAX-3`); SIGTERM for "" and for unknown names."""
+    """Return the signal of that name (`SIGUSR1`, `SIGRTMAX-3`); SIGTERM for "" and for unknown names."""
     base, _, offset = name.replace("-", "+-").partition("+")
     try:
         return signal.Signals[base] + int(offset or 0)

@@ -309,7 +309,7 @@ class ProcessRuntime:
         return await asyncio.to_thread(lambda: usage.stats(mains, usage.processes()))
 
     async def disk_use(self, pod: ObservedPod) -> dict[str, DiskUse]:
-        """The logs, and the working directory. What programs write elsewhere stays after them."""
+        """Return the logs, and the working directory. What programs write elsewhere stays after them."""
         own = PodDirectory(self._root, pod.identity.uid)
         folders = {"": own.work} | {run.id: own.container(run.name, run.attempt) for run in pod.containers}
         return await asyncio.to_thread(lambda: {key: directories.disk_use([folders[key]]) for key in folders})
@@ -353,7 +353,7 @@ class ProcessRuntime:
         return await ProcessExec.start(inside, env=config["env"], cwd=Path("/"), oom_score=score)
 
     async def attach(self, container_id: str, options: AttachOptions) -> ExecSession:
-        """The program's output, in whole lines; no input."""
+        """Return the program's output, in whole lines; no input."""
         if options.stdin:
             raise UnsupportedError("the process runtime does not support attaching to a container's input")
         return ProcessAttach(self._directory(container_id), options)
@@ -394,7 +394,7 @@ class ProcessRuntime:
 
 
 def _shim_error(directory: Path) -> str:
-    """The last line of the shim's error file."""
+    """Return the last line of the shim's error file."""
     path = directory / "shim.err"
     lines = path.read_text(encoding="utf-8").splitlines() if path.exists() else []
     return lines[-1] if lines else "it left no reason"
@@ -411,7 +411,7 @@ def _as_failure(error_class: type[RuntimeFailureError], doing: str) -> Iterator[
 
 
 def machine_info() -> RuntimeInfo:
-    """The machine's properties, from the kernel and /etc/os-release."""
+    """Return the machine's properties, from the kernel and /etc/os-release."""
     system = platform.uname()
     return RuntimeInfo(
         version=f"process://{system.release}",

@@ -62,7 +62,7 @@ def main(directory: str) -> int:
 
 
 def claim() -> bool:
-    """Whether this is the first shim in its directory."""
+    """Return whether this is the first shim in its directory."""
     temporary = f"shim.{os.getpid()}"
     write_json(temporary, process_record(os.getpid()))
     try:
@@ -194,7 +194,7 @@ def drain(outputs: dict[int, str], log: Log) -> None:
 
 
 def read(descriptor: int) -> bytes | None:
-    """The available data; None: none at the moment; empty: the end."""
+    """Return the available data; None: none at the moment; empty: the end."""
     try:
         return os.read(descriptor, READ_BYTES)
     except BlockingIOError:
@@ -226,7 +226,7 @@ def reap(pid: int) -> int:
 
 
 def children() -> list[int]:
-    """The pids of this process's children."""
+    """Return the pids of this process's children."""
     own = os.getpid()
     try:
         with open(f"/proc/{own}/task/{own}/children", encoding="ascii") as file:
@@ -280,8 +280,8 @@ class Log:
         return b"%s %s %s %s\n" % (self.stamp(), stream.encode(), tag, text)
 
     def stamp(self) -> bytes:
-        """The time in nanoseconds. Each line has a different one, so that a reader can continue after a
-        line."""
+        """Return the time in nanoseconds. Each line has a different one, so that a reader can continue after
+        a line."""
         self.last = max(time.time_ns(), self.last + 1)
         second, fraction = divmod(self.last, 1_000_000_000)
         if second != self.second:
@@ -308,7 +308,8 @@ def report_failure() -> None:
 
 
 def process_record(pid: int) -> dict[str, Any]:
-    """The pid, and the start time in clock ticks since the boot, by which a reused pid is recognized."""
+    """Return the pid, and the start time in clock ticks since the boot, by which a reused pid is
+    recognized."""
     with open(f"/proc/{pid}/stat", "rb") as file:
         start_ticks = int(file.read().rpartition(b")")[2].split()[19])
     return {"pid": pid, "start_ticks": start_ticks, "at": time.time_ns() / 1e9}

@@ -27,7 +27,7 @@ class Process(NamedTuple):
 
 
 def processes(proc: Path = _PROC) -> list[Process]:
-    """All running processes."""
+    """Return all running processes."""
     found = []
     for entry in os.scandir(proc):
         if entry.name.isdecimal():
@@ -57,7 +57,7 @@ def parse_stat(text: str) -> Process:
 
 
 def stats(mains: Mapping[str, int], table: Iterable[Process]) -> dict[str, ContainerStats]:
-    """The usage of each container, by the pid of its main process: includes its descendants and its
+    """Return the usage of each container, by the pid of its main process: includes its descendants and its
     process group."""
     children: defaultdict[int, list[Process]] = defaultdict(list)
     groups: defaultdict[int, list[Process]] = defaultdict(list)

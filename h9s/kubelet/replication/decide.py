@@ -55,8 +55,8 @@ _DISK_ERROR = "its disk has failed"
 
 
 def decide(seen: Observed, group: Sequence[Observed] = ()) -> Action:
-    """The next action. `group`: the node's other volumes with the same `spec.group`. A commit must not begin
-    while a step runs for one of its records."""
+    """Return the next action. `group`: the node's other volumes with the same `spec.group`. A commit must not
+    begin while a step runs for one of its records."""
     stored, record = seen.stored, seen.record
     if stored is not None and stored.status.restored and (memory := _tell_memory(seen, stored)):
         return memory
@@ -147,27 +147,28 @@ def _tend_copy(seen: Observed, record: ReplicatedVolume, group: Sequence[Observe
 
 
 def begins_from_zeros(record: ReplicatedVolume, node: str) -> bool:
-    """Whether CREATE gives the copy the metadata of `metadata.from_zeros`. Otherwise it gets all blocks."""
+    """Return whether CREATE gives the copy the metadata of `metadata.from_zeros`. Otherwise it gets all
+    blocks."""
     if node == record.status.primary:
         return not record.status.formatted
     return any(each.from_zeros for each in record.status.copies)
 
 
 def may_remove(seen: Observed, record: ReplicatedVolume) -> bool:
-    """Whether the node's copy is retired, and not worth keeping: two others are current, a new one needs its
-    place, or the volume is released."""
+    """Return whether the node's copy is retired, and not worth keeping: two others are current, a new one
+    needs its place, or the volume is released."""
     if all(each.id != seen.copy_id for each in record.status.retired):
         return False
     return record.spec.released or len(current_nodes(record)) == 2 or copy_on(record, seen.node) is not None
 
 
 def is_noted(seen: Observed, record: ReplicatedVolume) -> bool:
-    """Whether the node would remember the record after a crash, or else have no copy any more."""
+    """Return whether the node would remember the record after a crash, or else have no copy any more."""
     return seen.files is None or seen.files.note.status.epoch == record.status.epoch
 
 
 def is_proven(seen: Observed, record: ReplicatedVolume) -> bool:
-    """Whether the copy has stayed attached since it was known to have every confirmed write."""
+    """Return whether the copy has stayed attached since it was known to have every confirmed write."""
     own, attachment = copy_on(record, seen.node), seen.attachment
     if own is None or attachment is None:
         return False
@@ -205,8 +206,8 @@ def _connect(seen: Observed, record: ReplicatedVolume) -> Action:
 
 
 def resync_rate(seen: Observed, record: ReplicatedVolume) -> int:
-    """What LIMIT_RATE sets, in bytes a second; 0: the volume's own limit. DRBD passes a rate on to the peer,
-    so each resync or comparison sets it anew, and takes it back at its end."""
+    """Return what LIMIT_RATE sets, in bytes a second; 0: the volume's own limit. DRBD passes a rate on to the
+    peer, so each resync or comparison sets it anew, and takes it back at its end."""
     if seen.device.connection not in RESYNCING:
         return 0
     if seen.must_wait:
@@ -248,8 +249,8 @@ def _lead(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> A
 
 
 def has_every_write(seen: Observed, record: ReplicatedVolume) -> bool:
-    """Whether the recorded primary can tell so in a new attachment: it was alone, or DRBD has compared it
-    with its peer."""
+    """Return whether the recorded primary can tell so in a new attachment: it was alone, or DRBD has compared
+    it with its peer."""
     device = seen.device
     if record.status.link == CLOSED or record.status.forced or not record.status.formatted:
         return True
@@ -287,8 +288,8 @@ def _promote(seen: Observed, record: ReplicatedVolume) -> Action:
 
 
 def is_alone(seen: Observed, record: ReplicatedVolume) -> bool:
-    """Whether the handler would have nothing to store, as after a takeover. The peer cannot become current
-    before this node connects."""
+    """Return whether the handler would have nothing to store, as after a takeover. The peer cannot become
+    current before this node connects."""
     is_recorded = record.status.link == CLOSED and current_nodes(record) == [seen.node]
     return is_recorded and is_disconnected(seen)
 
@@ -339,7 +340,7 @@ def _serve(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> 
 
 
 def _is_pressed(seen: Observed, record: ReplicatedVolume) -> bool:
-    """Whether the volume fills up, and the primary's copy is ready for its next size."""
+    """Return whether the volume fills up, and the primary's copy is ready for its next size."""
     own, status = copy_on(record, seen.node), record.status
     if own is None or own.report.problem or not seen.is_mounted or seen.device.is_frozen:
         return False
@@ -359,7 +360,7 @@ def _compare(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -
 
 
 def after(step: Step, record: ReplicatedVolume, size_bytes: int) -> Commit:
-    """What is stored when FORMAT or GROW_VOLUME has made a file system of this size."""
+    """Return what is stored when FORMAT or GROW_VOLUME has made a file system of this size."""
     changed = records.next_epoch(record) if step is Step.FORMAT else copy.deepcopy(record)
     changed.status.formatted, changed.status.size_bytes = True, size_bytes
     return _commit(changed)
@@ -379,7 +380,8 @@ def _follow(seen: Observed, record: ReplicatedVolume, own: VolumeCopy, group: Se
 
 
 def may_have_asked_to_lead(seen: Observed, record: ReplicatedVolume, own: VolumeCopy) -> bool:
-    """Whether a takeover may be on its way, even from before a reboot. A newer report makes that one fail."""
+    """Return whether a takeover may be on its way, even from before a reboot. A newer report makes that one
+    fail."""
     assert seen.attachment is not None
     return is_proven(seen, record) or own.report.attachment != seen.attachment.id
 
@@ -405,7 +407,7 @@ def _take_over(seen: Observed, record: ReplicatedVolume, group: Sequence[Observe
 
 
 def is_disconnected(seen: Observed) -> bool:
-    """Whether the peer cannot come back, which would thaw it."""
+    """Return whether the peer cannot come back, which would thaw it."""
     return seen.device.connection == STAND_ALONE
 
 
@@ -418,7 +420,7 @@ def _can_lead(seen: Observed, record: ReplicatedVolume) -> bool:
 
 
 def report(seen: Observed, *, problem: str = "", full_at_bytes: int = 0) -> Commit | None:
-    """The commit that brings the copy's report up to date; None if it is."""
+    """Return the commit that brings the copy's report up to date; None if it is."""
     record = seen.record
     if record is None or not seen.is_heard or (own := copy_on(record, seen.node)) is None:
         return None
@@ -452,7 +454,7 @@ def report(seen: Observed, *, problem: str = "", full_at_bytes: int = 0) -> Comm
 def fence(
     name: str, node: str, stored: Iterable[ReplicatedVolume], devices: Mapping[int, Device], now: Timestamp
 ) -> Commit | None:
-    """What the handler must store before this volume may go on without its peer; None if it may not.
+    """Return what the handler must store before this volume may go on without its peer; None if it may not.
     `stored` must have been read after the handler was called, and `devices`, by port, after that."""
     led = {
         each.metadata.name: each

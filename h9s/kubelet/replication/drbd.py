@@ -57,7 +57,7 @@ class StepError(H9sError):
 
 
 def status_text() -> str:
-    """The content of /proc/drbd; "" without the module."""
+    """Return the content of /proc/drbd; "" without the module."""
     try:
         return Path("/proc/drbd").read_text(encoding="ascii")
     except FileNotFoundError:
@@ -65,7 +65,7 @@ def status_text() -> str:
 
 
 def parse_devices(text: str) -> dict[int, Device]:
-    """All devices in a `status_text`, also those of other programs, by their minor numbers. Pure."""
+    """Return all devices in a `status_text`, also those of other programs, by their minor numbers. Pure."""
     _, *parts = _MINOR.split(text)
     return {int(minor): _device(rest) for minor, rest in zip(parts[::2], parts[1::2], strict=True)}
 
@@ -83,17 +83,17 @@ def _device(text: str) -> Device:
 
 
 def devices() -> dict[int, Device]:
-    """The devices as they are now."""
+    """Return the devices as they are now."""
     return parse_devices(status_text())
 
 
 def minors() -> set[int]:
-    """The numbers of all devices. Cheaper than `devices`."""
+    """Return the numbers of all devices. Cheaper than `devices`."""
     return {int(name[4:]) for name in os.listdir("/sys/block") if name.startswith("drbd")}
 
 
 def rate_option(bytes_per_second: int) -> str:
-    """The disk option that limits a resync or comparison."""
+    """Return the disk option that limits a resync or comparison."""
     return f"--c-max-rate={min(max(bytes_per_second >> 10, _SLOWEST), _FASTEST)}K"
 
 

@@ -60,7 +60,7 @@ exit {denied}
 
 
 def helper_script(*, run: Path, earlier: str, client_config: Path, node: str) -> str:
-    """The text of the kernel's helper."""
+    """Return the text of the kernel's helper."""
     source = Path(__file__).parents[3]
     fallback = ("/usr/bin/env", f"PYTHONPATH={source}", sys.executable, "-P", "-m", __name__)
     return _SCRIPT.format(
@@ -102,12 +102,13 @@ def install_helper(folder: Path, *, client_config: Path, node: str) -> None:
 
 
 def can_start(folder: Path) -> bool:
-    """Whether this process could start the helper and the handler. The kernel may still fail to. Blocks."""
+    """Return whether this process could start the helper and the handler. The kernel may still fail to.
+    Blocks."""
     return all(os.access(program, os.X_OK) for program in (folder / HELPER, sys.executable))
 
 
 def is_installed(folder: Path) -> bool:
-    """Whether the kernel calls the helper in this folder. Raises OSError."""
+    """Return whether the kernel calls the helper in this folder. Raises OSError."""
     return _PARAMETER.exists() and Path(_PARAMETER.read_text().strip()).parent == folder
 
 
@@ -122,7 +123,7 @@ def _earlier_helper() -> str:
 
 
 def attached_devices() -> dict[str, tuple[int, Device]]:
-    """The port and the present state of each attached copy, by volume."""
+    """Return the port and the present state of each attached copy, by volume."""
     attached, devices = stack.attachments(), drbd.devices()
     return {each.volume: (each.port, devices.get(each.port, Device())) for each in attached}
 
@@ -187,7 +188,7 @@ class FenceServer:
         self._asked = asyncio.Event()
 
     def waiting_volumes(self) -> set[str]:
-        """Those whose handlers have no verdict yet."""
+        """Return those whose handlers have no verdict yet."""
         return set(self._waiting.values())
 
     async def run(self) -> NoReturn:

@@ -76,18 +76,19 @@ class CopyFiles:
         self._allocating = threading.Lock()
 
     def folder(self, volume: str, copy_id: str) -> Path:
-        """Where a copy is. Does not block."""
+        """Return where a copy is. Does not block."""
         name = f"{volume}.{copy_id}"
         if "/" in name:
             raise OSError(errno.EINVAL, f"{name!r} is not the name of a copy")
         return self.root / "copies" / name
 
     def mount_point(self, volume: str) -> Path:
-        """Where the primary mounts the volume. Does not block."""
+        """Return where the primary mounts the volume. Does not block."""
         return self.root / "mounts" / volume
 
     def notes(self) -> dict[Path, CopyNote | None]:
-        """The note in each copy's folder; None if it cannot be read, or belongs into another folder."""
+        """Return the note in each copy's folder; None if it cannot be read, or belongs into another
+        folder."""
         found = {folder: _read_note(folder) for folder in sorted(self.root.glob("copies/*"))}
         return {
             folder: note if note and folder == self.folder(note.record.metadata.name, note.copy_id) else None
@@ -95,7 +96,7 @@ class CopyFiles:
         }
 
     def free_bytes(self, *, without_snapshots: bool = False) -> int:
-        """What copies may still take. `without_snapshots`: once those have given way."""
+        """Return what copies may still take. `without_snapshots`: once those have given way."""
         disk = os.statvfs(self.root if self.root.exists() else self.root.parent)
         free = disk.f_bavail * disk.f_frsize - self._reserve(disk.f_blocks * disk.f_frsize)
         if without_snapshots:
@@ -169,14 +170,14 @@ class CopyFiles:
             shutil.rmtree(folder)
 
     def skeleton(self) -> Path:
-        """A folder with what a new file system contains. Any user may write, as in a local volume."""
+        """Return a folder with what a new file system contains. Any user may write, as in a local volume."""
         data = self.root / "skeleton" / DATA
         data.mkdir(parents=True, exist_ok=True)
         data.chmod(0o777)
         return data.parent
 
     def free_scratch(self, name: str) -> Path:
-        """The path of the scratch folder for this name, which does not exist on return."""
+        """Return the path of the scratch folder for this name, which does not exist on return."""
         self.root.mkdir(exist_ok=True, mode=0o700)
         path = self.root / "scratch" / name
         path.parent.mkdir(exist_ok=True)
@@ -261,7 +262,7 @@ def _read_note(folder: Path) -> CopyNote | None:
 
 
 def damage(folder: Path) -> str:
-    """What the copy lacks; "" if nothing. Never raises."""
+    """Return what the copy lacks; "" if nothing. Never raises."""
     try:
         missing = {DATA, "meta", "note"}.difference(os.listdir(folder))
     except OSError as error:
@@ -279,14 +280,14 @@ def superblock(folder: Path) -> Superblock:
 
 
 def public_key(note: CopyNote) -> str:
-    """What the record gets of the copy's key."""
+    """Return what the record gets of the copy's key."""
     key = X25519PrivateKey.from_private_bytes(note.private_key).public_key()
     return base64.b64encode(key.public_bytes_raw()).decode()
 
 
 def shared_secret(note: CopyNote, peer_key: str) -> str:
-    """What only this copy and that peer can compute, so it is in neither the store nor a backup. Raises
-    ValueError for a damaged key."""
+    """Return what only this copy and that peer can compute, so it is in neither the store nor a backup.
+    Raises ValueError for a damaged key."""
     peer = X25519PublicKey.from_public_bytes(base64.b64decode(peer_key))
     # DRBD takes up to 63 characters.
     return hashlib.sha256(X25519PrivateKey.from_private_bytes(note.private_key).exchange(peer)).hexdigest()[

@@ -99,8 +99,8 @@ def measure(mount_point: Path, time: float) -> Usage:
 
 
 def was_just_full(device: str, usage: Usage) -> bool:
-    """Whether all blocks were taken a moment ago. ext4's allocator gets those of a deleted file back only
-    with the next commit of the journal, which takes up to 5 s unless a program syncs. Blocks."""
+    """Return whether all blocks were taken a moment ago. ext4's allocator gets those of a deleted file back
+    only with the next commit of the journal, which takes up to 5 s unless a program syncs. Blocks."""
     room = usage.reserved_blocks + _FULL_BYTES // 4096
     with suppress(OSError, ValueError), open(f"/proc/fs/ext4/{device}/mb_groups", "rb", 1024) as groups:
         for line in itertools.islice(groups, 1, _MOST_GROUPS + 1):

@@ -33,13 +33,13 @@ table ip {TABLE} {{
 
 
 def ruleset(peers: Mapping[int, str], frozen_pods: Collection[str]) -> str:
-    """The commands that create the table. `peers`: the address of each copy's peer, by port. `frozen_pods`:
-    their addresses, or their ports on this machine. Anything else is left out."""
+    """Return the commands that create the table. `peers`: the address of each copy's peer, by port.
+    `frozen_pods`: their addresses, or their ports on this machine. Anything else is left out."""
     return _EMPTY + renewal(peers, frozen_pods)
 
 
 def renewal(peers: Mapping[int, str], frozen_pods: Collection[str]) -> str:
-    """The same for a table that exists."""
+    """Return the same for a table that exists."""
     sets = {
         "ports": ", ".join(map(str, peers)),
         "peers": ", ".join(f"{address} . {port}" for port, address in peers.items() if _is_address(address)),

@@ -69,20 +69,20 @@ class ReplicationHost:
         self._fence_problem, self._could_start = "", False
 
     def new_copy(self, volume: str) -> LocalCopy:
-        """The place for a copy of this volume."""
+        """Return the place for a copy of this volume."""
         self._has_copies.set()
         return LocalCopy(volume, self._store, rng=self._context.client.rng, kill=self._kill)
 
     def devices(self) -> Mapping[int, Device]:
-        """All of DRBD's devices as they are now."""
+        """Return all of DRBD's devices as they are now."""
         return drbd.devices()
 
     def activity(self) -> str:
-        """A text that changes whenever a copy is written to."""
+        """Return a text that changes whenever a copy is written to."""
         return drbd.status_text()
 
     async def prepare(self) -> dict[str, LocalCopy]:
-        """The copies that the machine has, by volume."""
+        """Return the copies that the machine has, by volume."""
         if self._settings.fence_config is None:
             return {}
         try:
@@ -143,11 +143,11 @@ class ReplicationHost:
             raise drbd.StepError("its port is not guarded by nftables: see the howbelet's log")
 
     def needs_room_of_snapshots(self, size_bytes: int) -> bool:
-        """Whether a copy gets so many more bytes only if they give way. Blocks, and raises OSError."""
+        """Return whether a copy gets so many more bytes only if they give way. Blocks, and raises OSError."""
         return self._store.free_bytes() < size_bytes <= self._store.free_bytes(without_snapshots=True)
 
     def is_short_of_room(self) -> bool:
-        """Whether the disk has only its reserve, or less. Blocks, and raises OSError."""
+        """Return whether the disk has only its reserve, or less. Blocks, and raises OSError."""
         return not self._store.free_bytes()
 
     def guard(self, peers: Mapping[int, str], frozen_pods: Collection[str]) -> None:

@@ -81,7 +81,7 @@ class Initializer:
                     await asyncio.sleep(max(seconds * _PAUSE_FACTOR, _PAUSE_SECONDS))
 
     def waiting(self) -> list[Path]:
-        """The entries of busy copies that may have unwritten blocks. Blocks."""
+        """Return the entries of busy copies that may have unwritten blocks. Blocks."""
         found, offsets = [], {}
         for entry in sorted(self._folder.glob("*")):
             # It may just be made or withdrawn.

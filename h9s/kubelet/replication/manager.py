@@ -154,7 +154,7 @@ class ReplicationManager:
     # -- for pods and jobs
 
     async def acquire(self, volume: str, user: str, *, seconds: float = _MOUNT_SECONDS) -> Path:
-        """The volume's folder. It is not handed over before `release`. Raises VolumeError if it is not
+        """Return the volume's folder. It is not handed over before `release`. Raises VolumeError if it is not
         mounted here in time; a pod is woken when that may have changed."""
         self._notice_unmounts()
         await self._until(lambda: not self._obstacle(volume), 0.0 if user in self._waiting else seconds)
@@ -181,7 +181,7 @@ class ReplicationManager:
             self._changed.set()
 
     def uids(self) -> set[str]:
-        """The pods that have acquired a volume."""
+        """Return the pods that have acquired a volume."""
         return {uid for each in self._workers.values() for uid in each.copy.users if not uid.startswith(JOB)}
 
     @asynccontextmanager
@@ -221,7 +221,7 @@ class ReplicationManager:
             return False
 
     def _obstacle(self, volume: str) -> str:
-        """Why the volume cannot be used here now; "" if it can."""
+        """Return why the volume cannot be used here now; "" if it can."""
         worker, stored = self._workers.get(volume), self._records.get("", volume)
         if worker is not None and worker.is_serving:
             return ""

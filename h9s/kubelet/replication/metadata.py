@@ -36,7 +36,7 @@ _FIRST_FLAGS = _CONSISTENT | 0x20
 
 
 def plain(meta_bytes: int) -> bytes:
-    """What `drbdmeta create-md` writes into a file of so many zeros. The copy gets all blocks."""
+    """Return what `drbdmeta create-md` writes into a file of so many zeros. The copy gets all blocks."""
     return _start(meta_bytes, 0, _JUST_CREATED, 0, _FLAGS)
 
 

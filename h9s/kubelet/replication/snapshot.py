@@ -22,7 +22,7 @@ from h9s.syntax.quantity import format_bytes
 
 
 def device_obstacle(device: Device) -> str:
-    """Why a primary's own disk may lack writes; "" if it has all. Pure."""
+    """Return why a primary's own disk may lack writes; "" if it has all. Pure."""
     if device.disk != UP_TO_DATE:
         return f"this node's copy is not up to date ({device.disk})"
     return "it has lost its peer, which may have taken over" if device.is_frozen else ""
@@ -73,7 +73,7 @@ class BlockSnapshot:
         self._is_taken = True
 
     async def open(self) -> Path:
-        """The folder that pods saw, read-only. All snapshots of a volume have the same path."""
+        """Return the folder that pods saw, read-only. All snapshots of a volume have the same path."""
         assert self._is_taken
         async with self._stack.changing:
             self._require_present()

@@ -56,7 +56,7 @@ _SNAPSHOT_OPTIONS = "N 128"
 
 
 def attachments() -> list[Attachment]:
-    """All of this boot. Fields of a later version are left out."""
+    """Return all of this boot. Fields of a later version are left out."""
     known = {each.name for each in dataclasses.fields(Attachment)}
     found = []
     for path in RUN.glob("minor-*"):
@@ -113,7 +113,7 @@ class DeviceStack:
         await self.setup("attach", f"/dev/{mapped}", meta, "flexible", *options)
 
     async def attach_data(self, entries: Path = LOOPS) -> str:
-        """The first step of `attach`. Returns the loop device that has the data."""
+        """Return the first step of `attach`. Returns the loop device that has the data."""
         entry = entries / self.folder.name if await self._write_through() else None
         loop = (await run(*_NEW_LOOP, self.folder / DATA)).strip()
         await in_thread(initialization.enroll, entry, loop)
@@ -130,7 +130,7 @@ class DeviceStack:
         return not why
 
     def state(self) -> Device:
-        """What DRBD says now."""
+        """Return what DRBD says now."""
         return drbd.devices().get(self.minor, Device())
 
     async def setup(self, command: str, *arguments: object) -> None:
@@ -166,14 +166,15 @@ class DeviceStack:
             await asyncio.to_thread(self.mount_point.rmdir)
 
     def is_mounted(self) -> bool:
-        """Whether it is at its mount point. The kernel answers from memory, even while it is frozen."""
+        """Return whether it is at its mount point. The kernel answers from memory, even while it is
+        frozen."""
         try:
             return self.mount_point.stat().st_dev == os.makedev(drbd.MAJOR, self.minor)
         except OSError:
             return self.mount_point in linux_mounts.mounts_of_device(drbd.MAJOR, self.minor)
 
     def has_errors(self) -> bool:
-        """Whether the kernel has found errors in the mounted file system."""
+        """Return whether the kernel has found errors in the mounted file system."""
         try:
             with open(f"/sys/fs/ext4/drbd{self.minor}/errors_count", "rb", buffering=0) as file:
                 return int(file.read(32)) > 0
@@ -209,7 +210,7 @@ class DeviceStack:
         raise StepError("DRBD has not accepted the new size: see the kernel's log")
 
     def copy_bytes(self) -> int:
-        """The size that DRBD can use of the copy; 0 if its file is missing. Blocks."""
+        """Return the size that DRBD can use of the copy; 0 if its file is missing. Blocks."""
         try:
             return (
                 _size(mapped)
@@ -274,7 +275,8 @@ class DeviceStack:
         return self.snapshot_point in linux_mounts.mounts_below(self.snapshot_point.parent)
 
     async def is_snapshot_valid(self) -> bool:
-        """The kernel gives up a snapshot whose store takes no more, and lets the volume's write pass."""
+        """Return the kernel gives up a snapshot whose store takes no more, and lets the volume's write
+        pass."""
         return re.search(r" snapshot \d+/", await run("dmsetup", "status", self._snapshot)) is not None
 
     async def remove_snapshot(self, why: str = "it has ended") -> None:
@@ -312,13 +314,13 @@ class DeviceStack:
 
 
 def loops_in(folder: Path) -> dict[str, str]:
-    """The names of the folder's files, even deleted ones, by their loop devices."""
+    """Return the names of the folder's files, even deleted ones, by their loop devices."""
     paths = {name: Path(text.removesuffix(" (deleted)")) for name, text in _read("loop", "loop/backing_file")}
     return {f"/dev/{name}": path.name for name, path in paths.items() if path.parent == folder}
 
 
 def _read(prefix: str, attribute: str) -> list[tuple[str, str]]:
-    """An attribute of all block devices of one sort that have it."""
+    """Return an attribute of all block devices of one sort that have it."""
     found = []
     for name in os.listdir(_BLOCK):
         if name.startswith(prefix):

@@ -73,7 +73,7 @@ class LocalCopy:
             self.files = Files(note.copy_id, files.public_key(note), note.record, self.stack.copy_bytes())
 
     def examine(self) -> tuple[str, bool]:
-        """What `damage` and `needs_repair` should be. Blocks."""
+        """Return what `damage` and `needs_repair` should be. Blocks."""
         damage = (files.damage(self.stack.folder) or self._write_error) if self.files is not None else ""
         return damage, self.is_mounted and self.stack.has_errors()
 

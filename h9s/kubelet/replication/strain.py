@@ -33,7 +33,7 @@ class Strain:
             self._late_until = self._clock.monotonic() + _MEMORY_SECONDS
 
     def slowdown(self) -> int:
-        """How often the rate is to be halved now."""
+        """Return how often the rate is to be halved now."""
         if self._clock.monotonic() < self._late_until:
             return _FOR_RAFT
         return _FOR_PODS if any(map(self._is_short_of, ("cpu", "io"))) else 0

@@ -23,7 +23,7 @@ _PACKAGES = {
 
 
 def problem() -> str:
-    """Why it cannot, with the remedy; "" if it can. Loads the kernel's modules. Blocks."""
+    """Return why it cannot, with the remedy; "" if it can. Loads the kernel's modules. Blocks."""
     if not linux_mounts.may_mount():
         return "h9s is not running as root"
     if missing := sorted({package for name, package in _PACKAGES.items() if not shutil.which(name)}):
@@ -37,12 +37,12 @@ def problem() -> str:
 
 
 def has_drbd() -> bool:
-    """Whether the kernel has loaded the version of DRBD that h9s needs."""
+    """Return whether the kernel has loaded the version of DRBD that h9s needs."""
     return drbd.status_text().startswith(f"version: {kernel_modules.DRBD_VERSION}.")
 
 
 def load_module(module: str) -> str:
-    """Why the kernel cannot have it, with the remedy; "" if it has it now. Blocks."""
+    """Return why the kernel cannot have it, with the remedy; "" if it has it now. Blocks."""
     try:
         if not Path("/sys/module", module).exists():
             run_to_end(["modprobe", module])

@@ -37,7 +37,7 @@ class _Work(NamedTuple):
 
 
 def is_comparison_due(record: ReplicatedVolume, now: int) -> bool:
-    """Whether a person has asked for one, or the last is a week old."""
+    """Return whether a person has asked for one, or the last is a week old."""
     last = record.status.comparison
     age = now - (last.time.seconds or record.metadata.creation_timestamp.seconds)
     return last.requested or age > _COMPARE_SECONDS
@@ -46,7 +46,8 @@ def is_comparison_due(record: ReplicatedVolume, now: int) -> bool:
 def waiting(
     records: Iterable[ReplicatedVolume], node: str, devices: Mapping[int, Device], now: int
 ) -> set[str]:
-    """The volumes that this node holds back. `devices`: its own, by port. `now`: the wall clock's seconds."""
+    """Return the volumes that this node holds back. `devices`: its own, by port. `now`: the wall clock's
+    seconds."""
     found = sorted(filter(None, (_work_of(each, node, devices, now) for each in records)))
     number, second = divmod(now, _ROUND_SECONDS)
     if second < _LOTTERY_SECONDS:

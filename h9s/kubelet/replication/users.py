@@ -27,7 +27,7 @@ class VolumeUsers:
         self.holds: dict[ClaimKey, Hold] = {}
 
     def endpoints(self, uids: Collection[str]) -> list[str]:
-        """The addresses of these pods; for one in the host's network, the ports that it declares."""
+        """Return the addresses of these pods; for one in the host's network, the ports that it declares."""
         found = []
         for uid in uids:
             if (pod := self._desired.get(uid)) is not None and pod.spec.host_network:

@@ -143,7 +143,7 @@ class VolumeWorker:
         )
 
     def next_action(self, group: list[Observed]) -> decide.Action:
-        """What to begin now: what is decided or, if that has to wait, a report."""
+        """Return what to begin now: what is decided or, if that has to wait, a report."""
         if self.running is not None:
             return None
         now = self._clock.monotonic()

@@ -93,13 +93,13 @@ class SavedLogFolder:
             self.prune(now=now)
 
     def headers(self, namespace: str) -> Iterator[SavedLogHeader]:
-        """The headers of all logs of namespaces with this name, in no order."""
+        """Yield the headers of all logs of namespaces with this name, in no order."""
         for name in self._names():
             if name.partition(".")[0] == namespace and (found := self._read(name, with_text=False)):
                 yield found[0]
 
     def get(self, namespace: str, log_id: str) -> tuple[SavedLogHeader, bytes] | None:
-        """The header and the lines of one log; None if there is no such log."""
+        """Return the header and the lines of one log; None if there is no such log."""
         for name in self._names():
             if (name.partition(".")[0], name.rpartition(".")[2]) == (namespace, log_id):
                 return self._read(name, with_text=True)

@@ -29,7 +29,7 @@ class SavedLogsServer(saved_logs_pb2_grpc.SavedLogsServicer):
         saved_logs_pb2_grpc.add_SavedLogsServicer_to_server(self, server)
 
     async def FindSavedLogs(self, request: FindSavedLogsRequest, context: Context) -> FindSavedLogsResponse:
-        """The logs on this node that match."""
+        """Return the logs on this node that match."""
         try:
             if self._is_secure:
                 require_apiserver(context)
@@ -38,7 +38,7 @@ class SavedLogsServer(saved_logs_pb2_grpc.SavedLogsServicer):
             return await abort(context, error)
 
     async def ReadSavedLog(self, request: ReadSavedLogRequest, context: Context) -> ReadSavedLogResponse:
-        """The lines of one log."""
+        """Return the lines of one log."""
         try:
             if self._is_secure:
                 require_apiserver(context)

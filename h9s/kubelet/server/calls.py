@@ -47,7 +47,7 @@ def require_apiserver(context: Context, action: str = "access containers") -> No
 
 
 def calling_node(context: Context) -> str:
-    """The name of the node that calls. Raises ForbiddenError if the caller is no node."""
+    """Return the name of the node that calls. Raises ForbiddenError if the caller is no node."""
     caller = Identity.of_certificate(_certificate(context))
     if caller.role != ROLE_NODE:
         raise ForbiddenError(f"{caller.role} {caller.name} is no node")

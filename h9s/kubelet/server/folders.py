@@ -44,7 +44,7 @@ class FoldersServer(host_folders_pb2_grpc.LocalFoldersServicer):
         self._turn = asyncio.Lock()
 
     async def LookAtFolders(self, request: LookAtFoldersRequest, context: Context) -> NodeFolders:
-        """The state of each path."""
+        """Return the state of each path."""
         try:
             if self._is_secure:
                 require_apiserver(context, "look at folders")

@@ -32,7 +32,7 @@ async def read_log(
     *,
     has_ended: Callable[[], Awaitable[bool]],
 ) -> AsyncGenerator[bytes, None]:
-    """A log, in blocks of whole lines.
+    """Yield a log, in blocks of whole lines.
 
     `files`: the newest first; rotation renames each to the next. `has_ended`: whether nothing more will be
     written, so that following ends.
@@ -62,7 +62,7 @@ def _tail(lines: Iterator[bytes], formatter: Formatter, options: LogOptions) -> 
 
 
 def _next_block(pieces: Iterator[bytes]) -> bytes:
-    """The next block of lines; empty at the end."""
+    """Return the next block of lines; empty at the end."""
     block = bytearray()
     for piece in pieces:
         block += piece
@@ -95,7 +95,7 @@ class _RotatedFile:
             self._file.close()
 
     def new_lines(self) -> Iterator[bytes]:
-        """All whole lines that were not read yet."""
+        """Yield all whole lines that were not read yet."""
         while True:
             if self._file is None:
                 self._file = self._open_after(None)
@@ -113,7 +113,8 @@ class _RotatedFile:
             self._file = following
 
     def _open_after(self, read: BinaryIO | None) -> BinaryIO | None:
-        """The file that follows `read`; if `read` is deleted, the oldest one. None if there is none."""
+        """Return the file that follows `read`; if `read` is deleted, the oldest one. None if there is
+        none."""
         # Open the newest first: a file that is renamed meanwhile is found twice, never missed.
         found = [file for path in self._files if (file := _open(path)) is not None]
         positions = [

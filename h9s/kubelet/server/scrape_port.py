@@ -18,7 +18,7 @@ _ENABLED_UNITS = Path("/etc/systemd/system/multi-user.target.wants")
 def open_scrape_port(
     address: str, howbelet_port: int, *, units: Path = _ENABLED_UNITS
 ) -> tuple[socket.socket, str]:
-    """A listening socket, and a warning if it does not have the usual port. Raises OSError."""
+    """Return a listening socket, and a warning if it does not have the usual port. Raises OSError."""
 
     def listen(port: int) -> socket.socket:
         return socket.create_server(

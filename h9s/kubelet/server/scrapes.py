@@ -69,7 +69,8 @@ class ScrapeServer:
                 await asyncio.sleep(_PAUSE_SECONDS)
 
     async def _context(self) -> ssl.SSLContext:
-        """The node's own certificate changes when the cluster's authority does, and this one follows."""
+        """Return the node's own certificate changes when the cluster's authority does, and this one
+        follows."""
         config, now = self._client.config, self._client.clock.wall()
         if self._tls is None or self._tls[1] != config.certificate or now >= self._tls[2]:
             (key, request), seconds = make_csr("metrics"), _RENEW_SECONDS
@@ -126,7 +127,7 @@ class ScrapeServer:
         return start if request.method == b"HEAD" else start + body
 
     async def _answer(self, request: h11.Request) -> tuple[HTTPStatus, bytes | str]:
-        """The status, with the compressed metrics or the reason why there are none."""
+        """Return the status, with the compressed metrics or the reason why there are none."""
         path = request.target.decode().partition("?")[0].strip("/")
         scheme, _, token = dict(request.headers).get(b"authorization", b"").decode("latin-1").partition(" ")
         if path not in PATHS:

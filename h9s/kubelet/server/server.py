@@ -299,8 +299,8 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         raise _no_log(request)
 
     async def _runs(self, namespace: str, name: str, container: str) -> list[ObservedContainer]:
-        """All runs of a container that still exist, the oldest first. Raises NotFoundError, InvalidError,
-        and UnavailableError until the pods of this node are known."""
+        """Return all runs of a container that still exist, the oldest first. Raises NotFoundError,
+        InvalidError, and UnavailableError until the pods of this node are known."""
         pod = self._pod(namespace, name)
         wanted = _choose(pod, container)
         observed = await self._runtime.observe(pod.metadata.uid)
@@ -331,7 +331,7 @@ class MetricsServer(api_pb2_grpc.MetricsServicer):
         self._is_secure = is_secure
 
     async def Usage(self, request: api_pb2.UsageRequest, context: Context) -> api_pb2.UsageResponse:
-        """The usage of this node and its containers."""
+        """Return the usage of this node and its containers."""
         try:
             if self._is_secure:
                 require_apiserver(context)
@@ -342,7 +342,7 @@ class MetricsServer(api_pb2_grpc.MetricsServicer):
     async def UsageHistory(
         self, request: api_pb2.UsageHistoryRequest, context: Context
     ) -> api_pb2.UsageHistoryResponse:
-        """The last hour's usage of this node, or of pods on it."""
+        """Return the last hour's usage of this node, or of pods on it."""
         try:
             if self._is_secure:
                 require_apiserver(context)
@@ -352,7 +352,7 @@ class MetricsServer(api_pb2_grpc.MetricsServicer):
 
 
 def _is_of_others(pod: core_pb2.Pod, path: str) -> bool:
-    """Whether one of its containers has more than an emptyDir or its image's VOLUME at this path."""
+    """Return whether one of its containers has more than an emptyDir or its image's VOLUME at this path."""
     own = {each.name for each in pod.spec.volumes if each.HasField("empty_dir")}
     mounts = (mount for each in pods.all_containers(pod) for mount in each.volume_mounts)
     return any(

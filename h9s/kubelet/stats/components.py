@@ -47,7 +47,7 @@ def parse_components(texts: Iterable[str]) -> tuple[Component, ...]:
 
 
 async def all_metrics(node_name: str, own: str, components: Sequence[Component]) -> str:
-    """The howbelet's `own` metrics and those of the components, as one text."""
+    """Return the howbelet's `own` metrics and those of the components, as one text."""
     answers = await asyncio.gather(*map(_metrics_of, components))
     texts = {
         (each.job, f"{node_name}/{each.name}"): text for each, text in zip(components, answers, strict=True)
@@ -76,7 +76,7 @@ def merged(texts: Mapping[tuple[str, str], str | None]) -> str:
 
 
 async def object_states(components: Sequence[Component]) -> bytes:
-    """What the machine's controller manager has of them, gzipped. Raises RefusedError."""
+    """Return what the machine's controller manager has of them, gzipped. Raises RefusedError."""
     manager = next((each for each in components if each.job == _CONTROLLER_MANAGER), None)
     if manager is None:
         return gzip.compress(b"")
@@ -92,7 +92,7 @@ async def _metrics_of(component: Component) -> str | None:
 
 
 async def _get(component: Component, path: str, encoding: str, seconds: float) -> bytes:
-    """The body, in this content encoding. Raises RefusedError.
+    """Return the body, in this content encoding. Raises RefusedError.
 
     Not in a thread: a component that hangs would take the threads that pods need for their start.
     """

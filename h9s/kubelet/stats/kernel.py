@@ -9,7 +9,7 @@ from h9s.kubelet.stats.model import FileSystem, Interface, Traffic
 
 
 def interfaces(process: Path) -> tuple[Interface, ...]:
-    """The interfaces in the network namespace of /proc/PID, but loopback. Raises OSError."""
+    """Return the interfaces in the network namespace of /proc/PID, but loopback. Raises OSError."""
     found = []
     for line in _lines(process / "net/dev")[2:]:
         name, _, rest = line.rpartition(":")
@@ -19,7 +19,7 @@ def interfaces(process: Path) -> tuple[Interface, ...]:
 
 
 def default_interface(process: Path) -> Interface | None:
-    """The one of `interfaces` that has the IPv4 default route. Raises OSError."""
+    """Return the one of `interfaces` that has the IPv4 default route. Raises OSError."""
     routes = [line.split() for line in _lines(process / "net/route")[1:]]
     # The columns are name, destination, gateway, flags, references, use, metric and mask.
     name = next((route[0] for route in routes if route[1] == route[7] == "00000000"), "")
@@ -27,12 +27,12 @@ def default_interface(process: Path) -> Interface | None:
 
 
 def booted_at(proc: Path) -> int:
-    """When the machine started, in seconds since 1970."""
+    """Return when the machine started, in seconds since 1970."""
     return next(int(line.split()[1]) for line in _lines(proc / "stat") if line.startswith("btime "))
 
 
 def file_system(path: str | Path) -> FileSystem | None:
-    """The file system that has this path; None if the path cannot be reached."""
+    """Return the file system that has this path; None if the path cannot be reached."""
     try:
         found = os.statvfs(path)
     except OSError:

@@ -23,7 +23,7 @@ _ID = re.compile(r"[0-9a-f]{64}")
 
 
 def links_of(log_dir: Path, pod: PodIdentity, container: ObservedContainer, log: Path) -> dict[str, str]:
-    """The targets of a container's two links, by their paths. Pure."""
+    """Return the targets of a container's two links, by their paths. Pure."""
     # Collectors accept only 64 hexadecimal digits, which the ids of the process runtime are not.
     digits = (
         container.id if _ID.fullmatch(container.id) else hashlib.sha256(container.id.encode()).hexdigest()
@@ -35,7 +35,7 @@ def links_of(log_dir: Path, pod: PodIdentity, container: ObservedContainer, log:
 
 
 def _fitted(before: str, pod_name: str, after: str) -> str:
-    """A file name. Only the pod's name is cut, so that the rest stays unique and can be parsed."""
+    """Return a file name. Only the pod's name is cut, so that the rest stays unique and can be parsed."""
     return before + pod_name[: _NAME_MAX - len(before) - len(after)].rstrip("-.") + after
 
 

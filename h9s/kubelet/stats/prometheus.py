@@ -16,7 +16,7 @@ _OOM_EVENTS = ("container_oom_events_total", "How many of its processes were kil
 
 
 def measured(node: NodeStats, pod: ObservedPod) -> Iterator[tuple[ObservedContainer, ContainerStats]]:
-    """The running containers of a pod whose usage is known; of each name only the newest."""
+    """Yield the running containers of a pod whose usage is known; of each name only the newest."""
     for container in pod.running:
         if container.id in node.containers and container == pod.newest_run(container.name):
             yield container, node.containers[container.id]
@@ -145,7 +145,7 @@ def probes(pods: Iterable[Mapping[ProbeSeries, int]]) -> str:
 def kubelet(
     node_name: str, pods: Sequence[ObservedPod], volumes: Mapping[str, Sequence[ClaimedVolume]]
 ) -> str:
-    """What dashboards need of a kubelet's own /metrics. `volumes`: by pod uid."""
+    """Return what dashboards need of a kubelet's own /metrics. `volumes`: by pod uid."""
     out = Exposition()
     running = [len(pod.running) for pod in pods if pod.running]
     out.of(node=node_name).add("kubelet_node_name", "Always 1.", 1)

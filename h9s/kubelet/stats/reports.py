@@ -46,13 +46,13 @@ class NodeReports:
         self._volumes = VolumeMeter(context.client, CopyFiles(context.data_dir))
 
     async def gzipped(self, path: str) -> bytes:
-        """The body for a path without its first slash. Raises H9sError."""
+        """Return the body for a path without its first slash. Raises H9sError."""
         if path == "metrics/state":
             return await components.object_states(self._others)
         return await asyncio.to_thread(gzip.compress, await self._body(path), compresslevel=1)
 
     async def kubelet_metrics(self) -> str:
-        """What /metrics has beside the process's own metrics; nothing while the pods are not known."""
+        """Return what /metrics has beside the process's own metrics; nothing while the pods are not known."""
         pods = self._observed()
         return "" if pods is None else prometheus.kubelet(self._node_name, pods, await self._claimed(pods))
 

@@ -15,7 +15,7 @@ _Document = dict[str, Any]
 
 
 def summary(node: NodeStats, rates: CpuRates, volumes: Mapping[str, Sequence[ClaimedVolume]]) -> _Document:
-    """The document. `volumes`: by pod uid."""
+    """Return the document. `volumes`: by pod uid."""
     time = _time(node.at)
     whole = ContainerStats(
         node.cpu_nanos, node.working_set_bytes, memory_limit_bytes=node.memory_capacity_bytes

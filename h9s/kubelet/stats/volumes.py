@@ -23,7 +23,8 @@ _TIMEOUT = 2.0
 
 
 def _run_of(pod: core_pb2.Pod) -> tuple[str, ...]:
-    """A restore or a move gives a claim another volume. The pod may stay, but its containers are replaced."""
+    """Return a restore or a move gives a claim another volume. The pod may stay, but its containers are
+    replaced."""
     return (pod.metadata.uid, *(each.container_id for each in container_statuses(pod.status)))
 
 
@@ -38,7 +39,7 @@ class VolumeMeter:
         self._measuring: asyncio.Task[dict[str, list[ClaimedVolume]]] | None = None
 
     async def measure(self, pods: Sequence[core_pb2.Pod]) -> dict[str, list[ClaimedVolume]]:
-        """The volumes by pod uid; none if they cannot be measured in time."""
+        """Return the volumes by pod uid; none if they cannot be measured in time."""
         if self._measuring is None or self._measuring.done():
             self._measuring = asyncio.create_task(self._measure(pods), name="volume stats")
         done, _ = await asyncio.wait([self._measuring], timeout=_TIMEOUT)

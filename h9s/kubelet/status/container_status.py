@@ -27,7 +27,7 @@ class StatusSource:
     runtime_name: str
 
     def status(self, container: core_pb2.Container) -> core_pb2.ContainerStatus:
-        """The status of one container."""
+        """Return the status of one container."""
         last = self.sync_state.of(container.name).last
         status = core_pb2.ContainerStatus(name=container.name, image=container.image, started=False)
         if not container_roles.is_ephemeral(self.pod, container.name):
@@ -99,7 +99,7 @@ class StatusSource:
         return state
 
     def _last_words(self, run: ObservedContainer) -> str:
-        """The reported termination message of the run: it is read only once."""
+        """Return the reported termination message of the run: it is read only once."""
         before = self.before.get(run.name)
         if before is None:
             return ""
@@ -114,10 +114,10 @@ def _waiting(why: Waiting) -> core_pb2.ContainerStateWaiting:
 
 
 def has_run(status: core_pb2.ContainerStatus) -> bool:
-    """Whether the container was started at least once."""
+    """Return whether the container was started at least once."""
     return not status.state.HasField("waiting") or status.last_state.HasField("terminated")
 
 
 def has_succeeded(status: core_pb2.ContainerStatus) -> bool:
-    """Whether its newest run exited with 0."""
+    """Return whether its newest run exited with 0."""
     return status.state.HasField("terminated") and status.state.terminated.exit_code == 0

@@ -27,7 +27,8 @@ _STUCK = "the pod does not work, and the node's container runtime is not respond
 
 
 def last_seen(pod: core_pb2.Pod, observed: ObservedPod) -> ObservedPod:
-    """What ran when the runtime last answered. A howbelet that has started since goes by the pod's status."""
+    """Return what ran when the runtime last answered. A howbelet that has started since goes by the pod's
+    status."""
     runs = list(observed.running)
     for status in pods.container_statuses(pod.status) if observed.is_empty else ():
         if (run := as_reported(status)) is not None and run.state is State.RUNNING:
@@ -45,7 +46,7 @@ def without(seen: ObservedPod, ended: Collection[str]) -> ObservedPod:
 def outage_status(
     pod: core_pb2.Pod, living: ObservedPod, sync_state: PodSyncState, *, now: float
 ) -> core_pb2.PodStatus:
-    """The status of a pod of which only the `living` containers still have processes."""
+    """Return the status of a pod of which only the `living` containers still have processes."""
     status = copy.deepcopy(pod.status)
     for each in (*status.init_container_statuses, *status.container_statuses):
         container, run = container_roles.find(pod, each.name), living.newest(each.name)
@@ -68,8 +69,8 @@ def outage_status(
 def has_failed(
     pod: core_pb2.Pod, status: core_pb2.PodStatus, living: ObservedPod, sync_state: PodSyncState
 ) -> bool:
-    """Whether the pod lacks processes, or fails a probe that needs no runtime. One that only is not ready yet
-    has not failed."""
+    """Return whether the pod lacks processes, or fails a probe that needs no runtime. One that only is not
+    ready yet has not failed."""
     if conditions.is_true(status.conditions, "Ready"):
         return False
     for each in (*status.init_container_statuses, *status.container_statuses):

@@ -44,7 +44,7 @@ def pod_status(
     runtime_name: str,
     now: float,
 ) -> core_pb2.PodStatus:
-    """The status to report. `pod.status` is the previous one: unchanged conditions keep their times,
+    """Return the status to report. `pod.status` is the previous one: unchanged conditions keep their times,
     conditions of others stay, and so does what is known of removed containers."""
     previous = pod.status
     before = {status.name: status for status in pods.container_statuses(previous)}
@@ -120,7 +120,7 @@ def _phase(
 
 
 def _lets_next_start(pod: core_pb2.Pod, status: core_pb2.ContainerStatus) -> bool:
-    """Whether the next init container may start."""
+    """Return whether the next init container may start."""
     return bool(status.started) if container_roles.is_sidecar(pod, status.name) else has_succeeded(status)
 
 

@@ -12,17 +12,17 @@ _HEALTHY_SO_FAR = ContainerHealth()
 
 
 def health_of(run: ObservedContainer, sync_state: PodSyncState) -> ContainerHealth:
-    """The probe results of a run."""
+    """Return the probe results of a run."""
     return sync_state.health.get(run.id, _HEALTHY_SO_FAR)
 
 
 def is_past_post_start(run: ObservedContainer, sync_state: PodSyncState) -> bool:
-    """Whether its postStart hook, if it has one, has succeeded."""
+    """Return whether its postStart hook, if it has one, has succeeded."""
     return sync_state.hooks.get((run.id, HookKind.POST_START), HookState.DONE) is HookState.DONE
 
 
 def has_started(container: core_pb2.Container, run: ObservedContainer, sync_state: PodSyncState) -> bool:
-    """Whether it runs, and its postStart hook and startup probe have succeeded."""
+    """Return whether it runs, and its postStart hook and startup probe have succeeded."""
     if run.state is not State.RUNNING or not is_past_post_start(run, sync_state):
         return False
     return (
@@ -31,7 +31,7 @@ def has_started(container: core_pb2.Container, run: ObservedContainer, sync_stat
 
 
 def is_ready(container: core_pb2.Container, run: ObservedContainer, sync_state: PodSyncState) -> bool:
-    """Whether it has started, and its readiness probe and its image's health check succeed."""
+    """Return whether it has started, and its readiness probe and its image's health check succeed."""
     if not has_started(container, run, sync_state) or run.health in (STARTING, UNHEALTHY):
         return False
     return (
@@ -43,7 +43,7 @@ def is_ready(container: core_pb2.Container, run: ObservedContainer, sync_state: 
 def failed_check(
     pod: core_pb2.Pod, container: core_pb2.Container, run: ObservedContainer, sync_state: PodSyncState
 ) -> Check | None:
-    """The check because of which the container has to be stopped, if there is one."""
+    """Return the check because of which the container has to be stopped, if there is one."""
     health = health_of(run, sync_state)
     if sync_state.hooks.get((run.id, HookKind.POST_START)) is HookState.FAILED:
         return Check.POST_START
@@ -59,7 +59,7 @@ def failed_check(
 def probe_grace(
     container: core_pb2.Container, run: ObservedContainer, sync_state: PodSyncState
 ) -> int | None:
-    """The terminationGracePeriodSeconds of the failed probe; None: use the pod's."""
+    """Return the terminationGracePeriodSeconds of the failed probe; None: use the pod's."""
     failed = (
         container.startup_probe
         if health_of(run, sync_state).startup is ProbeResult.FAILURE

@@ -84,7 +84,7 @@ class StatusManager:
         await self._all_sent.wait()
 
     def latest(self, pod: core_pb2.Pod) -> core_pb2.PodStatus:
-        """The latest known status of a pod: a pending one, else the one that the API has."""
+        """Return the latest known status of a pod: a pending one, else the one that the API has."""
         uid = pod.metadata.uid
         for reports in (self._waiting, self._sending):
             report = reports.get(uid)
@@ -96,7 +96,7 @@ class StatusManager:
         return pod.status
 
     def is_reported(self, pod: core_pb2.Pod) -> bool:
-        """Whether the pod's status is exactly the one that was reported here last."""
+        """Return whether the pod's status is exactly the one that was reported here last."""
         uid = pod.metadata.uid
         if (report := self._waiting.get(uid) or self._sending.get(uid)) is not None:
             return report.status == pod.status
@@ -227,8 +227,8 @@ class StatusManager:
                     raise
 
     def _revision_of(self, report: _Report) -> int:
-        """The revision of the pod that the report was computed from, or that of our own last write if it
-        is later."""
+        """Return the revision of the pod that the report was computed from, or that of our own last write if
+        it is later."""
         acknowledged = self._acknowledged.get(report.pod.uid)
         if not report.revision or acknowledged is None:
             return report.revision

@@ -34,7 +34,7 @@ class TerminationMessages:
         self._read: dict[str, str] = {}
 
     def mounts(self, container: core_pb2.Container, attempt: int) -> tuple[Mount, ...]:
-        """The mount of the container's empty message file; none if the runtime cannot mount it."""
+        """Return the mount of the container's empty message file; none if the runtime cannot mount it."""
         if not self._runtime.has_own_files:
             return ()
         try:
@@ -51,7 +51,7 @@ class TerminationMessages:
         return (Mount(str(file), container.termination_message_path or DEFAULT_PATH, is_ours=True),)
 
     async def of(self, pod: core_pb2.Pod, observed: ObservedPod) -> Mapping[str, str]:
-        """The messages of all ended containers, by container id. Raises RuntimeUnavailableError."""
+        """Return the messages of all ended containers, by container id. Raises RuntimeUnavailableError."""
         ended = [run for run in observed.containers if run.state is State.EXITED]
         for gone in self._read.keys() - {run.id for run in ended}:
             del self._read[gone]

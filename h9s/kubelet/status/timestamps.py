@@ -9,12 +9,12 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 
 def timestamp(seconds: float) -> Timestamp:
-    """A time in whole seconds, as in Kubernetes' objects. `seconds`: since 1970."""
+    """Return a time in whole seconds, as in Kubernetes' objects. `seconds`: since 1970."""
     return Timestamp(seconds=int(seconds))
 
 
 def parse_seconds(moment: str) -> float:
-    """A time as runtimes write it ("2026-01-02T03:04:05.123456789Z") in seconds since 1970."""
+    """Return a time as runtimes write it ("2026-01-02T03:04:05.123456789Z") in seconds since 1970."""
     whole, _, fraction = moment.removesuffix("Z").partition(".")
     return _second(whole) + float(f"0.{fraction or 0}")
 

@@ -34,7 +34,7 @@ _ESCAPE = re.compile(rb"\\([0-7]{3}|.)")
 
 
 def reserve(disk_bytes: int) -> int:
-    """How much stays free on a disk of this size."""
+    """Return how much stays free on a disk of this size."""
     return min(int(disk_bytes * _RESERVED_SHARE), _MOST_RESERVED_BYTES)
 
 
@@ -66,7 +66,7 @@ async def pack(directory: Path, archive: Path, label: str) -> None:
 
 
 async def check_paths(archive: Path) -> int:
-    """The number of entries. Raises RefusedError if the archive has a path too long to be unpacked."""
+    """Return the number of entries. Raises RefusedError if the archive has a path too long to be unpacked."""
     index = archive.with_suffix(".index")
     await _run("tar", "--list", f"--file={archive}", f"--index-file={index}", beside=index)
     return await in_thread(_check_index, index)
@@ -84,7 +84,8 @@ def _check_index(index: Path) -> int:
 
 
 def measure(directory: Path) -> tuple[int, int]:
-    """The bytes and the number of the files in a directory that is in use. Blocks, and raises OSError."""
+    """Return the bytes and the number of the files in a directory that is in use. Blocks, and raises
+    OSError."""
     size, count, waiting = 0, 0, [str(directory)]
     while waiting:
         with suppress(FileNotFoundError, NotADirectoryError), os.scandir(waiting.pop()) as entries:
@@ -124,14 +125,14 @@ async def unpack_stream(archive: AsyncIterator[bytes], directory: Path, keeps_re
 
 
 async def read(file: Path) -> AsyncGenerator[bytes, None]:
-    """The file's content, read in a thread. Raises OSError."""
+    """Yield the file's content, read in a thread. Raises OSError."""
     with file.open("rb") as opened:
         while piece := await in_thread(opened.read, _PIECE_BYTES):
             yield piece
 
 
 async def sha256(file: Path) -> str:
-    """The file's checksum. Raises OSError."""
+    """Return the file's checksum. Raises OSError."""
     digest = hashlib.sha256()
     async with aclosing(read(file)) as pieces:
         async for piece in pieces:

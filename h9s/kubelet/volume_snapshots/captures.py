@@ -60,7 +60,7 @@ class BlockSnapshot(Protocol):
         ...
 
     async def open(self) -> Path:
-        """The read-only folder with what was taken."""
+        """Return the read-only folder with what was taken."""
         ...
 
 

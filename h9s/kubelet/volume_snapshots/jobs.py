@@ -48,7 +48,7 @@ class ReplicatedMounts(Protocol):
     """The replicated volumes of this node. Their files may hang, so the event loop never touches them."""
 
     def mounted(self, name: str, /, *, seconds: float) -> AbstractAsyncContextManager[Path]:
-        """The folder that pods get, which stays on this node within the block. Raises H9sError."""
+        """Return the folder that pods get, which stays on this node within the block. Raises H9sError."""
         ...
 
     def release_pods(self, name: str, /) -> None:
@@ -178,7 +178,7 @@ class Jobs:
         return snapshots.advanced(snapshot)
 
     async def _archive_from(self, node_name: str, snapshot: ClaimSnapshot, work: Path) -> Path:
-        """A file with the archive that this or another node has, checked against the snapshot."""
+        """Return a file with the archive that this or another node has, checked against the snapshot."""
         if node_name == self._node_name:
             archive = self._store.archive(snapshot.metadata.uid)
             if not archive.exists():
@@ -285,7 +285,7 @@ class Jobs:
         return snapshots.advanced(restore)
 
     async def _intact_archive(self, restore: ClaimRestore, work: Path) -> Path:
-        """The first intact archive: this node's own, or another's."""
+        """Return the first intact archive: this node's own, or another's."""
         name = snapshots.snapshot_name_of(restore)
         snapshot = await self._client.get(ClaimSnapshot, name, restore.metadata.namespace)
         if snapshot.metadata.uid != restore.status.snapshot_uid:
@@ -313,7 +313,7 @@ class Jobs:
         return replacing
 
     async def _volume(self, order: Order, name: str) -> volumes_pb2.PersistentVolume:
-        """A volume that must belong to the order's claim."""
+        """Return a volume that must belong to the order's claim."""
         volume = await self._client.get(volumes_pb2.PersistentVolume, name)
         owner = volume.spec.claim_ref
         if (

@@ -69,7 +69,7 @@ class Reserve(NamedTuple):
     inodes: int
 
     def is_left(self, folder: Path, more_bytes: int = 0) -> bool:
-        """Whether it would still be free after writing so much."""
+        """Return whether it would still be free after writing so much."""
         disk = os.statvfs(folder)
         return disk.f_bavail * disk.f_frsize - more_bytes >= self.size_bytes and disk.f_favail >= self.inodes
 
@@ -200,7 +200,7 @@ class Stager:
         return _stamp(seen) if is_settled else None
 
     def _settled(self, handle: int) -> tuple[os.stat_result, bool]:
-        """The status, and whether the file has been left alone for long enough."""
+        """Return the status, and whether the file has been left alone for long enough."""
         now, seen = self._clock.wall(), os.fstat(handle)
         if self._is_frozen or seen.st_dev != self._device:
             return seen, False

@@ -36,11 +36,11 @@ class VolumeSnapshotStore:
         self.scratch = self._own / "scratch"
 
     def archive(self, uid: str) -> Path:
-        """Where the archive of this snapshot is, if the node has it."""
+        """Return where the archive of this snapshot is, if the node has it."""
         return self._own / "archives" / f"{uid}.tar"
 
     def archives(self) -> dict[str, Path]:
-        """All archives, by the uids of their snapshots."""
+        """Return all archives, by the uids of their snapshots."""
         return {path.stem: path for path in self._list("archives")}
 
     def keep(self, file: Path, uid: str) -> None:
@@ -57,7 +57,7 @@ class VolumeSnapshotStore:
         return moved
 
     def noted_revision(self) -> int | None:
-        """The last of `note_revision`; None if it is missing or damaged."""
+        """Return the last of `note_revision`; None if it is missing or damaged."""
         try:
             return int((self._own / "revision").read_bytes())
         except (FileNotFoundError, ValueError):
@@ -69,7 +69,8 @@ class VolumeSnapshotStore:
             file.write(b"%d" % revision)
 
     def new_work_directory(self, uid: str) -> Path:
-        """An empty directory. A tar that has outlived its howbelet may still write to an earlier one."""
+        """Return an empty directory. A tar that has outlived its howbelet may still write to an earlier
+        one."""
         return Path(tempfile.mkdtemp(prefix=f"{uid}.", dir=self._folder("work")))
 
     def make_scratch(self) -> Path:
@@ -77,11 +78,11 @@ class VolumeSnapshotStore:
         return self._folder(self.scratch.name)
 
     def work_directories(self) -> dict[Path, str]:
-        """All of them, each with its uid."""
+        """Return all of them, each with its uid."""
         return {path: path.stem for path in self._list("work")}
 
     def staging_copy(self, name: str) -> Path:
-        """The directory for a staging copy, with what an earlier one of this name has left."""
+        """Return the directory for a staging copy, with what an earlier one of this name has left."""
         home = self._folder("staging") / name
         home.mkdir(exist_ok=True)
         return home
@@ -112,7 +113,7 @@ class VolumeSnapshotStore:
         sync_paths(self.root)
 
     def unbound_volumes(self) -> list[str]:
-        """The volumes that were added, and not settled yet."""
+        """Return the volumes that were added, and not settled yet."""
         return [path.name for path in self._list("unbound")]
 
     def settle_volume(self, name: str, *, keep: bool) -> None:

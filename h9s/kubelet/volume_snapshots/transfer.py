@@ -23,7 +23,7 @@ _SILENCE_SECONDS = 60.0
 
 
 def damaged(snapshot: ClaimSnapshot, node_name: str, how: str) -> DamagedError:
-    """The error for an archive that cannot be used."""
+    """Return the error for an archive that cannot be used."""
     return DamagedError(f"snapshot {snapshot.metadata.name!r} is damaged on node {node_name!r}: {how}")
 
 

@@ -48,7 +48,7 @@ class ReplicatedVolumes(Protocol):
 
 
 def claim_name(pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> str:
-    """The name of the volume's claim."""
+    """Return the name of the volume's claim."""
     if volume.HasField("ephemeral"):
         return f"{pod.metadata.name}-{volume.name}"
     return volume.persistent_volume_claim.claim_name
@@ -60,8 +60,8 @@ async def claimed_path(
     volume: volumes_pb2.Volume,
     replicated: ReplicatedVolumes | None = None,
 ) -> ClaimedPath:
-    """The path of the claim's volume; created if need be. Raises VolumeError if the claim is not bound, or
-    its volume cannot be used on this node."""
+    """Return the path of the claim's volume; created if need be. Raises VolumeError if the claim is not
+    bound, or its volume cannot be used on this node."""
     name = claim_name(pod, volume)
     claim = await _read(objects, volumes_pb2.PersistentVolumeClaim, pod.metadata.namespace, name, pod)
     if volume.HasField("ephemeral") and not is_controlled_by(claim, pod):
@@ -106,7 +106,8 @@ async def require_open_folders(objects: ObjectReader, pod: core_pb2.Pod) -> None
 
 
 async def lost_folders(objects: ObjectReader, pod: core_pb2.Pod) -> list[str]:
-    """The pod's host folders that do not exist, although their stack has had them before this start."""
+    """Return the pod's host folders that do not exist, although their stack has had them before this
+    start."""
     has_run = any(each.container_id for each in pod.status.container_statuses)
     created = pod.metadata.creation_timestamp.ToSeconds()
     paths = [
@@ -121,7 +122,7 @@ async def lost_folders(objects: ObjectReader, pod: core_pb2.Pod) -> list[str]:
 async def _ties(
     objects: ObjectReader, pod: core_pb2.Pod
 ) -> list[tuple[volumes_pb2.PersistentVolumeClaim, volumes_pb2.PersistentVolume | None]]:
-    """The bound claims of the pod's host folders, and their volumes."""
+    """Return the bound claims of the pod's host folders, and their volumes."""
     ties = []
     for name in sorted(host_folders.possible_claims(pod).intersection(storage.claim_names(pod))):
         claim = await _find(objects, volumes_pb2.PersistentVolumeClaim, pod.metadata.namespace, name, pod)

@@ -31,7 +31,7 @@ class EmptyDirs:
         self.room: int | None = None
 
     def tmpfs_size(self, pod: core_pb2.Pod, volume: volumes_pb2.Volume, *, used: int = 0) -> int:
-        """The size that the volume should have; 0: the kernel's default. Raises InvalidError."""
+        """Return the size that the volume should have; 0: the kernel's default. Raises InvalidError."""
         limits = [
             each.resources.limits.get("memory") for each in (*pod.spec.init_containers, *pod.spec.containers)
         ]
@@ -67,7 +67,7 @@ class EmptyDirs:
                     raise
 
     def memory_use(self, pod: core_pb2.Pod) -> int:
-        """The bytes in the pod's tmpfs volumes."""
+        """Return the bytes in the pod's tmpfs volumes."""
         found = (kernel.file_system(path) for _, path, is_tmpfs in self._volumes(pod) if is_tmpfs)
         return sum(each.used_bytes for each in found if each is not None)
 
@@ -84,5 +84,5 @@ class EmptyDirs:
                 yield volume.name, path, volume.empty_dir.medium == "Memory" and os.path.ismount(path)
 
     def path(self, pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> Path:
-        """Where one of them is."""
+        """Return where one of them is."""
         return self._folder / pod.metadata.uid / "volumes" / volume.name

@@ -18,12 +18,12 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def may_mount() -> bool:
-    """Whether this process may mount file systems that the whole host sees."""
+    """Return whether this process may mount file systems that the whole host sees."""
     return os.geteuid() == 0 and has_capability(CAP_SYS_ADMIN)
 
 
 def has_capability(number: int) -> bool:
-    """Whether this process has it in effect; see capabilities(7)."""
+    """Return whether this process has it in effect; see capabilities(7)."""
     for line in Path("/proc/self/status").read_text(encoding="ascii").splitlines():
         if line.startswith("CapEff:"):
             return bool(int(line.split()[1], 16) >> number & 1)
@@ -69,7 +69,7 @@ def unmount(target: Path) -> None:
 
 
 def mounts_below(directory: Path) -> list[Path]:
-    """All mounts at or below a directory, the deepest first."""
+    """Return all mounts at or below a directory, the deepest first."""
     prefix = str(directory.resolve())
     targets = [_unescaped(fields[4]) for fields in _mount_table()]
     found = [Path(target) for target in targets if target == prefix or target.startswith(f"{prefix}/")]
@@ -77,7 +77,7 @@ def mounts_below(directory: Path) -> list[Path]:
 
 
 def mounts_of_device(major: int, minor: int) -> list[Path]:
-    """All mounts of a block device, the newest first."""
+    """Return all mounts of a block device, the newest first."""
     return [Path(_unescaped(fields[4])) for fields in _mount_table()[::-1] if fields[2] == f"{major}:{minor}"]
 
 

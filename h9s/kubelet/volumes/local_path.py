@@ -29,7 +29,7 @@ _RETRY_SECONDS = 5.0
 
 
 def directory_of(volume: volumes_pb2.PersistentVolume, root: Path) -> Path:
-    """The volume's directory. Raises InvalidError unless it is directly below `root`."""
+    """Return the volume's directory. Raises InvalidError unless it is directly below `root`."""
     path = Path(volume.spec.local.path)
     if not path.is_absolute() or path.parent != root or path.name in ("", ".", ".."):
         raise InvalidError(f"volume {volume.metadata.name!r} is at {str(path)!r}, which is not below {root}")
@@ -50,7 +50,8 @@ def ensure(volume: volumes_pb2.PersistentVolume) -> None:
 
 
 def directory_to_read(volume: volumes_pb2.PersistentVolume, root: Path) -> Path:
-    """The directory of a local volume, or a stack's host folder. Blocks; raises InvalidError, OSError."""
+    """Return the directory of a local volume, or a stack's host folder. Blocks; raises InvalidError,
+    OSError."""
     if not host_folders.is_folder(volume):
         directory = directory_of(volume, root)
         ensure(volume)
@@ -83,7 +84,7 @@ class LocalPathProvisioner:
                 await self._remove_volume(await self._deleted.get())
 
     def is_gone(self, name: str) -> bool:
-        """Whether the node is known to have no such volume."""
+        """Return whether the node is known to have no such volume."""
         return self._informer.has_synced and self._informer.get("", name) is None
 
     def _observe(
@@ -115,7 +116,8 @@ class LocalPathProvisioner:
 
 
 def awaits_directory_removal(volume: volumes_pb2.PersistentVolume) -> bool:
-    """Whether only the directory keeps the volume from being deleted. No pod can be using it any more."""
+    """Return whether only the directory keeps the volume from being deleted. No pod can be using it any
+    more."""
     metadata = volume.metadata
     return (
         metadata.HasField("deletion_timestamp")

@@ -66,7 +66,7 @@ class Source(NamedTuple):
 
 
 def mount_command(export: Export, target: Path) -> list[str]:
-    """The command line that mounts an export. Pure."""
+    """Return the command line that mounts an export. Pure."""
     given = [option.strip() for text in export.options for option in text.split(",")]
     # With bg, mount reports success without having mounted anything.
     options = [option for option in given if option not in ("", "bg")]
@@ -79,7 +79,8 @@ def mount_command(export: Export, target: Path) -> list[str]:
 
 
 def explain(errors: str, *, has_program: bool) -> str:
-    """Why `mount` has failed, from its messages. `has_program`: whether mount.nfs is installed. Pure."""
+    """Return why `mount` has failed, from its messages. `has_program`: whether mount.nfs is installed.
+    Pure."""
     said = " ".join(errors.split())
     causes = []
     if _NO_FILE_SYSTEM.search(said):
@@ -120,11 +121,11 @@ class NfsMounts:
         self._borrowed: list[str] = []
 
     def path(self, uid: str, volume: str) -> Path:
-        """Where a volume is mounted. The caller must not touch it."""
+        """Return where a volume is mounted. The caller must not touch it."""
         return self._folder / uid / volume
 
     def uids(self) -> set[str]:
-        """The pods that have something here."""
+        """Return the pods that have something here."""
         return set(os.listdir(self._folder)) - {*self._borrowed} if self._folder.exists() else set()
 
     @asynccontextmanager

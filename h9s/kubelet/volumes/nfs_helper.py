@@ -18,7 +18,7 @@ from h9s.kubelet.volumes import linux_mounts, smb_mount
 
 
 def check(volume: Path, sub_path: str, target: Path) -> bool:
-    """Whether the container gets a directory. Raises OSError, ContainerConfigError."""
+    """Return whether the container gets a directory. Raises OSError, ContainerConfigError."""
     # The kernel answers stat(2) from its cache, but never this.
     os.statvfs(volume)
     if not sub_path:

@@ -51,7 +51,7 @@ class _Owner:
         | volumes_pb2.DownwardAPIVolumeSource
         | volumes_pb2.ProjectedVolumeSource,
     ) -> _Owner:
-        """The volume's defaults."""
+        """Return the volume's defaults."""
         mode = source.default_mode if source.HasField("default_mode") else _DEFAULT_MODE
         return cls(mode, source.default_user if source.HasField("default_user") else None)
 
@@ -60,7 +60,7 @@ class _Owner:
         content: bytes,
         entry: volumes_pb2.KeyToPath | volumes_pb2.DownwardAPIVolumeFile | None = None,
     ) -> File:
-        """A file with the mode and owner of its entry, else the defaults."""
+        """Return a file with the mode and owner of its entry, else the defaults."""
         if entry is None:
             return File(content, self.mode, self.user)
         mode = entry.mode if entry.HasField("mode") else self.mode
@@ -68,12 +68,12 @@ class _Owner:
 
 
 def shows_objects(volume: volumes_pb2.Volume) -> bool:
-    """Whether the howbelet writes the volume's files."""
+    """Return whether the howbelet writes the volume's files."""
     return any(volume.HasField(name) for name in ("config_map", "secret", "downward_api", "projected"))
 
 
 def holds_secrets(volume: volumes_pb2.Volume) -> bool:
-    """Whether the volume's content must not be written to disk."""
+    """Return whether the volume's content must not be written to disk."""
     return volume.HasField("secret") or any(
         source.HasField("secret") or source.HasField("service_account_token")
         for source in volume.projected.sources
@@ -81,7 +81,7 @@ def holds_secrets(volume: volumes_pb2.Volume) -> bool:
 
 
 def tokens_of(volume: volumes_pb2.Volume) -> dict[str, TokenSpec]:
-    """The tokens in the volume, by path."""
+    """Return the tokens in the volume, by path."""
     return {
         _checked(source.service_account_token.path): _spec_of(source.service_account_token)
         for source in volume.projected.sources
@@ -97,8 +97,9 @@ def payload(
     *,
     may_chown: bool = True,
 ) -> Payload:
-    """All files of the volume, but tokens that `referenced` lacks. Raises VolumeError if something else is
-    missing that is not optional. `may_chown`: whether tokens can be given to the pod's user or group."""
+    """Return all files of the volume, but tokens that `referenced` lacks. Raises VolumeError if something
+    else is missing that is not optional. `may_chown`: whether tokens can be given to the pod's user or
+    group."""
     try:
         if volume.HasField("config_map"):
             source = volume.config_map
@@ -137,7 +138,7 @@ def _token_file(
 
 
 def _common_user(pod: core_pb2.Pod) -> int | None:
-    """The runAsUser of all containers; None unless they have the same."""
+    """Return the runAsUser of all containers; None unless they have the same."""
     context = pod.spec.security_context
     default = context.run_as_user if context.HasField("run_as_user") else None
     contexts = (each.security_context for each in (*pod.spec.init_containers, *pod.spec.containers))
@@ -215,7 +216,7 @@ def _shown(item: volumes_pb2.DownwardAPIVolumeFile, pod: core_pb2.Pod, allocatab
 
 
 def _checked(path: str) -> str:
-    """The path, if it stays in its volume and does not conflict with the volume's internal entries."""
+    """Return the path, if it stays in its volume and does not conflict with the volume's internal entries."""
     parts = path.split("/")
     if path.startswith("/") or ".." in parts or parts[0].startswith("..") or not all(parts):
         raise VolumeError(f"path {path!r} points outside the volume")

@@ -19,7 +19,7 @@ from h9s.kubelet.volumes import linux_mounts
 
 
 def open_sub_path(volume: Path, sub_path: str, *, create: bool) -> int | None:
-    """A descriptor (O_PATH) of the file at `sub_path`; links are followed only within the volume. The
+    """Return a descriptor (O_PATH) of the file at `sub_path`; links are followed only within the volume. The
     caller closes it. `create`: create missing directories; else None means that nothing is there. Raises
     ContainerConfigError, OSError."""
     if sub_path.startswith("/") or ".." in sub_path.split("/"):
@@ -95,8 +95,8 @@ class MountPoint:
 def missing_below(
     outer: Mount, mounts: Iterable[Mount], *, termination_log: str = ""
 ) -> Iterable[MountPoint]:
-    """The mount points that are needed directly below `outer`. Runtimes cannot create them in volumes that
-    are mounted read-only."""
+    """Yield the mount points that are needed directly below `outer`. Runtimes cannot create them in volumes
+    that are mounted read-only."""
     inner = {
         str(PurePosixPath(path)): False for path in (*_FILES_OF_RUNTIMES, termination_log or _TERMINATION_LOG)
     }
@@ -134,8 +134,8 @@ def make(volume: Path, point: MountPoint) -> None:
 
 
 def prepare_token_mount(token: Mount, mounts: Iterable[Mount], *, own: Collection[Mount]) -> bool:
-    """Whether a runtime can mount the token that admission has added. Creates its mount point if that is in a
-    read-only volume, such as a Secret at /run/secrets, but only in the pod's `own` volumes."""
+    """Return whether a runtime can mount the token that admission has added. Creates its mount point if that
+    is in a read-only volume, such as a Secret at /run/secrets, but only in the pod's `own` volumes."""
     target = _in_run(token)
     above = [mount for mount in mounts if _in_run(mount) in target.parents]
     outer = max(above, key=lambda mount: len(_in_run(mount).parts), default=None)
@@ -152,7 +152,7 @@ def prepare_token_mount(token: Mount, mounts: Iterable[Mount], *, own: Collectio
 
 
 def _in_run(mount: Mount) -> PurePosixPath:
-    """The mount's path in an image whose /var/run is a link to /run, as in most."""
+    """Return the mount's path in an image whose /var/run is a link to /run, as in most."""
     path = PurePosixPath(mount.container_path)
     return "/run" / path.relative_to("/var/run") if path.is_relative_to("/var/run") else path
 

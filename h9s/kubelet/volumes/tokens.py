@@ -35,13 +35,13 @@ class TokenReader(Protocol):
     """Gives the volumes of pods what they need to reach the API."""
 
     def root_ca(self, uid: str) -> config_pb2.ConfigMap:
-        """What the ConfigMap kube-root-ca.crt has, without reading it. Until `release`, a change of it counts
-        as one of this pod's tokens."""
+        """Return what the ConfigMap kube-root-ca.crt has, without reading it. Until `release`, a change of it
+        counts as one of this pod's tokens."""
         ...
 
     async def get(self, pod: core_pb2.Pod, spec: TokenSpec, *, stored: Callable[[], bytes]) -> bytes:
-        """The pod's newest token; it is renewed until `release`. `stored` reads the one that an earlier
-        howbelet has written, b"" if there is none. Raises H9sError while there is no token."""
+        """Return the pod's newest token; it is renewed until `release`. `stored` reads the one that an
+        earlier howbelet has written, b"" if there is none. Raises H9sError while there is no token."""
         ...
 
     def release(self, uid: str) -> None:

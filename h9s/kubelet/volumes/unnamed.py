@@ -22,7 +22,7 @@ class NeedsClaimError(RuntimeFailureError):
 
 
 def without_volume(container: core_pb2.Container, image_volumes: Sequence[str]) -> list[str]:
-    """The VOLUMEs of its image for which the container has no mount."""
+    """Return the VOLUMEs of its image for which the container has no mount."""
     return sorted(set(image_volumes) - stack_volumes.mount_paths(container))
 
 
@@ -64,7 +64,7 @@ def lenders(pod: core_pb2.Pod, container: str) -> Iterator[tuple[str, str, bool]
 def with_lent_volumes(
     pod: core_pb2.Pod, container: core_pb2.Container, places: Mapping[str, Path]
 ) -> core_pb2.Container:
-    """The container with mounts for what its `lenders` have. `places`: of the pod's volumes on this
+    """Return the container with mounts for what its `lenders` have. `places`: of the pod's volumes on this
     machine. Raises VolumeError."""
     container = copy.deepcopy(container)
     own = stack_volumes.volume_of_claim(

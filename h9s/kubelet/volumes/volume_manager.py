@@ -88,11 +88,11 @@ class VolumeManager:
         self._stuck: set[str] = set()
 
     def has(self, uid: str) -> bool:
-        """Whether there is anything of that pod."""
+        """Return whether there is anything of that pod."""
         return (self._folder / uid).exists() or (self._memory / uid).exists()
 
     def has_volumes(self, uid: str) -> bool:
-        """Whether there are volumes of that pod."""
+        """Return whether there are volumes of that pod."""
         return (self._folder / uid / "volumes").exists()
 
     async def mount_volumes(
@@ -163,8 +163,8 @@ class VolumeManager:
         env: Mapping[str, str],
         nfs_sources: Mapping[int, Source] = MappingProxyType({}),
     ) -> tuple[Mount, ...]:
-        """The container's mounts. `nfs_sources`: from `mount_nfs`. Raises ContainerConfigError for an invalid
-        subPath."""
+        """Return the container's mounts. `nfs_sources`: from `mount_nfs`. Raises ContainerConfigError for an
+        invalid subPath."""
         if not container.volume_mounts:
             return ()
         return await asyncio.to_thread(self._mounts, pod, container, volume_paths, env, nfs_sources)
@@ -194,19 +194,19 @@ class VolumeManager:
             self._replicated.release(uid)
 
     def uids(self) -> set[str]:
-        """The pods that have something on this host."""
+        """Return the pods that have something on this host."""
         folders = [folder for folder in (self._folder, self._memory) if folder.exists()]
         others = self.nfs.uids() | (self._replicated.uids() if self._replicated is not None else set())
         return {path.name for folder in folders for path in folder.iterdir()} | others
 
     def file(self, uid: str, name: str) -> Path:
-        """The path of a file that the howbelet generates for the pod."""
+        """Return the path of a file that the howbelet generates for the pod."""
         path = self._folder / uid / "files" / name
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         return path
 
     def stored_token(self, uid: str, volume: str, path: str) -> bytes:
-        """The token that a volume has now; b"" if there is none."""
+        """Return the token that a volume has now; b"" if there is none."""
         folder = self._memory / uid if self.may_mount else self._folder / uid / "volumes"
         try:
             return (folder / volume / path).read_bytes()
@@ -408,15 +408,15 @@ def _make_mount_points(outer: Mount, mounts: Sequence[Mount], container: core_pb
 
 
 def used_volumes(pod: core_pb2.Pod) -> list[volumes_pb2.Volume]:
-    """The volumes that a container mounts; the others are not created."""
+    """Return the volumes that a container mounts; the others are not created."""
     names = {mount.name for container in pods.all_containers(pod) for mount in container.volume_mounts}
     names |= {name for each in pods.all_containers(pod) for name, *_ in unnamed.lenders(pod, each.name)}
     return [volume for volume in pod.spec.volumes if volume.name in names]
 
 
 def sub_path_of(mount: volumes_pb2.VolumeMount, env: Mapping[str, str]) -> str:
-    """The mount's subPath, "" for the whole volume. Raises ContainerConfigError if subPathExpr refers to a
-    variable that the container does not have."""
+    """Return the mount's subPath, "" for the whole volume. Raises ContainerConfigError if subPathExpr refers
+    to a variable that the container does not have."""
     if not mount.sub_path_expr:
         return mount.sub_path
     missing = [name for name in names_in(mount.sub_path_expr) if name not in env]
@@ -428,7 +428,7 @@ def sub_path_of(mount: volumes_pb2.VolumeMount, env: Mapping[str, str]) -> str:
 
 
 def warnings(pod: core_pb2.Pod, *, may_mount: bool) -> tuple[PodWarning, ...]:
-    """The unsupported settings of the pod's volumes."""
+    """Return the unsupported settings of the pod's volumes."""
     return tuple(
         PodWarning(
             "NotEnforced", f"volume {volume.name!r} is on disk: the howbelet needs root to mount a tmpfs"

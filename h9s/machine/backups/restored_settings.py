@@ -105,8 +105,8 @@ def _all(cls: type[M], state: StateSnapshot) -> list[M]:
 
 
 def _balancer_addresses(saved: StateSnapshot) -> dict[str, str]:
-    """The virtual addresses that Services have from a pool, with the Services' names. The status of any other
-    load balancer lists the servers' virtual address, which is not its own."""
+    """Return the virtual addresses that Services have from a pool, with the Services' names. The status of
+    any other load balancer lists the servers' virtual address, which is not its own."""
     leased = _leased_addresses(saved)
     return {
         address: f"{service.metadata.namespace}/{service.metadata.name}"
@@ -117,7 +117,7 @@ def _balancer_addresses(saved: StateSnapshot) -> dict[str, str]:
 
 
 def _leased_addresses(saved: StateSnapshot) -> dict[str, bool]:
-    """The virtual addresses that have a Lease, and whether a machine held each one."""
+    """Return the virtual addresses that have a Lease, and whether a machine held each one."""
     leases = [each for each in _all(Lease, saved) if each.metadata.namespace == NAMESPACE]
     held = held_addresses(leases)
     names = (each.metadata.name for each in leases if each.metadata.name.startswith(LEASE_PREFIX))
@@ -125,7 +125,7 @@ def _leased_addresses(saved: StateSnapshot) -> dict[str, bool]:
 
 
 def _older_defaults(saved: StateSnapshot, settings: MachineSettings) -> MachineDefaults:
-    """What the Leases and Nodes in a backup without defaults tell about its servers."""
+    """Return what the Leases and Nodes in a backup without defaults tell about its servers."""
     leased = _leased_addresses(saved)
     unpooled = sorted(leased.keys() - _balancer_addresses(saved).keys())
     addresses = [each for each in unpooled if leased[each]]
@@ -180,7 +180,7 @@ def _former_nodes(old: ClusterSettings, lost: Sequence[Node], settings: MachineS
 def _left_out(
     reports: Sequence[MachineReport], lost: Sequence[Node], defaults: MachineDefaults, own: MachineReport
 ) -> Iterator[str]:
-    """The settings of single machines, which no new machine gets by itself."""
+    """Yield the settings of single machines, which no new machine gets by itself."""
     for report in reports:
         is_server = report.HasField("apiserver")
         if report.shared.ListFields() and (report.shared != defaults or not is_server):

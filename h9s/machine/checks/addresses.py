@@ -35,7 +35,7 @@ def local_findings(files: MachineFiles, own: OwnAddress) -> list[Verdict]:
 
 
 def lost_address(files: MachineFiles, own: OwnAddress, addresses: Sequence[HostAddress]) -> Verdict:
-    """What to do on a machine that has these addresses, but not its own. Pure."""
+    """Return what to do on a machine that has these addresses, but not its own. Pure."""
     settings, command = files.settings, f"h9s {'server' if files.is_server else 'agent'} --install"
     cause = f"this machine no longer has its address {own.ip}"
     if settings.address:
@@ -56,7 +56,7 @@ def lost_address(files: MachineFiles, own: OwnAddress, addresses: Sequence[HostA
 def separation(
     files: MachineFiles, own: OwnAddress, answers: Sequence[ServerAnswer], *, now: float
 ) -> Verdict | None:
-    """The finding for a machine that may miss its cluster because of new addresses. Pure."""
+    """Return the finding for a machine that may miss its cluster because of new addresses. Pure."""
     statuses = [each.status for each in answers if each.status is not None]
     if not files.is_server:
         if statuses:

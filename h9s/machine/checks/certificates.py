@@ -34,13 +34,13 @@ class HeldCertificate:
 
 
 def replica_certificate(pki: PkiSettings) -> HeldCertificate:
-    """The certificate of this machine's apiserver. Raises UsageError."""
+    """Return the certificate of this machine's apiserver. Raises UsageError."""
     credential = Credential(read_pem(pki.certificate), read_pem(pki.key))
     return HeldCertificate(pki.certificate, credential, read_pem(pki.ca))
 
 
 def client_certificates(paths: Iterable[Path]) -> Iterator[HeldCertificate]:
-    """Those of client configurations that exist. Raises UsageError."""
+    """Yield those of client configurations that exist. Raises UsageError."""
     for path in paths:
         if path.exists():
             config = ClientConfig.load(path)

@@ -60,6 +60,6 @@ _UNKNOWN_ERROR = 16_000_000
 
 
 def is_synchronized() -> bool:
-    """Whether a program such as chrony keeps this machine's clock right, as `timedatectl` tells it."""
+    """Return whether a program such as chrony keeps this machine's clock right, as `timedatectl` tells it."""
     found = _Timex()
     return bool(ctypes.CDLL(None).adjtimex(ctypes.byref(found)) >= 0 and found.maximum_error < _UNKNOWN_ERROR)

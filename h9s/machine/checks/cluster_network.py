@@ -23,7 +23,7 @@ _EDIT = f"`howbectl edit clusternetwork {NAME}`"
 
 
 async def read_network(client: Client) -> network_pb2.ClusterNetworkSpec | None:
-    """The cluster's; None in its first moments. Raises H9sError."""
+    """Return the cluster's; None in its first moments. Raises H9sError."""
     found, _ = await client.look_up(network_pb2.ClusterNetwork, NAME)
     return None if found is None else found.spec
 
@@ -35,7 +35,7 @@ def first_transport(settings: MachineSettings, address: str) -> str:
 
 
 def wireguard_findings(transport: str, settings: MachineSettings, *, is_worker: bool) -> Iterator[Verdict]:
-    """Why this machine cannot connect its pods by this transport. `is_worker`: pods run here."""
+    """Yield why this machine cannot connect its pods by this transport. `is_worker`: pods run here."""
     connects_pods = is_worker and settings.runtime == "docker" and settings.pod_network == "cluster"
     if transport == WIREGUARD and connects_pods and (reason := wireguard.unavailable_reason()):
         yield fault("the cluster's transport is wireguard", reason)
@@ -54,7 +54,8 @@ def stranded_nodes(nodes: Iterable[core_pb2.Node], transport: str) -> Iterator[V
 def ignored_settings(
     wanted: network_pb2.ClusterNetworkSpec, found: network_pb2.ClusterNetworkSpec, *, is_warning: bool = True
 ) -> Iterator[Verdict]:
-    """What this machine's settings ask of a new cluster, and the one that exists does not have. Pure."""
+    """Yield what this machine's settings ask of a new cluster, and the one that exists does not have.
+    Pure."""
     remedy = f"this setting applies only to a new cluster: leave it out, or change the cluster with {_EDIT}"
     transport = found.transport or DIRECT
     if wanted.transport not in ("", transport):

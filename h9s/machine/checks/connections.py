@@ -49,7 +49,7 @@ async def try_port(
 
 
 async def is_listening(address: str, *, timeout: float) -> bool:
-    """Whether a program listens at "host:port". The kernel answers for it, however slow it is."""
+    """Return whether a program listens at "host:port". The kernel answers for it, however slow it is."""
     host, _, port = address.rpartition(":")
     return (await try_port(host.strip("[]"), int(port), "", timeout=timeout)).result == OPEN
 
@@ -71,7 +71,7 @@ def try_overlay(host: str) -> PortAnswer:
 
 
 async def tls_error(host: str, port: int, *, authorities: bytes, timeout: float) -> str:
-    """Why this machine does not accept the apiserver's certificate; "" if it does, or none comes."""
+    """Return why this machine does not accept the apiserver's certificate; "" if it does, or none comes."""
     context = ssl.create_default_context(cadata=authorities.decode("ascii"))
     context.set_alpn_protocols(["h2"])
     try:

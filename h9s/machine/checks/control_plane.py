@@ -14,8 +14,8 @@ from h9s.machine.checks.servers import ServerAnswer
 
 
 def connection_finding(error: str, *, port: str, tls: str) -> Verdict:
-    """Why a call to a server has failed. `port`: what became of a TCP connection; `tls`: why its certificate
-    is not accepted."""
+    """Return why a call to a server has failed. `port`: what became of a TCP connection; `tls`: why its
+    certificate is not accepted."""
     if port == SILENT:
         return warning(
             "nothing responds",
@@ -36,7 +36,7 @@ def server_findings(
     failed_here: str = "",
     connected: Collection[str] = (),
 ) -> Iterator[Verdict]:
-    """What `howbectl why servers` says, followed by what only this machine can tell. `connections`: by
+    """Yield what `howbectl why servers` says, followed by what only this machine can tell. `connections`: by
     address, why a server has not answered it. `failed_here`: this machine's replica, if it is down.
     `connected`: the addresses at which an apiserver has accepted a connection."""
     answers = [answer for answer in view.answers.values() if answer is not None]

@@ -49,7 +49,7 @@ def measure_disk(folder: Path, *, clock: Clock) -> DiskFacts:
 
 
 def file_system_of(folder: Path, *, mounts: Path = Path("/proc/self/mountinfo")) -> str:
-    """The type of the file system that has the folder, such as ext4."""
+    """Return the type of the file system that has the folder, such as ext4."""
     device = os.stat(folder).st_dev
     wanted = f"{os.major(device)}:{os.minor(device)}"
     for line in mounts.read_text(encoding="utf-8").splitlines():

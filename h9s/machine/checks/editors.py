@@ -77,7 +77,8 @@ async def read_access(client: Client) -> Access:
 
 
 def editor_findings(access: Access, nodes: Sequence[core_pb2.Node]) -> Iterator[Verdict]:
-    """A warning for each set of users, groups and service accounts that get to the nodes in the same way."""
+    """Yield a warning for each set of users, groups and service accounts that get to the nodes in the same
+    way."""
     grants = _grants(access)
     admins = {
         who for (who, where), each in grants.items() if not where and each.allows(Attributes(ANY, ANY, ANY))
@@ -146,7 +147,7 @@ def _grants(access: Access) -> dict[tuple[str, str], Grants]:
 
 
 def _home(who: str) -> str:
-    """The namespace whose pods can be this subject; "" if there is none."""
+    """Return the namespace whose pods can be this subject; "" if there is none."""
     for prefix in ("ServiceAccount ", "User system:serviceaccount:", "Group system:serviceaccounts:"):
         if who.startswith(prefix):
             return who.removeprefix(prefix).replace(":", "/").partition("/")[0]

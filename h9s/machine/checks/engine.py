@@ -60,7 +60,7 @@ class EngineFacts:
 
 
 def engine_address() -> str:
-    """The address of the engine that runs this machine's pods."""
+    """Return the address of the engine that runs this machine's pods."""
     return os.environ.get("DOCKER_HOST") or DEFAULT_ENGINE
 
 
@@ -104,7 +104,8 @@ def _unsupported(info: Mapping[str, Any]) -> str:
 
 
 def engine_findings(engine: EngineFacts, *, connects_pods: bool) -> Iterator[Verdict]:
-    """What hinders pods on this engine. `connects_pods`: pods of all machines are to reach each other."""
+    """Yield what hinders pods on this engine. `connects_pods`: pods of all machines are to reach each
+    other."""
     if engine.error:
         yield fault(engine.error, _remedy_for_silence(engine))
         return
@@ -128,7 +129,7 @@ def engine_findings(engine: EngineFacts, *, connects_pods: bool) -> Iterator[Ver
 
 
 def without_live_restore(engine: EngineFacts) -> Verdict:
-    """The warning for an engine that lacks this setting."""
+    """Return the warning for an engine that lacks this setting."""
     # Docker does not start with both.
     before = "run `docker swarm leave`, " if engine.is_in_swarm else ""
     return warning(

@@ -15,7 +15,7 @@ _RULES_SHOWN = 3
 
 
 async def examine_firewalls(files: MachineFiles) -> list[tuple[str, str, tuple[Verdict, ...]]]:
-    """The name, the summary and the findings of each firewall that is on."""
+    """Return the name, the summary and the findings of each firewall that is on."""
     if files.identity is None or files.client is None:
         return []
     found = []

@@ -81,7 +81,7 @@ def _try_devices() -> str:
 
 
 def kernel_findings(kernel: KernelFacts, *, connects_pods: bool) -> Iterator[Verdict]:
-    """What the kernel lacks. `connects_pods`: pods of all machines are to reach each other."""
+    """Yield what the kernel lacks. `connects_pods`: pods of all machines are to reach each other."""
     numbers = re.match(r"(\d+)\.(\d+)", kernel.release)
     if numbers and (int(numbers[1]), int(numbers[2])) < _MINIMUM_VERSION:
         needed = ".".join(map(str, _MINIMUM_VERSION))

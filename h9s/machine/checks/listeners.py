@@ -34,7 +34,7 @@ class Listener:
 
 
 def find_listeners(ports: Collection[int], *, proc: Path = Path("/proc")) -> list[Listener]:
-    """The listeners at these ports, in this process's network namespace. Raises OSError."""
+    """Return the listeners at these ports, in this process's network namespace. Raises OSError."""
     found: dict[str, Listener] = {}
     for protocol in (TCP, UDP):
         for version in ("", "6"):
@@ -64,7 +64,7 @@ def _parse(lines: Iterable[str], protocol: str) -> Iterator[tuple[str, Listener]
 
 
 def _address(text: str) -> str:
-    """The kernel writes words of four bytes in the machine's byte order."""
+    """Return the kernel writes words of four bytes in the machine's byte order."""
     words = (int(text[index : index + 8], 16) for index in range(0, len(text), 8))
     packed = b"".join(word.to_bytes(4, sys.byteorder) for word in words)
     return str(ipaddress.ip_address(packed))

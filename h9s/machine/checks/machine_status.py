@@ -81,7 +81,7 @@ class Part:
 
 
 def replica_role(view: ClusterView, replica_id: str) -> str:
-    """The role of a replica; "unreachable" if it does not answer."""
+    """Return the role of a replica; "unreachable" if it does not answer."""
     answer = next((one for one in view.answers.values() if one and one.replica_id == replica_id), None)
     if answer is None:
         return "unreachable"
@@ -89,7 +89,7 @@ def replica_role(view: ClusterView, replica_id: str) -> str:
 
 
 def format_text(parts: Sequence[Part]) -> str:
-    """The parts for people."""
+    """Return the parts for people."""
     if not parts:
         return (
             "h9s is not running on this machine\n  h9s up                     a cluster on this machine "
@@ -129,13 +129,13 @@ def _cluster_lines(cluster: ClusterState) -> Iterator[str]:
 
 
 def to_dict(parts: Sequence[Part]) -> dict[str, Any]:
-    """The parts for programs."""
+    """Return the parts for programs."""
     found = [{**asdict(part), "problems": part.all_problems} for part in parts]
     return {"healthy": is_healthy(parts), "parts": [_camel_case(one) for one in found]}
 
 
 def is_healthy(parts: Sequence[Part]) -> bool:
-    """Whether something runs here, and all of it is well."""
+    """Return whether something runs here, and all of it is well."""
     return bool(parts) and not any(part.all_problems for part in parts)
 
 

@@ -30,8 +30,8 @@ def node_findings(node: core_pb2.Node, *, has_ingress: bool) -> Iterator[Verdict
 
 
 def missing_from_node(node: core_pb2.Node, *, has_ingress: bool, awaits_proxies: bool = True) -> str:
-    """What keeps a node that has just started from serving, or "". Without `awaits_proxies`, nothing needs
-    to be known of howbe-proxy and howbe-ingress."""
+    """Return what keeps a node that has just started from serving, or "". Without `awaits_proxies`, nothing
+    needs to be known of howbe-proxy and howbe-ingress."""
     if findings := [one.cause for one in node_findings(node, has_ingress=has_ingress) if not one.is_warning]:
         return f"its node, where {'; '.join(findings)}"
     proxies = [SERVICE_PROXY_READY, *([INGRESS_CONTROLLER_READY] if has_ingress else [])]

@@ -88,8 +88,8 @@ def preflight(
     replaced: Collection[int] = (),
     clock: Clock | None = None,
 ) -> list[Verdict]:
-    """What hinders this machine from taking the role. Changes nothing; blocks for some seconds at most, and
-    must not run in an event loop's thread.
+    """Return what hinders this machine from taking the role. Changes nothing; blocks for some seconds at
+    most, and must not run in an event loop's thread.
 
     `address`: this machine's own. `replaced`: ids of processes that end before its components start: their
     ports count as free. Clocks are compared when a server answers (`h9s.client.joining`).
@@ -161,7 +161,7 @@ def preflight_findings(
 
 
 def needed_ports(settings: MachineSettings, role: Role) -> list[NeededPort]:
-    """The ports that this machine's components will listen at."""
+    """Return the ports that this machine's components will listen at."""
     ports = settings.ports
     found = [NeededPort(TCP, ports.local_api, "kubectl on this machine")]
     if role == "server":
@@ -193,7 +193,7 @@ def needed_ports(settings: MachineSettings, role: Role) -> list[NeededPort]:
 
 
 def ingress_findings(layout: Layout, *, proc: Path = Path("/proc")) -> list[Verdict]:
-    """What hinders howbe-ingress on a machine where it may run already. Blocks."""
+    """Return what hinders howbe-ingress on a machine where it may run already. Blocks."""
     listeners = find_listeners({needed.port for needed in _INGRESS_PORTS}, proc=proc)
     others = [one for one in listeners if not is_of_ingress(one.pid, layout, proc=proc)]
     findings = [finding for needed in _INGRESS_PORTS for finding in _port_findings(needed, others)]
@@ -220,7 +220,7 @@ def _port_findings(needed: NeededPort, listeners: Iterable[Listener]) -> Iterato
 
 
 def uses_engine(settings: MachineSettings, role: Role) -> bool:
-    """Whether pods run here, and Docker runs them."""
+    """Return whether pods run here, and Docker runs them."""
     return _is_worker(settings, role) and settings.runtime == "docker"
 
 
@@ -238,7 +238,7 @@ def _import_errors(modules: Iterable[str]) -> Iterator[str]:
 
 
 def _address_error(address: str) -> str:
-    """Why no program can listen at the address; port 0 is any free one."""
+    """Return why no program can listen at the address; port 0 is any free one."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
         with socket.socket(family, socket.SOCK_STREAM) as probe:
@@ -255,7 +255,7 @@ def _interface_error(name: str) -> str:
 
 
 def network_error(settings: MachineSettings, address: str) -> str:
-    """Why a new cluster's ranges do not fit a machine with this address; "" if they do. Pure."""
+    """Return why a new cluster's ranges do not fit a machine with this address; "" if they do. Pure."""
     spec = new_network(settings.network, source=Path()).spec
     for name, text in (("podCIDR", spec.pod_cidr), ("serviceCIDR", spec.service_cidr)):
         if ip_address(address) in ip_network(text):
@@ -264,7 +264,7 @@ def network_error(settings: MachineSettings, address: str) -> str:
 
 
 def vip_error(settings: MachineSettings, address: str) -> str:
-    """Why the machine with this address cannot hold its virtual address; "" if it can. Blocks."""
+    """Return why the machine with this address cannot hold its virtual address; "" if it can. Blocks."""
     try:
         interface = settings.interface or interface_of(address)
         return virtual_ip_error(settings.vip, interface=interface, is_new=not settings.join)
@@ -273,7 +273,7 @@ def vip_error(settings: MachineSettings, address: str) -> str:
 
 
 def free_bytes(folder: Path) -> int:
-    """The free space where the folder is, or will be. Raises OSError."""
+    """Return the free space where the folder is, or will be. Raises OSError."""
     while not folder.exists():
         folder = folder.parent
     found = os.statvfs(folder)

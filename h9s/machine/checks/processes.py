@@ -39,24 +39,25 @@ class ProgramProcess:
 
 
 def find_processes(*, proc: Path = Path("/proc")) -> list[ProgramProcess]:
-    """All such processes, by process id. Every user may see them."""
+    """Return all such processes, by process id. Every user may see them."""
     return sorted(_find(proc), key=lambda process: process.pid)
 
 
 def find_supervised(*, proc: Path = Path("/proc")) -> dict[str, int]:
-    """The process ids of the components of `h9s server` or `h9s agent`, by name, for users who may not read
-    the supervisor's own file."""
+    """Return the process ids of the components of `h9s server` or `h9s agent`, by name, for users who may not
+    read the supervisor's own file."""
     titles = ((pid, words[1:]) for pid, words in _command_lines(proc) if words[0] == TITLE)
     return {name: pid for pid, names in titles for name in names if name in PROGRAMS}
 
 
 def runs_supervisor(*, proc: Path = Path("/proc")) -> bool:
-    """Whether `h9s server` or `h9s agent` runs. Its state file follows some seconds after its start."""
+    """Return whether `h9s server` or `h9s agent` runs. Its state file follows some seconds after its
+    start."""
     return any(_is_supervisor(arguments) for _, arguments in _command_lines(proc))
 
 
 def is_of_ingress(pid: int, layout: Layout, *, proc: Path = Path("/proc")) -> bool:
-    """Whether the process is this machine's howbe-ingress, or an HAProxy with its configuration."""
+    """Return whether the process is this machine's howbe-ingress, or an HAProxy with its configuration."""
     arguments = dict(_command_lines(proc)).get(pid, [])
     return TITLE in arguments[:1] or any(str(layout.data(INGRESS)) in word for word in arguments)
 

@@ -54,13 +54,14 @@ class ServerAnswer:
 
 
 def client_configs(layout: Layout) -> list[Path]:
-    """The client configurations that this machine may have; those that may read the most come first."""
+    """Return the client configurations that this machine may have; those that may read the most come
+    first."""
     components = (MACHINE_CONTROLLER, SCHEDULER, CONTROLLER_MANAGER, HOWBELET, GATEWAY, NOTIFIER, BACKUPS)
     return [layout.admin_config, *(layout.client_config(component) for component in components)]
 
 
 def load_client_config(paths: Iterable[Path]) -> ClientConfig | None:
-    """The first configuration that exists, with the servers of all of them. None if there is none.
+    """Return the first configuration that exists, with the servers of all of them. None if there is none.
 
     Components store the addresses of servers that came later beside their configurations. Raises UsageError
     if no file can be read.
@@ -92,8 +93,8 @@ def open_client(
     retry: RetryPolicy = DEFAULT_POLICY,
     upgrades: bool = False,
 ) -> Client:
-    """A client for the commands of this machine: it does not give up slow connections. `upgrades`: a machine
-    of an older version has no generation, even if it works in a restored cluster."""
+    """Return a client for the commands of this machine: it does not give up slow connections. `upgrades`: a
+    machine of an older version has no generation, even if it works in a restored cluster."""
     bound = with_generation(config)
     config = replace(bound, generation=None) if upgrades and not bound.generation else bound
     transport = GrpcTransport(config, changed_options=UNHURRIED_OPTIONS)
@@ -101,7 +102,7 @@ def open_client(
 
 
 async def find_leader(client: Client, servers: Collection[str]) -> cluster_pb2.ClusterStatusResponse | None:
-    """The status of the leader among these servers, even if it or this machine is slow."""
+    """Return the status of the leader among these servers, even if it or this machine is slow."""
     if leader := await leader_of(client, servers):
         return leader
     timeout = ANSWER_SECONDS * slowness()
@@ -109,7 +110,7 @@ async def find_leader(client: Client, servers: Collection[str]) -> cluster_pb2.C
 
 
 async def ask_servers(client: Client, *, timeout: float) -> list[ServerAnswer]:
-    """The answers of all servers of the client's configuration."""
+    """Return the answers of all servers of the client's configuration."""
     return await asyncio.gather(*(_ask(client, server, timeout) for server in client.config.servers))
 
 
@@ -135,7 +136,7 @@ async def _status(client: Client, server: str, timeout: float) -> cluster_pb2.Cl
 
 
 def replacement(answers: Collection[ServerAnswer]) -> str:
-    """Why none of the servers serves this machine, if a restore is the reason; else ""."""
+    """Return why none of the servers serves this machine, if a restore is the reason; else ""."""
     errors = (one.error for sign in (REPLACED, OUTDATED) for one in answers if sign in one.error)
     return "" if any(one.status for one in answers) else next(errors, "")
 
@@ -146,5 +147,5 @@ def least_ahead(told: float, *, before: float, after: float) -> float:
 
 
 def cluster_view(answers: Iterable[ServerAnswer]) -> ClusterView:
-    """What the answers say together."""
+    """Return what the answers say together."""
     return ClusterView({answer.address: answer.status for answer in answers}).without_duplicates()

@@ -20,7 +20,7 @@ _TIMEOUT_SECONDS = 30.0
 
 
 def read_log() -> list[str]:
-    """The newest lines of h9s's log in systemd's journal; none if the machine has no journal."""
+    """Return the newest lines of h9s's log in systemd's journal; none if the machine has no journal."""
     command = ["journalctl", "--unit=h9s.service", f"--lines={_READ_LINES}", "--output=cat", "--no-pager"]
     try:
         return run_blocking(command, seconds=_TIMEOUT_SECONDS).output.splitlines()
@@ -29,7 +29,7 @@ def read_log() -> list[str]:
 
 
 def last_lines(log: Iterable[str], components: Iterable[str]) -> dict[str, list[str]]:
-    """The last lines of each component. The third word of a line names its writer: `howbe-proxy`."""
+    """Return the last lines of each component. The third word of a line names its writer: `howbe-proxy`."""
     found: dict[str, list[str]] = {component: [] for component in components}
     for line in log:
         words = line.split(" ", 3)
@@ -40,7 +40,7 @@ def last_lines(log: Iterable[str], components: Iterable[str]) -> dict[str, list[
 
 
 def restarting(state: SupervisorState, *, now: float) -> list[str]:
-    """The components that do not run, or have ended again and again until a short time ago."""
+    """Return the components that do not run, or have ended again and again until a short time ago."""
     return [
         one.name
         for one in state.components

@@ -39,12 +39,12 @@ def command() -> None:
 
 
 def has_failed(checks: Iterable[Check]) -> bool:
-    """Whether something is wrong that is more than a warning."""
+    """Return whether something is wrong that is more than a warning."""
     return any(not finding.is_warning for check in checks for finding in check.findings)
 
 
 def lines_of(check: Check) -> Iterator[str]:
-    """The lines of one check: its summary, or each finding with what to do."""
+    """Yield the lines of one check: its summary, or each finding with what to do."""
     if not check.findings:
         yield f"{'ok':{_STATE_WIDTH}}{check.name:{_NAME_WIDTH}}{check.summary}".rstrip()
     for finding in check.findings:

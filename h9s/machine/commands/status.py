@@ -80,7 +80,7 @@ def command(output: str) -> None:
 
 
 def describe(layout: Layout, *, clock: Clock, proc: Path = Path("/proc")) -> list[Part]:
-    """What this machine is: one part, or several if something else of h9s runs beside."""
+    """Return what this machine is: one part, or several if something else of h9s runs beside."""
     parts = list(_machine(layout, clock=clock, proc=proc))
     processes = find_processes(proc=proc)
     folders = {one.local_cluster for one in processes} - {None}
@@ -151,7 +151,7 @@ def _local_cluster(folder: Path, processes: Sequence[ProgramProcess], *, clock: 
 
 
 def _recorded(path: Path, hung: Sequence[str]) -> ComponentState:
-    """A process of a local cluster, from its record."""
+    """Return a process of a local cluster, from its record."""
     record = running_process(path)
     if record is None:
         return ComponentState(path.stem, problem="it has exited: start it again with `h9s up`")
@@ -161,7 +161,7 @@ def _recorded(path: Path, hung: Sequence[str]) -> ComponentState:
 
 
 def ask_cluster(configs: Iterable[Path], *, identity: MachineIdentity | None, clock: Clock) -> ClusterState:
-    """What the cluster says of this machine, or of all nodes without an `identity`."""
+    """Return what the cluster says of this machine, or of all nodes without an `identity`."""
     try:
         config = load_client_config(configs)
     except UsageError as error:
@@ -182,7 +182,7 @@ def ask_cluster(configs: Iterable[Path], *, identity: MachineIdentity | None, cl
 async def ask_through(
     client: Client, identity: MachineIdentity | None, *, timeout: float = ANSWER_SECONDS
 ) -> ClusterState:
-    """The same through a client. `timeout`: for the first answer of each server."""
+    """Return the same through a client. `timeout`: for the first answer of each server."""
     answers = await ask_servers(client, timeout=timeout)
     view = cluster_view(answers)
     if reason := replacement(answers):
@@ -207,7 +207,7 @@ async def ask_through(
 async def _nodes_and_addresses(
     client: Client, identity: MachineIdentity | None
 ) -> tuple[tuple[NodeState, ...], tuple[str, ...], tuple[str, ...]]:
-    """The nodes, the virtual addresses of this machine, and the addresses of the gateways."""
+    """Return the nodes, the virtual addresses of this machine, and the addresses of the gateways."""
     name = identity.node_name if identity is not None else ""
     nodes, pods, leases, gateways = await asyncio.gather(
         client.list(core_pb2.Node, field_selector=f"metadata.name={name}" if name else "", stale_ok=True),

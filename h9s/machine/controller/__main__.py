@@ -209,7 +209,7 @@ def _present_seeds(layout: Layout) -> list[str]:
 
 
 def _api_at(settings: MachineSettings) -> str:
-    """Where the API answers at the virtual address; "" if there is none."""
+    """Return where the API answers at the virtual address; "" if there is none."""
     return f"{settings.vip}:{settings.ports.api}" if settings.vip else ""
 
 

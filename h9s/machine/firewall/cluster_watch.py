@@ -37,7 +37,7 @@ class ClusterWatch:
         self._knows_servers = asyncio.Event()
 
     def facts(self) -> ClusterFacts:
-        """What is known now."""
+        """Return what is known now."""
         network = self._networks.get("", cluster_network.NAME)
         return ClusterFacts(
             network=network.spec if network is not None else None,

@@ -27,13 +27,13 @@ _LOCK_SECONDS = 0.2
 
 
 def installed_firewalls() -> list[Firewall]:
-    """Those that this machine has, whether they are on or off."""
+    """Return those that this machine has, whether they are on or off."""
     known: dict[str, Firewall] = {"ufw": Ufw(run_command), "firewall-cmd": Firewalld(run_command)}
     return [firewall for program, firewall in known.items() if find_program(program)]
 
 
 def active_firewalls() -> list[Firewall]:
-    """Those that are on."""
+    """Return those that are on."""
     return [firewall for firewall in installed_firewalls() if firewall.stamp() is not None]
 
 
@@ -46,7 +46,7 @@ def this_machine(identity: MachineIdentity, settings: MachineSettings) -> Machin
 
 
 def _range_of(device: str) -> str:
-    """The first range that is routed to a device; "" if there is none."""
+    """Return the first range that is routed to a device; "" if there is none."""
     return next((str(route.destination) for route in main_routes() if route.device == device), "")
 
 

@@ -68,7 +68,7 @@ class Firewall(Protocol):
 
 
 def find_program(name: str) -> str | None:
-    """The path of a program; None if it is not installed."""
+    """Return the path of a program; None if it is not installed."""
     return shutil.which(name, path=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin:/usr/bin")
 
 
@@ -85,7 +85,7 @@ def change_times(paths: Iterable[Path]) -> tuple[int | None, ...]:
 
 
 async def run_command(words: Sequence[str]) -> str:
-    """A `Run`. The program is never killed: it could leave half of the rules."""
+    """Return a `Run`. The program is never killed: it could leave half of the rules."""
     command = (find_program(words[0]) or words[0], *words[1:])
     done = await run_program(command, seconds=_COMMAND_SECONDS, error=FirewallError, kill=False)
     return done.check(FirewallError, f"`{shlex.join(words)}` failed")

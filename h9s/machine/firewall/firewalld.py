@@ -53,7 +53,7 @@ _WEB_PORTS = {"http": "80", "https": "443"}
 
 
 def rules_for(needs: Needs) -> dict[str, list[str]]:
-    """The rich rules of each policy, as firewalld prints them. Pure."""
+    """Return the rich rules of each policy, as firewalld prints them. Pure."""
     inward = []
     for each in needs.openings:
         to = f' destination address="{each.destination}"' if each.destination else ""
@@ -72,8 +72,8 @@ def _match(side: str, address: str) -> str:
 
 
 def settings_in(listing: str) -> dict[str, list[str]]:
-    """What each zone or policy has in the output of --list-all-zones or --list-all-policies, as the ends of
-    options: "port=80/tcp" for --add-port=80/tcp. Pure."""
+    """Return what each zone or policy has in the output of --list-all-zones or --list-all-policies, as the
+    ends of options: "port=80/tcp" for --add-port=80/tcp. Pure."""
     found: dict[str, list[str]] = {}
     settings: list[str] = []
     key = ""
@@ -92,7 +92,7 @@ def settings_in(listing: str) -> dict[str, list[str]]:
 
 
 def limited_ports(zones: str) -> Iterator[PortRange]:
-    """The ports that the zones of this listing open to chosen senders. Pure."""
+    """Yield the ports that the zones of this listing open to chosen senders. Pure."""
     for settings in settings_in(zones).values():
         has_sources = any(each.startswith("source=") for each in settings)
         for found in filter(None, map(_OPENS.fullmatch, settings)):
@@ -283,7 +283,7 @@ async def _together(*work: Awaitable[Any]) -> list[Any]:
 
 
 def _is_firewalld(process: Path) -> bool:
-    """Whether it is the firewalld of this machine, and not of a container."""
+    """Return whether it is the firewalld of this machine, and not of a container."""
     try:
         name = (process / "comm").read_bytes()
         return name == b"firewalld\n" and (process / "ns/net").samefile(process.parent / "self/ns/net")

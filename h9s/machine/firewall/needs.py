@@ -116,13 +116,13 @@ class Machine:
 
 
 def port_range(text: str) -> range:
-    """The ports of "80", "80:90" or "80-90"."""
+    """Return the ports of "80", "80:90" or "80-90"."""
     numbers = text.replace("-", ":").split(":")
     return range(int(numbers[0]), int(numbers[-1]) + 1)
 
 
 def needs_of(machine: Machine, facts: ClusterFacts) -> Needs:
-    """The least that lets this machine take part in its cluster."""
+    """Return the least that lets this machine take part in its cluster."""
     network = facts.network
     own = {machine.settings.vip, *_addresses(n for n in facts.nodes if n.metadata.name == machine.node_name)}
     nodes, servers = _sorted(_addresses(facts.nodes) - own), _sorted(set(facts.servers) - own)
@@ -204,7 +204,7 @@ def _components(machine: Machine) -> list[str]:
 
 
 def _addresses(nodes: Iterable[core_pb2.Node]) -> set[str]:
-    """All from which their packets may come."""
+    """Return all from which their packets may come."""
     found: set[str] = set()
     for node in nodes:
         found.update(one.address for one in node.status.addresses if one.type in ("InternalIP", "ExternalIP"))

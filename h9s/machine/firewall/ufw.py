@@ -27,7 +27,7 @@ _ENABLED = re.compile(r"""^ENABLED=["']?yes""", re.MULTILINE | re.IGNORECASE)
 
 
 def rules_for(needs: Needs) -> Iterator[str]:
-    """The arguments of `ufw` for each rule, as `ufw show added` prints them. Pure."""
+    """Yield the arguments of `ufw` for each rule, as `ufw show added` prints them. Pure."""
     for each in needs.openings:
         words = each.port_words(":")
         for first in range(0, len(words), _PORTS_IN_A_RULE):

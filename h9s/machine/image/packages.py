@@ -83,7 +83,7 @@ def installed_packages() -> Iterator[Distribution]:
 
 
 def _name(requirement: str) -> str:
-    """The name at the beginning of a requirement, in the one form that all its spellings have."""
+    """Return the name at the beginning of a requirement, in the one form that all its spellings have."""
     found = re.match(r"[\w.-]+", requirement)
     assert found is not None, requirement
     return re.sub(r"[-_.]+", "-", found[0]).lower()

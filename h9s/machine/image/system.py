@@ -102,8 +102,8 @@ def _is_unused(path: Path) -> bool:
 
 
 def needed_libraries(programs: Iterable[Path]) -> set[Path]:
-    """The shared libraries that programs or other libraries need, except those that packages bring along.
-    Raises UsageError."""
+    """Return the shared libraries that programs or other libraries need, except those that packages bring
+    along. Raises UsageError."""
     try:
         # It fails for programs that need none.
         done = run_blocking(["ldd", *map(str, programs)])
@@ -114,7 +114,7 @@ def needed_libraries(programs: Iterable[Path]) -> set[Path]:
 
 
 def _find_library(name: str) -> Path | None:
-    """The path of a library that this process can load; None if there is none."""
+    """Return the path of a library that this process can load; None if there is none."""
     try:
         ctypes.CDLL(name)
     except OSError:

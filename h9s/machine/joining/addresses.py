@@ -40,8 +40,8 @@ def find_address(settings: MachineSettings) -> str:
 
 
 def choose_address(addresses: Sequence[HostAddress], *, vip: str) -> str:
-    """The address on the device with the default route, else the only one. Raises UsageError if there is
-    none, or a choice."""
+    """Return the address on the device with the default route, else the only one. Raises UsageError if there
+    is none, or a choice."""
     usable = [address for address in addresses if is_usable(address.ip, vip)]
     # The address of a LoadBalancer Service has no subnet, and may be the first of its device.
     usable.sort(key=lambda address: not address.has_subnet)
@@ -68,13 +68,13 @@ def source_address(server: str) -> str:
 
 
 def is_usable(address: str, vip: str) -> bool:
-    """Whether this could be a machine's own address in a cluster."""
+    """Return whether this could be a machine's own address in a cluster."""
     parsed = ip_address(address)
     return not (parsed.is_loopback or parsed.is_link_local or address == vip)
 
 
 def host_addresses() -> list[HostAddress]:
-    """All IPv4 addresses of this machine. Must not run in an event loop's thread."""
+    """Return all IPv4 addresses of this machine. Must not run in an event loop's thread."""
     with IPRoute() as route:
         defaults = {message.get("RTA_OIF") for message in route.get_default_routes(family=socket.AF_INET)}
     with Links() as links:
@@ -93,7 +93,7 @@ def host_addresses() -> list[HostAddress]:
 
 
 def joined_apis(settings: MachineSettings) -> list[str]:
-    """The API addresses of the servers that `--join` names."""
+    """Return the API addresses of the servers that `--join` names."""
     distance = settings.ports.join - settings.ports.api
     parts = (server.rpartition(":") for server in settings.join)
     return [f"{host}:{int(port) - distance}" for host, _, port in parts]
@@ -102,7 +102,8 @@ def joined_apis(settings: MachineSettings) -> list[str]:
 def gateways_from_here(
     listed: Collection[tuple[str, int]], *, servers: Collection[str], join: Collection[str]
 ) -> set[tuple[str, int]]:
-    """The gateways as this machine reaches them: beyond their NAT, at the hosts where it has joined. Pure.
+    """Return the gateways as this machine reaches them: beyond their NAT, at the hosts where it has joined.
+    Pure.
 
     `servers`: the addresses in its client configuration.
     """

@@ -33,7 +33,7 @@ _FOUNDING_SECONDS, _INTERVAL_SECONDS = 30.0, 0.25
 
 
 async def await_defaults(client: Client) -> MachineDefaults:
-    """The cluster's defaults. If it has none, this prints a warning and returns empty ones."""
+    """Return the cluster's defaults. If it has none, this prints a warning and returns empty ones."""
     deadline = client.clock.monotonic() + _FOUNDING_SECONDS * slowness()
     while not (stored := await read_cluster_settings(client)).spec.HasField("machine_defaults"):
         # A new cluster has level 1 in its first moments.
@@ -49,7 +49,7 @@ async def await_defaults(client: Client) -> MachineDefaults:
 
 
 def wanted_defaults(defaults: MachineDefaults, settings: MachineSettings, role: Role) -> MachineDefaults:
-    """The defaults that apply to this machine, and that its own settings leave open. Pure."""
+    """Return the defaults that apply to this machine, and that its own settings leave open. Pure."""
     names = set(FIELDS) - settings.given if settings.cluster_defaults else set()
     runs_ingress = settings.ingress
     if role == SERVER:

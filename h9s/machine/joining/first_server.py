@@ -56,13 +56,13 @@ def decide(*, is_first: bool, answers: Collection[Answer], seconds: float) -> De
 
 
 async def other_servers(settings: MachineSettings) -> tuple[str, ...]:
-    """The addresses of `settings.join` that are not this machine's own."""
+    """Return the addresses of `settings.join` that are not this machine's own."""
     own = [await _is_own(address, settings) for address in settings.join]
     return tuple(address for address, is_own in zip(settings.join, own, strict=True) if not is_own)
 
 
 async def founds_cluster(settings: MachineSettings, others: Sequence[str], *, clock: Clock) -> bool:
-    """Whether this server founds the cluster instead of joining one of the others."""
+    """Return whether this server founds the cluster instead of joining one of the others."""
     if len(others) == len(settings.join):
         return False
     started = clock.monotonic()
@@ -90,7 +90,7 @@ async def _ask(address: str) -> Answer:
 
 
 async def _is_own(address: str, settings: MachineSettings) -> bool:
-    """Whether the address leads to this machine's own join port."""
+    """Return whether the address leads to this machine's own join port."""
     host, _, port = address.rpartition(":")
     if int(port) != settings.ports.join:
         return False

@@ -44,7 +44,7 @@ class Cluster:
 
 
 def new_cluster_id(rng: random.Random) -> str:
-    """An id that no other cluster has."""
+    """Return an id that no other cluster has."""
     return f"h9s-{rng.getrandbits(64):016x}"
 
 
@@ -68,7 +68,7 @@ class ServerFiles:
     def of(
         cls, cluster: Cluster, settings: MachineSettings, layout: Layout, address: str, *, clock: Clock
     ) -> ServerFiles:
-        """Those of `h9s server`. `address`: this machine's."""
+        """Return those of `h9s server`. `address`: this machine's."""
         machine = MachineSpec.alone(settings, layout, address, is_server=True)
         # A replica of this name is this machine's, before it lost its disk.
         others = [replica for replica in cluster.replicas if replica.id != settings.node_name]

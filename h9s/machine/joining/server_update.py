@@ -38,7 +38,7 @@ logger = logging.getLogger(__name__)
 
 
 def configured_address(layout: Layout) -> str:
-    """The address that a server's files have for it. Raises UsageError."""
+    """Return the address that a server's files have for it. Raises UsageError."""
     return split_address(Settings.load(layout.apiserver_config).api_address)[0]
 
 
@@ -73,7 +73,7 @@ def update_server(settings: MachineSettings, layout: Layout, address: str, *, cl
 
 
 def _addresses_of(host: str) -> set[str]:
-    """The IP addresses of a host: configurations that users wrote may have names."""
+    """Return the IP addresses of a host: configurations that users wrote may have names."""
     try:
         return {str(found[4][0]) for found in socket.getaddrinfo(host, None)}
     except OSError:
@@ -81,7 +81,7 @@ def _addresses_of(host: str) -> set[str]:
 
 
 def with_host(document: Any, before: str, after: str) -> Any:
-    """The document with another host in all texts "host:port"."""
+    """Return the document with another host in all texts "host:port"."""
     if isinstance(document, dict):
         return {name: with_host(value, before, after) for name, value in document.items()}
     if isinstance(document, list):

@@ -50,7 +50,7 @@ class Observed:
 
 
 def observe(order: Maintenance, snapshot: Snapshot, *, leader: ClusterStatusResponse) -> Observed:
-    """A rule for `Reader.ask`."""
+    """Return a rule for `Reader.ask`."""
     objects = listed_objects("", snapshot, (*WORKLOADS, "Pod", "Node", "ReplicatedVolume"))
     workloads = [each for each in objects if isinstance(each, Replicated)]
     missing = dict(_missing_machines_and_copies(order, snapshot, leader))

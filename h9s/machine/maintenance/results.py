@@ -84,7 +84,8 @@ class Watched:
 
 
 def presences(machine: str, snapshot: Snapshot) -> dict[Subject, Presence]:
-    """A rule for `Reader.ask`, about workloads, claims, and Services that have pods but cannot be probed."""
+    """Return a rule for `Reader.ask`, about workloads, claims, and Services that have pods but cannot be
+    probed."""
     found = {}
     ready_pods: dict[str, list[Pod]] = defaultdict(list)
     for workload, ready in _workloads(snapshot):
@@ -124,8 +125,8 @@ def _workloads(snapshot: Snapshot) -> Iterator[tuple[Replicated | Pod, list[Pod]
 
 
 def to_watch(order: Maintenance, snapshot: Snapshot) -> dict[Subject, Watched]:
-    """A rule for `Reader.ask`. A Service shares the fate of its best workload, and an Ingress that of its
-    Service, unless the plan says something worse about it."""
+    """Return a rule for `Reader.ask`. A Service shares the fate of its best workload, and an Ingress that of
+    its Service, unless the plan says something worse about it."""
     machine = order.spec.machines[0]
     predicted: dict[str, str] = {}
     for each in order.status.predictions:

@@ -130,7 +130,7 @@ class _Writer:
 
 
 def _read_keys(settings: Settings, *, worker_token: str) -> backup_pb2.ClusterKeys:
-    """The keys that an apiserver with these settings uses. Raises UsageError."""
+    """Return the keys that an apiserver with these settings uses. Raises UsageError."""
     keys = backup_pb2.ClusterKeys(
         ca_certificate_pem=read_pem(settings.pki.ca),
         ca_key_pem=read_pem(settings.pki.ca_key),

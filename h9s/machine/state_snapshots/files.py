@@ -23,19 +23,19 @@ class StateSnapshotFile(NamedTuple):
 
 
 def new_path(directory: Path, *, now: float) -> Path:
-    """The path of a snapshot that is made now. Creates the directory; raises UsageError."""
+    """Return the path of a snapshot that is made now. Creates the directory; raises UsageError."""
     with usage_error_from_os(f"cannot create {directory}"):
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
     return directory / datetime.fromtimestamp(now, UTC).strftime(_NAME)
 
 
 def unfinished(path: Path) -> Path:
-    """Where the snapshot `path` is written until it is whole."""
+    """Return where the snapshot `path` is written until it is whole."""
     return path.with_name(f".{path.name}.unfinished")
 
 
 def list_state_snapshots(directory: Path) -> list[StateSnapshotFile]:
-    """The snapshots that have such a name, the oldest first. Raises UsageError."""
+    """Return the snapshots that have such a name, the oldest first. Raises UsageError."""
     with usage_error_from_os(f"cannot read {directory}"):
         paths = list(directory.iterdir()) if directory.exists() else []
     return sorted(

@@ -42,7 +42,7 @@ class KeyEncryption:
         self._key, self._fingerprint = _derive(token, self._salt)
 
     def encrypt(self, keys: backup_pb2.ClusterKeys) -> backup_pb2.EncryptedKeys:
-        """The encrypted keys. Equally long keys remain equally long."""
+        """Return the encrypted keys. Equally long keys remain equally long."""
         nonce = self._rng.randbytes(_NONCE_BYTES)
         return backup_pb2.EncryptedKeys(
             format_version=KEYS_FORMAT_VERSION,
@@ -54,7 +54,7 @@ class KeyEncryption:
 
 
 def decrypt_keys(encrypted: backup_pb2.EncryptedKeys, token: str, *, name: str) -> backup_pb2.ClusterKeys:
-    """The keys of the snapshot `name`. Blocks for some 0.2 s.
+    """Return the keys of the snapshot `name`. Blocks for some 0.2 s.
 
     Raises UnauthenticatedError if they were encrypted with another token, DamagedError.
     """
@@ -72,7 +72,7 @@ def decrypt_keys(encrypted: backup_pb2.EncryptedKeys, token: str, *, name: str) 
 
 
 def _derive(token: str, salt: bytes) -> tuple[bytes, bytes]:
-    """The key, and the fingerprint by which the token is recognized."""
+    """Return the key, and the fingerprint by which the token is recognized."""
     derived = Scrypt(salt=salt, length=_KEY_BYTES + _FINGERPRINT_BYTES, n=2**15, r=8, p=3).derive(
         token.encode()
     )

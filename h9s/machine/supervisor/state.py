@@ -68,7 +68,7 @@ class SupervisorState:
 
 
 def load_supervisor(path: Path, *, proc: Path = Path("/proc")) -> SupervisorState | None:
-    """What the supervisor runs; None if it does not run. Raises UsageError."""
+    """Return what the supervisor runs; None if it does not run. Raises UsageError."""
     state = SupervisorState.load(path)
     # The file outlives a supervisor that was killed.
     return state if state is not None and (proc / str(state.pid)).exists() else None

@@ -65,7 +65,7 @@ class Ending(enum.Enum):
 
 
 def restart_delay(failures: int) -> float:
-    """How many seconds a component waits that has ended `failures` times in a row."""
+    """Return how many seconds a component waits that has ended `failures` times in a row."""
     return min(_FIRST_DELAY * 2.0 ** min(failures - 1, 10), _LONGEST_DELAY)
 
 

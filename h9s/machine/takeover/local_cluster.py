@@ -79,7 +79,7 @@ class LocalClusterTakeover:
         return frozenset(record.pid for record in records if record is not None)
 
     def options(self) -> machine_pb2.MachineConfiguration:
-        """The settings that the machine had."""
+        """Return the settings that the machine had."""
         found = machine_pb2.MachineConfiguration(devices=self.found.devices)
         if self.found.base_port != DEFAULT_BASE_PORT:
             found.base_port = self.found.base_port
@@ -110,7 +110,7 @@ class LocalClusterTakeover:
             )
 
     def read_tokens(self, given: JoinTokens) -> JoinTokens:
-        """The new cluster's join tokens: the given ones, and random ones for those that are empty."""
+        """Return the new cluster's join tokens: the given ones, and random ones for those that are empty."""
         return given
 
     async def set_up(
@@ -158,7 +158,8 @@ class LocalClusterTakeover:
         return format_keys(load_keys(path)) if path.exists() else b""
 
     def _read_state(self) -> StateSnapshot:
-        """The state after everything that was committed, without history, at a revision that nobody saw."""
+        """Return the state after everything that was committed, without history, at a revision that nobody
+        saw."""
         logs = []
         for replica_id in REPLICA_IDS:
             folder = self.local.data_dir(replica_id)

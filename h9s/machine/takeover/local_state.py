@@ -28,7 +28,7 @@ _SYSTEM_SERVICES = (("default", "kubernetes"), ("kube-system", "kube-dns"))
 
 
 def has_local_services(state: StateSnapshot) -> bool:
-    """Whether Services have loopback addresses, which containers cannot reach."""
+    """Return whether Services have loopback addresses, which containers cannot reach."""
     group = state.groups.get(cluster_network.KEY.rpartition("/")[0] + "/")
     stored = None if group is None else group.get(cluster_network.KEY)
     if stored is None:
@@ -49,7 +49,7 @@ class MovedState:
         self._old_nodes = {stored.key.rpartition("/")[2] for stored, _ in self._each(core_pb2.Node)}
 
     def finish(self, *, new_network: bool) -> StateSnapshot:
-        """The state with which the new cluster begins. `new_network`: it gets other addresses."""
+        """Return the state with which the new cluster begins. `new_network`: it gets other addresses."""
         for stored, _ in self._each(core_pb2.Node):
             self._delete(stored.key)
         for stored, pod in self._each(core_pb2.Pod):
@@ -126,7 +126,7 @@ class MovedState:
 
 
 def local_directories(state: StateSnapshot) -> list[Path]:
-    """The directories of the volumes that the built-in provisioner made."""
+    """Return the directories of the volumes that the built-in provisioner made."""
     kind = kind_of(volumes_pb2.PersistentVolume)
     volumes = (
         cast(volumes_pb2.PersistentVolume, decode(kind, stored.value, 0))

@@ -106,7 +106,7 @@ class MachineTakeover:
         return frozenset(process.pid for process in self.processes)
 
     def options(self) -> machine_pb2.MachineConfiguration:
-        """The settings that the machine had. Raises UsageError for one that cannot be taken over."""
+        """Return the settings that the machine had. Raises UsageError for one that cannot be taken over."""
         for process in self.processes:
             if process.options.get("docker_host"):
                 raise UsageError(f"{process} uses --docker-host; h9s uses the machine's own engine")
@@ -128,7 +128,7 @@ class MachineTakeover:
         yield from differences(self.processes, inventory_of(machine).components.values())
 
     def read_tokens(self, given: JoinTokens) -> JoinTokens:
-        """The cluster's join tokens: those that it has, else the given ones, else derived ones."""
+        """Return the cluster's join tokens: those that it has, else the given ones, else derived ones."""
         if self.apiserver is None:
             return given
         if self.apiserver.join_tokens is not None:
@@ -167,7 +167,7 @@ class MachineTakeover:
         return MachineIdentity(SERVER, settings.node_name, self.apiserver.cluster_id, other)
 
     def _others(self) -> list[str]:
-        """The API addresses of other servers."""
+        """Return the API addresses of other servers."""
         if self.apiserver is not None:
             replicas, own = self.apiserver.replicas, self.apiserver.replica_id
             return [replica.api_address for replica in replicas if replica.id != own]
@@ -221,7 +221,7 @@ class MachineTakeover:
         write_private(layout.apiserver_config, yaml.safe_dump(document, sort_keys=False).encode())
 
     def _paths(self) -> Iterator[Path]:
-        """The files and folders that stay where they are."""
+        """Yield the files and folders that stay where they are."""
         if self.apiserver is not None:
             pki = self.apiserver.pki
             yield from (
@@ -242,7 +242,7 @@ class MachineTakeover:
 def adopted_configuration(
     old: Settings, settings: MachineSettings, layout: Layout
 ) -> apiserver_pb2.ApiserverConfiguration:
-    """The old configuration with absolute paths, and with what h9s needs besides."""
+    """Return the old configuration with absolute paths, and with what h9s needs besides."""
     found = apiserver_pb2.ApiserverConfiguration()
     json_mapping.read(found, read_yaml(old.source, what="the configuration"))
     found.data_dir = str(old.data_dir)

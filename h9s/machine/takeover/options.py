@@ -34,8 +34,8 @@ _TAKEN_OVER = {
 def options_of(
     processes: Collection[OldProcess], apiserver: Settings | None
 ) -> machine_pb2.MachineConfiguration:
-    """The settings with which `h9s server` or `h9s agent` goes on as the processes were started. `apiserver`:
-    None on a worker."""
+    """Return the settings with which `h9s server` or `h9s agent` goes on as the processes were started.
+    `apiserver`: None on a worker."""
     found = machine_pb2.MachineConfiguration()
     howbelet = next((process for process in processes if process.program == HOWBELET_PROGRAM), None)
     base = DEFAULT_BASE_PORT

@@ -53,7 +53,7 @@ class OldProcess:
 
 
 def parse_options(program: str, arguments: Sequence[str]) -> dict[str, Any]:
-    """The options of a command line, with their defaults. Raises UsageError."""
+    """Return the options of a command line, with their defaults. Raises UsageError."""
     command: click.Command = importlib.import_module(_MODULES[program]).main
     try:
         return command.make_context(program, list(arguments)).params
@@ -62,12 +62,13 @@ def parse_options(program: str, arguments: Sequence[str]) -> dict[str, Any]:
 
 
 def authorities(ca: bytes) -> set[str]:
-    """The ids of these CAs' keys. Processes that trust the same key belong to the same cluster."""
+    """Return the ids of these CAs' keys. Processes that trust the same key belong to the same cluster."""
     return {info.key_id for info in infos(ca)}
 
 
 def find_old_processes(ca: bytes, *, replica_data: Path | None = None) -> list[OldProcess]:
-    """The processes of the cluster with this CA; of the apiservers only the one with this data directory."""
+    """Return the processes of the cluster with this CA; of the apiservers only the one with this data
+    directory."""
     found = (
         _old_process(process, ca, replica_data)
         for process in find_processes()
@@ -95,7 +96,7 @@ def _old_process(process: ProgramProcess, ca: bytes, replica_data: Path | None) 
 
 
 def howbelet_config(data: Path) -> Path:
-    """The client configuration of the howbelet with this data directory. Raises UsageError."""
+    """Return the client configuration of the howbelet with this data directory. Raises UsageError."""
     for process in find_processes():
         if process.program == HOWBELET_PROGRAM and _shares_processes(process.pid):
             try:
@@ -111,7 +112,7 @@ def howbelet_config(data: Path) -> Path:
 
 
 def _options_of(process: ProgramProcess, folder: Path) -> dict[str, Any]:
-    """The options of a client's process, which runs in `folder`, with absolute paths."""
+    """Return the options of a client's process, which runs in `folder`, with absolute paths."""
     options = parse_options(process.program, process.arguments)
     for name in ("client_config", "data_dir"):
         if options.get(name) is not None:
@@ -124,7 +125,7 @@ def _options_of(process: ProgramProcess, folder: Path) -> dict[str, Any]:
 
 
 def _shares_processes(pid: int) -> bool:
-    """Whether a process is outside of containers, or in the same one as this."""
+    """Return whether a process is outside of containers, or in the same one as this."""
     try:
         return os.stat(f"/proc/{pid}/ns/pid").st_ino == os.stat("/proc/self/ns/pid").st_ino
     except OSError:
@@ -132,7 +133,7 @@ def _shares_processes(pid: int) -> bool:
 
 
 def main_unit(pid: int) -> str:
-    """The systemd service that has the process as its main process; "" if there is none."""
+    """Return the systemd service that has the process as its main process; "" if there is none."""
     try:
         cgroup = Path(f"/proc/{pid}/cgroup").read_text(encoding="ascii").strip()
     except OSError:

@@ -24,7 +24,8 @@ def save_adopted_paths(layout: Layout, paths: Iterable[Path]) -> None:
 
 
 def adopted_paths(layout: Layout) -> list[Path]:
-    """What still exists of it, and is not in a folder that `h9s uninstall` removes. Raises UsageError."""
+    """Return what still exists of it, and is not in a folder that `h9s uninstall` removes. Raises
+    UsageError."""
     if not layout.adoption.exists():
         return []
     document = read_yaml(layout.adoption, what="the list of adopted files")

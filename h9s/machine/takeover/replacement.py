@@ -27,7 +27,7 @@ async def await_replacement(identity: MachineIdentity, layout: Layout) -> None:
 
 
 async def _missing(client: Client, identity: MachineIdentity, layout: Layout) -> str:
-    """What is missing, or ""."""
+    """Return what is missing, or ""."""
     # The supervisor starts them when the old processes have ended.
     if missing := missing_components(load_supervisor(layout.supervisor_state), started_after=0.0):
         return missing

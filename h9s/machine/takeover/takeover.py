@@ -27,13 +27,13 @@ class Takeover(Protocol):
         """The ids of the processes that end."""
 
     def options(self) -> machine_pb2.MachineConfiguration:
-        """The settings that the machine had. Raises UsageError."""
+        """Return the settings that the machine had. Raises UsageError."""
 
     def describe(self, settings: MachineSettings) -> Iterator[str]:
         """Yield what will change. Raises UsageError."""
 
     def read_tokens(self, given: JoinTokens) -> JoinTokens:
-        """The cluster's join tokens. `given`: those that the user chose. Raises UsageError."""
+        """Return the cluster's join tokens. `given`: those that the user chose. Raises UsageError."""
 
     async def set_up(
         self,

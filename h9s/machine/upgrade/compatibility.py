@@ -45,8 +45,8 @@ def require_compatible(layout: Layout, *, feature_level: int) -> None:
 
 
 def stored_feature_level(layout: Layout) -> int:
-    """The feature level that this server's own data have reached. Blocks, and needs memory for the whole
-    state. Raises RefusedError if they are damaged."""
+    """Return the feature level that this server's own data have reached. Blocks, and needs memory for the
+    whole state. Raises RefusedError if they are damaged."""
     settings = Settings.load(layout.apiserver_config)
     report = inspect(settings.data_dir, cluster_id=settings.cluster_id, replica_id=settings.replica_id)
     if report.problems:

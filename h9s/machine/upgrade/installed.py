@@ -24,7 +24,7 @@ class InstalledVersions:
         self._note = layout.state / "previous-version"
 
     def running(self) -> str:
-        """The version that the supervisor runs; if it does not run, the one that it would start.
+        """Return the version that the supervisor runs; if it does not run, the one that it would start.
 
         Raises RefusedError, with what to do instead, if that is not one of `scripts/install`.
         """
@@ -40,7 +40,7 @@ class InstalledVersions:
         )
 
     def previous(self) -> str:
-        """The version before the last upgrade. Raises UsageError if there is none."""
+        """Return the version before the last upgrade. Raises UsageError if there is none."""
         name = self._noted()
         if name not in self._installation.versions:
             raise UsageError(
@@ -50,11 +50,11 @@ class InstalledVersions:
         return name
 
     def wheel(self, name: str) -> Path:
-        """The wheel that a version was installed from."""
+        """Return the wheel that a version was installed from."""
         return kept_wheel(self._installation.folder / name)
 
     def program(self, name: str) -> Path:
-        """The `h9s` of a version."""
+        """Return the `h9s` of a version."""
         return self._installation.folder / name / "bin" / "h9s"
 
     def switch(self, name: str) -> None:
@@ -76,7 +76,7 @@ class InstalledVersions:
         return self._note.read_text(encoding="utf-8").strip() if self._note.exists() else ""
 
     def _environment(self) -> Path:
-        """The virtual environment of the supervisor, or of this process."""
+        """Return the virtual environment of the supervisor, or of this process."""
         state = load_supervisor(self._layout.supervisor_state, proc=self._proc)
         if state is None:
             current = self._installation.current

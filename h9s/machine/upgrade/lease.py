@@ -94,7 +94,7 @@ class MaintenanceLock:
 
 
 def refusal(lease: coordination_pb2.Lease, machine: str, *, now: float) -> str:
-    """Why this machine may not take the Lease now; "" if it may. Pure."""
+    """Return why this machine may not take the Lease now; "" if it may. Pure."""
     spec = lease.spec
     left = spec.renew_time.seconds + spec.lease_duration_seconds - now
     if spec.holder_identity == machine or not is_held(lease, now=now):

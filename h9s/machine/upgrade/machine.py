@@ -42,7 +42,7 @@ _ANSWER_SECONDS = 20.0
 
 
 def load_upgrade() -> MachineUpgrade:
-    """The upgrade of this machine. Raises UsageError if it belongs to no cluster."""
+    """Return the upgrade of this machine. Raises UsageError if it belongs to no cluster."""
     layout = Layout()
     if os.geteuid() != 0:
         raise UsageError("only root can upgrade this machine: run this command as root")
@@ -101,16 +101,17 @@ class MachineUpgrade:
         return name
 
     def installed(self) -> str:
-        """The version that was installed last. Raises RefusedError if that was not by scripts/install."""
+        """Return the version that was installed last. Raises RefusedError if that was not by
+        scripts/install."""
         return self._installation.current or self._versions.running()
 
     def previous(self, *, find_links: Sequence[str] = ()) -> str:
-        """The version to go back to. Raises UsageError, RefusedError."""
+        """Return the version to go back to. Raises UsageError, RefusedError."""
         self._versions.running()
         return self._installation.usable(self._versions.previous(), find_links=find_links)
 
     def wheel(self, name: str) -> Path:
-        """The wheel of an installed version."""
+        """Return the wheel of an installed version."""
         return self._versions.wheel(name)
 
     def require_server(self) -> None:
@@ -139,8 +140,8 @@ class MachineUpgrade:
                 await self._require_dispensable(client)
 
     async def _is_only_server_down(self, client: Client) -> bool:
-        """Whether this is the cluster's only server and does not work, perhaps since its last upgrade: then
-        nobody can be asked, and nothing is lost by a restart."""
+        """Return whether this is the cluster's only server and does not work, perhaps since its last upgrade:
+        then nobody can be asked, and nothing is lost by a restart."""
         vip = self._settings.vip
         virtual = format_address(vip, self._settings.ports.api) if vip else ""
         servers = [server for server in client.config.servers if server != virtual]
@@ -231,7 +232,7 @@ class MachineUpgrade:
         )
 
     async def _missing(self, client: Client, started_after: float) -> str:
-        """What this machine lacks to take part in its cluster again, or ""."""
+        """Return what this machine lacks to take part in its cluster again, or ""."""
         machine = self._identity.node_name
         state = load_supervisor(self._layout.supervisor_state)
         if missing := missing_components(state, started_after=started_after):
@@ -259,7 +260,7 @@ class MachineUpgrade:
         return missing_node(await client.get(core_pb2.Node, machine), version=state.version)
 
     def client(self) -> Client:
-        """A client with the most rights that this machine has."""
+        """Return a client with the most rights that this machine has."""
         config = load_client_config(client_configs(self._layout))
         assert config is not None, "every machine of a cluster has one"
         return open_client(config, clock=self._clock, name="upgrade", upgrades=True)

@@ -13,7 +13,7 @@ _HOPELESS_RESTARTS = 5
 
 
 def restart_problem(leader: cluster_pb2.ClusterStatusResponse, machine: str) -> str:
-    """Why the cluster would lose its majority without this machine's replica; "" if it would not.
+    """Return why the cluster would lose its majority without this machine's replica; "" if it would not.
 
     A cluster of one or two servers has no majority without either: the others must be healthy, and writes
     wait during the restart. `leader`: its status.
@@ -32,7 +32,7 @@ def restart_problem(leader: cluster_pb2.ClusterStatusResponse, machine: str) -> 
 
 
 def missing_replica(leader: cluster_pb2.ClusterStatusResponse, machine: str) -> str:
-    """What this machine's replica lacks, or ""."""
+    """Return what this machine's replica lacks, or ""."""
     own = next((replica for replica in leader.replicas if replica.id == machine), None)
     if own is None:
         return f"{machine} to be a member of the cluster"
@@ -40,8 +40,8 @@ def missing_replica(leader: cluster_pb2.ClusterStatusResponse, machine: str) -> 
 
 
 def missing_components(state: SupervisorState | None, *, started_after: float) -> str:
-    """What of the machine's processes does not run yet, or "". `started_after`: when the supervisor that ends
-    had started."""
+    """Return what of the machine's processes does not run yet, or "". `started_after`: when the supervisor
+    that ends had started."""
     if state is None or state.started_at <= started_after:
         return "h9s to start again"
     for one in state.components:
@@ -51,7 +51,7 @@ def missing_components(state: SupervisorState | None, *, started_after: float) -
 
 
 def broken_component(state: SupervisorState | None, *, started_after: float) -> str:
-    """The component that will not run however long one waits, or "". `started_after`: as above."""
+    """Return the component that will not run however long one waits, or "". `started_after`: as above."""
     if state is None or state.started_at <= started_after:
         return ""
     for one in state.components:
@@ -61,7 +61,7 @@ def broken_component(state: SupervisorState | None, *, started_after: float) -> 
 
 
 def missing_node(node: core_pb2.Node, *, version: str) -> str:
-    """What the node lacks to be ready with this version of the howbelet, or ""."""
+    """Return what the node lacks to be ready with this version of the howbelet, or ""."""
     ready = conditions.get(node.status.conditions, READY)
     if ready is None or ready.status != "True" or ready.reason == HOWBELET_RESTARTING:
         return f"node {node.metadata.name} to be ready"
@@ -70,7 +70,7 @@ def missing_node(node: core_pb2.Node, *, version: str) -> str:
 
 
 def _is_current(replica: cluster_pb2.Replica, leader: cluster_pb2.ClusterStatusResponse) -> bool:
-    """Whether a replica has the whole log, as the leader knows."""
+    """Return whether a replica has the whole log, as the leader knows."""
     if replica.id == leader.replica_id:
         return True
     # Older versions tell only the number of entries.

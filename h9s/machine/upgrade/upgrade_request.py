@@ -81,7 +81,7 @@ async def write_request(client: Client, order: UpgradeRequest) -> None:
 
 
 async def read_request(client: Client) -> UpgradeRequest | None:
-    """The order that the cluster has now."""
+    """Return the order that the cluster has now."""
     found, _ = await client.look_up(config_pb2.ConfigMap, UPGRADE, NAMESPACE)
     return None if found is None else UpgradeRequest.of(found)
 
@@ -117,7 +117,7 @@ async def send_answer(client: Client, order: UpgradeRequest, answer: Answer) -> 
 
 
 async def read_answer(client: Client, order: UpgradeRequest) -> Answer | None:
-    """What the machine has answered; None: nothing yet."""
+    """Return what the machine has answered; None: nothing yet."""
     event, _ = await client.look_up(core_pb2.Event, _event(order), NAMESPACE)
     if event is None:
         return None

@@ -17,7 +17,7 @@ class BusyboxError(H9sError):
 
 
 def is_static_elf(program: bytes) -> bool:
-    """Whether this is a 64-bit little-endian ELF program that needs no dynamic loader."""
+    """Return whether this is a 64-bit little-endian ELF program that needs no dynamic loader."""
     if program[:6] != b"\x7fELF\x02\x01" or len(program) < 64:
         return False
     (offset,) = struct.unpack_from("<Q", program, 32)
@@ -29,7 +29,7 @@ def is_static_elf(program: bytes) -> bool:
 
 
 def find_busybox() -> bytes:
-    """A static busybox: the host's, else Debian's `busybox-static`, unpacked without installing it.
+    """Return a static busybox: the host's, else Debian's `busybox-static`, unpacked without installing it.
 
     Raises BusyboxError.
     """

@@ -50,7 +50,8 @@ class Packages:
         self._fetched: dict[tuple[str, ...], list[Path]] = {}
 
     def fetch(self, names: Sequence[str]) -> list[Path]:
-        """The packages and all that they depend on, the needed before who needs them. Raises PackageError."""
+        """Return the packages and all that they depend on, the needed before who needs them. Raises
+        PackageError."""
         if (key := tuple(names)) not in self._fetched:
             self._fetched[key] = self._download(names)
         return list(self._fetched[key])
@@ -91,7 +92,7 @@ def debian_packages() -> Iterator[Packages]:
 
 
 def package_files(package: Path) -> Iterator[tuple[tarfile.TarInfo, IO[bytes] | None]]:
-    """What a package puts where: entries with paths relative to the root, and files' contents. To be
+    """Yield what a package puts where: entries with paths relative to the root, and files' contents. To be
     used one by one. Raises PackageError."""
     with (
         subprocess.Popen(["dpkg-deb", "--fsys-tarfile", package], stdout=PIPE) as unpacking,

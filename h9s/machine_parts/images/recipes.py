@@ -65,7 +65,7 @@ class Recipe:
         return hashlib.sha256(json.dumps(described, sort_keys=True).encode()).hexdigest()[:16]
 
     def changes(self) -> list[str]:
-        """The image's settings, as `docker import --change` takes them."""
+        """Return the image's settings, as `docker import --change` takes them."""
         settings = [
             "ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
             f"CMD {json.dumps(list(self.command))}",

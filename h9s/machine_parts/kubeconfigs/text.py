@@ -146,7 +146,8 @@ def _edit_lines(text: str, old: Document, new: Document) -> str:
 
 
 def _end(node: yaml.Node) -> int:
-    """The number of the line after a value. The mark of a block is later, after the comments that follow."""
+    """Return the number of the line after a value. The mark of a block is later, after the comments that
+    follow."""
     while isinstance(node, yaml.CollectionNode) and not node.flow_style:
         node = node.value[-1][1] if isinstance(node, yaml.MappingNode) else node.value[-1]
     return int(node.end_mark.line) + (node.end_mark.column > 0)

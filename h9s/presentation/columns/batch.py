@@ -20,7 +20,7 @@ from h9s.syntax.durations import human_duration
 
 
 def job_status(job: batch_pb2.Job) -> str:
-    """The STATUS column: `Complete`, `Failed`, `Running` or a state in between."""
+    """Return the STATUS column: `Complete`, `Failed`, `Running` or a state in between."""
     if job.metadata.HasField("deletion_timestamp"):
         return "Terminating"
     for kind in ("Complete", "Failed", "SuccessCriteriaMet", "FailureTarget", "Suspended"):
@@ -30,7 +30,7 @@ def job_status(job: batch_pb2.Job) -> str:
 
 
 def job_completions(job: batch_pb2.Job) -> str:
-    """The COMPLETIONS column: `3/5`, or `0/1 of 3` if the success of any pod is enough."""
+    """Return the COMPLETIONS column: `3/5`, or `0/1 of 3` if the success of any pod is enough."""
     spec = job.spec
     if spec.HasField("completions"):
         return f"{job.status.succeeded}/{spec.completions}"
@@ -39,7 +39,7 @@ def job_completions(job: batch_pb2.Job) -> str:
 
 
 def job_duration(job: batch_pb2.Job) -> Cell:
-    """The DURATION column: from start to end, or until now; "" before the start."""
+    """Return the DURATION column: from start to end, or until now; "" before the start."""
     status = job.status
     if not status.HasField("start_time"):
         return ""

@@ -19,7 +19,7 @@ _MAX_CELL = 1024
 
 
 def printer_columns(kind: Kind) -> tuple[Column, ...]:
-    """The name and the `additionalPrinterColumns` of the kind's version; nothing if it has none."""
+    """Return the name and the `additionalPrinterColumns` of the kind's version; nothing if it has none."""
     version = kind.declared_version
     if version is None or not version.additional_printer_columns:
         return ()
@@ -60,7 +60,7 @@ def _cell_function(json_path: str, column_type: str) -> Callable[[CustomObject],
 
 @lru_cache(maxsize=1)
 def _document(serialized: bytes) -> dict[str, Any]:
-    """The cells of a row share it."""
+    """Return the cells of a row share it."""
     from h9s.api.manifests.codec import to_dict
 
     obj = CustomObject.FromString(serialized)

@@ -17,7 +17,8 @@ _WORKER_HEADER = ["NAME", "STATUS", "PODS", "CPU", "MEMORY", "RUNTIME", "ADDRESS
 
 
 def node_status(node: core_pb2.Node) -> str:
-    """The STATUS column: `Ready`, `NotReady` or `Unknown`, then problems with services and scheduling."""
+    """Return the STATUS column: `Ready`, `NotReady` or `Unknown`, then problems with services and
+    scheduling."""
     ready = conditions.get(node.status.conditions, "Ready")
     words = ["Unknown" if ready is None else "Ready" if ready.status == "True" else "NotReady"]
     proxy = conditions.get(node.status.conditions, SERVICE_PROXY_READY)
@@ -29,7 +30,7 @@ def node_status(node: core_pb2.Node) -> str:
 
 
 def node_roles(node: core_pb2.Node) -> str:
-    """The ROLES column, from the labels `node-role.kubernetes.io/ROLE`."""
+    """Return the ROLES column, from the labels `node-role.kubernetes.io/ROLE`."""
     prefix = "node-role.kubernetes.io/"
     return joined(sorted(key.removeprefix(prefix) for key in node.metadata.labels if key.startswith(prefix)))
 

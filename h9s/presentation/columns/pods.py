@@ -16,7 +16,7 @@ from h9s.syntax.durations import human_duration
 
 
 def pod_status(pod: core_pb2.Pod) -> str:
-    """The STATUS column."""
+    """Return the STATUS column."""
     status = pod.status
     finished = status.phase in ("Succeeded", "Failed")
     if pods.is_on_lost_node(pod) and not finished:
@@ -73,7 +73,7 @@ def _is_running(container: core_pb2.ContainerStatus) -> bool:
 
 
 def pod_ready(pod: core_pb2.Pod) -> str:
-    """The READY column: how many containers are ready, of all that run at the same time."""
+    """Return the READY column: how many containers are ready, of all that run at the same time."""
     # A lost node cannot take back what it has said of its containers.
     together = [] if pods.is_on_lost_node(pod) else _running_statuses(pod)
     ready = sum(_is_running(container) for container in together)
@@ -81,8 +81,8 @@ def pod_ready(pod: core_pb2.Pod) -> str:
 
 
 def pod_restarts(pod: core_pb2.Pod) -> Cell:
-    """The RESTARTS column, with the time since the last restart. While the pod is initialized, its init
-    containers count, later only sidecars and containers."""
+    """Return the RESTARTS column, with the time since the last restart. While the pod is initialized, its
+    init containers count, later only sidecars and containers."""
     is_prepared = conditions.is_true(pod.status.conditions, "Initialized")
     every = [*pod.status.init_container_statuses, *pod.status.container_statuses]
     counted = _running_statuses(pod) if is_prepared else every

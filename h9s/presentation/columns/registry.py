@@ -61,7 +61,7 @@ def _built_in_columns(kind: Kind, program: Program) -> tuple[Column, ...]:
 
 
 def _field_column(title: str, path: str) -> Column:
-    """A column of a kind's description. It shows a text, a number, a truth value or a list of them."""
+    """Return a column of a kind's description. It shows a text, a number, a truth value or a list of them."""
     value_of = attrgetter(path)
 
     def cell(message: object) -> Cell:

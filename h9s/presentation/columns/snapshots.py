@@ -10,7 +10,7 @@ from h9s.presentation.columns.column import AGE, NAME, NONE, Column, joined
 
 
 def size_of(snapshot: ClaimSnapshot) -> str:
-    """The size of the archive, rounded up to MiB: `12Mi`."""
+    """Return the size of the archive, rounded up to MiB: `12Mi`."""
     size = snapshot.status.size_bytes
     return f"{-(-size // 2**20)}Mi" if size else NONE
 

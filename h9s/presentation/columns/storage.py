@@ -25,7 +25,7 @@ def access_modes(modes: Iterable[str]) -> str:
 
 
 def status_of(obj: volumes_pb2.PersistentVolume | volumes_pb2.PersistentVolumeClaim) -> str:
-    """The STATUS column: the phase, or `Terminating`."""
+    """Return the STATUS column: the phase, or `Terminating`."""
     return "Terminating" if obj.metadata.HasField("deletion_timestamp") else obj.status.phase or "Pending"
 
 

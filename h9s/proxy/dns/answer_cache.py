@@ -40,13 +40,13 @@ class Answer(NamedTuple):
 
 
 def answer_of(reply: Message) -> Answer:
-    """The answer in a server's reply."""
+    """Return the answer in a server's reply."""
     authentic = bool(reply.flags & dns.flags.AD)
     return Answer(reply.rcode(), tuple(reply.answer), tuple(reply.authority), authentic)
 
 
 def ttl_of(answer: Answer) -> int:
-    """How many seconds an answer may be cached; 0: not at all."""
+    """Return how many seconds an answer may be cached; 0: not at all."""
     if answer.rcode == dns.rcode.NOERROR and answer.answer:
         return max(0, min(_MAX_TTL, *(one.ttl for one in (*answer.answer, *answer.authority))))
     if answer.rcode in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN):
@@ -55,7 +55,7 @@ def ttl_of(answer: Answer) -> int:
 
 
 def aged(answer: Answer, seconds: int) -> Answer:
-    """A copy of the answer with its TTLs reduced by the time in the cache."""
+    """Return a copy of the answer with its TTLs reduced by the time in the cache."""
     return answer._replace(
         answer=tuple(_aged(one, seconds) for one in answer.answer),
         authority=tuple(_aged(one, seconds) for one in answer.authority if one.rdtype != OPT),
@@ -75,7 +75,7 @@ class AnswerCache:
         return len(self._answers)
 
     def get(self, question: Question) -> Answer | None:
-        """The answer with its remaining TTL; None if it is unknown or expired."""
+        """Return the answer with its remaining TTL; None if it is unknown or expired."""
         found = self._answers.get(question)
         if found is None:
             return None

@@ -43,7 +43,7 @@ class RefusedError(Exception):
 
 
 def read_query(wire: bytes) -> Message:
-    """A query with one question of class IN. Raises RefusedError for everything else."""
+    """Return a query with one question of class IN. Raises RefusedError for everything else."""
     if len(wire) < _HEADER_BYTES or wire[2] & _RESPONSE_BIT:
         # Two servers that answer each other's responses would never stop.
         raise RefusedError(b"", dns.rcode.FORMERR)
@@ -66,7 +66,7 @@ def read_query(wire: bytes) -> Message:
 
 
 def reply_to(query: Message, rcode: Rcode = dns.rcode.NOERROR, *, authoritative: bool = False) -> Message:
-    """A response without records."""
+    """Return a response without records."""
     reply = dns.message.make_response(query, recursion_available=True, our_payload=UDP_PAYLOAD, pad=0)
     if authoritative:
         reply.flags |= dns.flags.AA
@@ -75,7 +75,7 @@ def reply_to(query: Message, rcode: Rcode = dns.rcode.NOERROR, *, authoritative:
 
 
 def record_set(name: Name, kind: RdataType, ttl: int, records: Iterable[Rdata]) -> dns.rrset.RRset:
-    """The records of one type at one name."""
+    """Return the records of one type at one name."""
     found = dns.rrset.RRset(name, IN, kind)
     for record in records:
         found.add(record, ttl)
@@ -83,8 +83,8 @@ def record_set(name: Name, kind: RdataType, ttl: int, records: Iterable[Rdata]) 
 
 
 def to_wire(reply: Message, *, limit: int) -> bytes:
-    """The response in at most `limit` bytes, with the records in random order. If they do not fit, it is
-    marked as truncated but has as many as possible: some programs never retry over TCP."""
+    """Return the response in at most `limit` bytes, with the records in random order. If they do not fit, it
+    is marked as truncated but has as many as possible: some programs never retry over TCP."""
     # Do not serialize records that cannot fit: a Service may have thousands of endpoints.
     most = limit // _MIN_RECORD_BYTES
     if sum(map(len, reply.answer)) <= most:
@@ -113,14 +113,14 @@ def to_wire(reply: Message, *, limit: int) -> bytes:
 
 
 def udp_limit(query: Message) -> int:
-    """The maximum size of a UDP response to this query."""
+    """Return the maximum size of a UDP response to this query."""
     if query.edns < 0:
         return _MIN_PAYLOAD
     return min(max(query.payload, _MIN_PAYLOAD), UDP_PAYLOAD)
 
 
 def negative_ttl(authority: Iterable[dns.rrset.RRset]) -> int | None:
-    """How long a negative answer may be cached (RFC 2308); None: not at all."""
+    """Return how long a negative answer may be cached (RFC 2308); None: not at all."""
     for one in authority:
         if one.rdtype == SOA:
             return min([one.ttl, *(int(record.minimum) for record in one)])

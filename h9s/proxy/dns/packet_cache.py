@@ -40,7 +40,7 @@ class PacketCache:
         self._turn = 0
 
     def get(self, wire: bytes) -> bytes | None:
-        """The response to a UDP query, if all its variants are stored; else None."""
+        """Return the response to a UDP query, if all its variants are stored; else None."""
         zone = self._resolver.zone
         state = (zone, zone.version, self._resolver.shared.version, self._resolver.is_ready)
         if state != self._state:

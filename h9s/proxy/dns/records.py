@@ -53,12 +53,12 @@ def service_name(service: services_pb2.Service, domain: Name) -> Name:
 
 
 def services_domain(domain: Name) -> Name:
-    """The domain of all Services."""
+    """Return the domain of all Services."""
     return _below(domain, "svc")
 
 
 def service_records(service: services_pb2.Service, *, domain: Name) -> Records:
-    """The records that do not depend on endpoints; `domain`: the cluster's.
+    """Return the records that do not depend on endpoints; `domain`: the cluster's.
 
     A headless Service, and one without an address yet, has none. Invalid names and addresses are ignored:
     objects may come from a damaged checkpoint.
@@ -81,8 +81,8 @@ def service_records(service: services_pb2.Service, *, domain: Name) -> Records:
 def slice_records(
     service: services_pb2.Service, endpoint_slice: services_pb2.EndpointSlice, *, domain: Name
 ) -> Records:
-    """The records for the endpoints in one slice. A large Service has many slices, which change one at a
-    time."""
+    """Return the records for the endpoints in one slice. A large Service has many slices, which change one at
+    a time."""
     found = _Collector()
     is_headless = service.spec.cluster_ip == _HEADLESS
     has_names = service.spec.type != "ExternalName" and (is_headless or _cluster_addresses(service))
@@ -113,7 +113,7 @@ def slice_records(
 
 
 def as_headless(service: services_pb2.Service) -> services_pb2.Service:
-    """A copy whose name stands for its endpoints, ready or not."""
+    """Return a copy whose name stands for its endpoints, ready or not."""
     copied = copy.deepcopy(service)
     copied.spec.cluster_ip = _HEADLESS
     copied.spec.publish_not_ready_addresses = True
@@ -121,7 +121,7 @@ def as_headless(service: services_pb2.Service) -> services_pb2.Service:
 
 
 def address_record(address: str) -> Rdata | None:
-    """An A or AAAA record; None if the text is no address, or has a scope (`fe80::1%eth0`)."""
+    """Return an A or AAAA record; None if the text is no address, or has a scope (`fe80::1%eth0`)."""
     try:
         parsed = ipaddress.ip_address(address)
     except ValueError:
@@ -134,12 +134,13 @@ def address_record(address: str) -> Rdata | None:
 
 
 def dashed(address: str) -> str:
-    """An address as a label: `10-244-1-7`."""
+    """Return an address as a label: `10-244-1-7`."""
     return address.replace(".", "-").replace(":", "-")
 
 
 def _aliases(service: services_pb2.Service, name: Name) -> list[Name]:
-    """The Service's further names. They are below its namespace, so it cannot take those of another."""
+    """Return the Service's further names. They are below its namespace, so it cannot take those of
+    another."""
     found = (_try_below(name.parent(), *alias.split(".")) for alias in stack_labels.aliases(service))
     return [each for each in found if each is not None]
 

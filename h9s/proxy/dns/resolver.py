@@ -50,7 +50,7 @@ class Resolver:
         self.is_ready = False
 
     def answer_now(self, query: Message, client: str = "") -> Message | None:
-        """The response, if it needs no query to an upstream server; else None."""
+        """Return the response, if it needs no query to an upstream server; else None."""
         question = query.question[0]
         name, kind = question.name, question.rdtype
         found = self.zone.lookup(name, kind)
@@ -68,7 +68,7 @@ class Resolver:
         return None if known is None else _appended(reply, known)
 
     async def answer(self, query: Message, client: str = "") -> Message:
-        """The response, if necessary from an upstream server; SERVFAIL if none answers."""
+        """Return the response, if necessary from an upstream server; SERVFAIL if none answers."""
         if (reply := self.answer_now(query, client)) is not None:
             return reply
         question = query.question[0]
@@ -87,7 +87,8 @@ class Resolver:
         )
 
     def _answer_bare(self, query: Message, client: str, found: LookupResult) -> Message | None:
-        """The response if a stack has the name, alone or below a namespace. `found`: what the zone says."""
+        """Return the response if a stack has the name, alone or below a namespace. `found`: what the zone
+        says."""
         question = query.question[0]
         bare, namespace = self.zone.searched(question.name)
         # The root is a label too.
@@ -117,7 +118,7 @@ class Resolver:
         return LookupResult(Outcome.FOUND, records) if records else found[0]
 
     def _for_one_client(self, query: Message, found: LookupResult) -> Message:
-        """A response that is not authoritative, which keeps it out of the packet cache."""
+        """Return a response that is not authoritative, which keeps it out of the packet cache."""
         reply, _ = self._answer_from_zone(query, query.question[0].name, query.question[0].rdtype, found)
         reply.flags &= ~dns.flags.AA
         return reply
@@ -125,7 +126,7 @@ class Resolver:
     def _answer_from_zone(
         self, query: Message, name: Name, kind: RdataType, found: LookupResult
     ) -> tuple[Message, Name | None]:
-        """The response, and the name outside the zone that a CNAME points to, which still must be
+        """Return the response, and the name outside the zone that a CNAME points to, which still must be
         resolved."""
         reply = reply_to(query, authoritative=True)
         for _ in range(_MAX_CNAMES):
@@ -171,7 +172,7 @@ def _record_sets(name: Name, records: tuple[Rdata, ...]) -> list[dns.rrset.RRset
 
 
 def _target(record: Rdata) -> Name:
-    """The name that a CNAME or SRV record points to."""
+    """Return the name that a CNAME or SRV record points to."""
     assert isinstance(record, dns.rdtypes.IN.SRV.SRV | dns.rdtypes.ANY.CNAME.CNAME)
     return record.target
 

@@ -102,12 +102,12 @@ class SharedNames:
             _put(self._isolated, new.metadata.namespace, key_of(new), stack)
 
     def knows(self, name: str) -> bool:
-        """Whether a stack's service has this name."""
+        """Return whether a stack's service has this name."""
         return any(map(_is_of_stack, self._by_name.get(name, {}).values()))
 
     def find(self, name: str, client: str, namespace: str = "", *, dotted_aliases: bool = False) -> list[str]:
-        """What NAME, `tasks.NAME` or NAME.NETWORK means for the pod with the address `client`, as names such
-        as `web.shop`. `namespace`: the one that the pod must be in."""
+        """Return what NAME, `tasks.NAME` or NAME.NETWORK means for the pod with the address `client`, as
+        names such as `web.shop`. `namespace`: the one that the pod must be in."""
         for prefix, plain, network in _readings(name):
             if self.knows(plain) and (dotted_aliases or "." not in plain):
                 found = (self._meant(plain, network, pod) for pod in self._askers(client, namespace))
@@ -118,8 +118,8 @@ class SharedNames:
         return []
 
     def _askers(self, client: str, namespace: str) -> list[PodInfo]:
-        """A pod asks before the API has its address, and without a majority the API learns no new one. So an
-        unknown address stands for the pods that may have it."""
+        """Return a pod asks before the API has its address, and without a majority the API learns no new one.
+        So an unknown address stands for the pods that may have it."""
         pods = [pod for pod in self._local.values() if namespace in ("", pod.namespace)]
         if any(pod.address == client for pod in self._local.values()):
             return [pod for pod in pods if pod.address == client]
@@ -207,7 +207,7 @@ def _names(service: Service) -> set[str]:
 
 
 def _readings(name: str) -> Iterator[tuple[str, str, str]]:
-    """The ways to read a name: a prefix, a service's name, and a network."""
+    """Yield the ways to read a name: a prefix, a service's name, and a network."""
     yield "", name, ""
     first, dot, rest = name.partition(".")
     if first == "tasks":

@@ -64,7 +64,7 @@ class Exchange(Protocol):
     """Sends a query to one server, once."""
 
     def __call__(self, query: Message, server: Server, *, timeout: float) -> Awaitable[Message]:
-        """The response to the query. Raises OSError (including TimeoutError) or DNSException."""
+        """Return the response to the query. Raises OSError (including TimeoutError) or DNSException."""
         ...
 
 
@@ -84,7 +84,7 @@ def parse_server(text: str) -> Server:
 
 
 def parse_resolv_conf(resolv_conf: str, *, exclude: Iterable[str] = ()) -> list[Server]:
-    """The name servers in a resolv.conf. `exclude`: this server's own address, to prevent a loop."""
+    """Return the name servers in a resolv.conf. `exclude`: this server's own address, to prevent a loop."""
     excluded = set(exclude)
     found = []
     for line in resolv_conf.splitlines():
@@ -107,7 +107,7 @@ class ResolvConfServers:
         self._servers: list[Server] = []
 
     def __call__(self) -> list[Server]:
-        """The current servers; none if there is no such file."""
+        """Return the current servers; none if there is no such file."""
         try:
             status = self._path.stat()
             seen = (status.st_mtime_ns, status.st_ino)
@@ -142,13 +142,13 @@ class Upstream:
         self._pending: dict[Question, asyncio.Task[Answer | UpstreamError]] = {}
 
     def known(self, question: Question) -> Answer | None:
-        """The cached answer, or None."""
+        """Return the cached answer, or None."""
         found = self._cache.get(question)
         metrics.CACHE.labels("hit" if found else "miss").inc()
         return found
 
     async def ask(self, question: Question) -> Answer:
-        """The answer of the first server that has one. Identical questions share one query.
+        """Return the answer of the first server that has one. Identical questions share one query.
 
         Raises UpstreamError if no server answers, or if too many questions are waiting.
         """

@@ -103,11 +103,11 @@ class Zone:
             self._at[key][owner] = kinds
 
     def __len__(self) -> int:
-        """The number of names with records."""
+        """Return the number of names with records."""
         return len(self._at)
 
     def __contains__(self, name: Name) -> bool:
-        """Whether the name has records."""
+        """Return whether the name has records."""
         return _key(name) in self._at
 
     def searched(self, name: Name) -> tuple[str, str]:
@@ -118,7 +118,7 @@ class Zone:
         return key[0].decode("ascii", "replace"), key[1].decode("ascii", "replace")
 
     def soa(self) -> Rdata:
-        """The SOA record, which has the TTL of negative answers."""
+        """Return the SOA record, which has the TTL of negative answers."""
         return dns.rdtypes.ANY.SOA.SOA(
             IN,
             SOA,
@@ -132,12 +132,13 @@ class Zone:
         )
 
     def apex(self, name: Name) -> Name | None:
-        """The apex of the zone that the name is in, or None: the cluster's domain or a reverse domain."""
+        """Return the apex of the zone that the name is in, or None: the cluster's domain or a reverse
+        domain."""
         labels = self._labels_of_apex(_key(name))
         return name.split(labels)[1] if labels else None
 
     def lookup(self, name: Name, kind: RdataType) -> LookupResult:
-        """The records of a type (ANY: of all types) at a name, case-insensitively."""
+        """Return the records of a type (ANY: of all types) at a name, case-insensitively."""
         key = _key(name)
         there = self._at.get(key)
         if there is not None:
@@ -151,7 +152,7 @@ class Zone:
         return LookupResult(Outcome.NO_DATA if self._names_below[key] else Outcome.NX_DOMAIN)
 
     def _without_aliases(self, key: _Key, there: dict[Owner, _Kinds]) -> Iterable[_Kinds]:
-        """The records of the Service whose name this is, if it has any: then aliases do not count."""
+        """Return the records of the Service whose name this is, if it has any: then aliases do not count."""
         if len(there) == 1:
             return there.values()
         # SERVICE.NAMESPACE.svc.DOMAIN
@@ -185,7 +186,7 @@ class Zone:
         return records
 
     def _labels_of_apex(self, key: _Key) -> int:
-        """How many of the name's labels belong to its apex; 0: the name is not in the zone."""
+        """Return how many of the name's labels belong to its apex; 0: the name is not in the zone."""
         if key[-len(self._domain_key) :] == self._domain_key:
             return len(self._domain_key)
         if key[-len(_REVERSE) :] == _REVERSE:
@@ -195,7 +196,7 @@ class Zone:
         return 0
 
     def _above(self, key: _Key) -> list[_Key]:
-        """The domains between a name and its apex; none for names outside the zone."""
+        """Return the domains between a name and its apex; none for names outside the zone."""
         labels = self._labels_of_apex(key)
         return [key[start:] for start in range(1, len(key) - labels + 1)] if labels else []
 
@@ -224,7 +225,8 @@ def _undashed(label: str) -> Rdata | None:
 
 
 def _reverse_domains(text: str) -> list[_Key]:
-    """The reverse domains of an address range. They consist of whole bytes, so there may be up to 128."""
+    """Return the reverse domains of an address range. They consist of whole bytes, so there may be up to
+    128."""
     try:
         network = ipaddress.ip_network(text, strict=False)
     except ValueError:

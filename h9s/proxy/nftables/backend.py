@@ -46,7 +46,7 @@ _ROUTE_LOOPBACK = Path("/proc/sys/net/ipv4/conf/all/route_localnet")
 
 
 def table_name(cluster: str) -> str:
-    """The name of a cluster's table; `cluster`: its label."""
+    """Return the name of a cluster's table; `cluster`: its label."""
     return f"{_TABLE_PREFIX}{cluster[:8]}"
 
 
@@ -66,7 +66,7 @@ def clean_up(table: str) -> None:
 
 
 def _tables(nftables: Nftables) -> list[str]:
-    """The tables of all clusters on this machine."""
+    """Return the tables of all clusters on this machine."""
     listed = nftables.list_json(f"list tables {FAMILY}")
     names = [str(each["table"]["name"]) for each in listed if "table" in each]
     return [name for name in names if name.startswith(_TABLE_PREFIX)]
@@ -168,7 +168,7 @@ class NftablesBackend:
             self._opening.put_nowait(stale)
 
     def _take(self, changes: Changes) -> str | Batch | None:
-        """The paths of clients change as seldom as the nodes, so the whole table is written then."""
+        """Return the paths of clients change as seldom as the nodes, so the whole table is written then."""
         paths = self._desired.machine.client_paths
         transaction = self._desired.update(changes)
         return transaction.change if paths == self._desired.machine.client_paths else None

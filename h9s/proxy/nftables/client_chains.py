@@ -34,22 +34,23 @@ _WIREGUARD_BIT = 0x2000
 
 
 def device_name(table: str) -> str:
-    """The name of the tunnel's device, for the cluster with this table."""
+    """Return the name of the tunnel's device, for the cluster with this table."""
     return f"{DEVICE_PREFIX}{crc32(table.encode()):08x}"
 
 
 def tunnel_number(pod_range: str) -> int:
-    """The VXLAN id, which is the same on all machines of a cluster."""
+    """Return the VXLAN id, which is the same on all machines of a cluster."""
     return crc32(pod_range.encode()) % 0xFFFFFF + 1
 
 
 def hardware_address(end: IPv4Address) -> str:
-    """The hardware address of the device at this end of the tunnel."""
+    """Return the hardware address of the device at this end of the tunnel."""
     return f"0a:6a:{end.packed.hex(':')}"
 
 
 def mark_of(end: IPv4Address, pod_range: str) -> int:
-    """The mark of connections that have entered at another machine. It stays while nodes come and go."""
+    """Return the mark of connections that have entered at another machine. It stays while nodes come and
+    go."""
     # A node's range has at least four addresses.
     number = (int(end) - int(IPv4Network(pod_range).network_address)) // 4 + 1
     high, low = divmod(number, _WIREGUARD_BIT)

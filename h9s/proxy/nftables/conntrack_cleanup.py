@@ -44,7 +44,8 @@ class StaleFlows:
 
 
 def find_stale_flows(before: Mapping[ServiceKey, ServiceRules], changes: Changes) -> list[StaleFlows]:
-    """The addresses and ports where an endpoint was removed, or for UDP also the first one was added."""
+    """Return the addresses and ports where an endpoint was removed, or for UDP also the first one was
+    added."""
     found = []
     for service, rules in changes.services.items():
         new = {each.key: each for each in rules.frontends}
@@ -66,7 +67,7 @@ def delete_stale_flows(conntrack: Conntrack, changed: Sequence[StaleFlows], mach
 def unanswered_connections(
     conntrack: Conntrack, changed: Sequence[StaleFlows], machine: Machine
 ) -> list[Flow]:
-    """The TCP connections to removed endpoints that were not answered yet. Raises OSError."""
+    """Return the TCP connections to removed endpoints that were not answered yet. Raises OSError."""
     return _stale(conntrack, changed, machine, TCP)
 
 
@@ -101,7 +102,7 @@ def _stale(
 def _other_ports(
     old: ServiceRules, new: ServiceRules
 ) -> dict[FrontendKey, tuple[frozenset[EndpointAddress], frozenset[EndpointAddress]]]:
-    """The old and new targets of all ports."""
+    """Return the old and new targets of all ports."""
     either = old.other_ports or new.other_ports
     if either is None:
         return {}

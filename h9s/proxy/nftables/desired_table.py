@@ -77,7 +77,7 @@ class DesiredTable:
         return base(self.table) + clients + transaction.text
 
     def affinity_targets(self, services: set[ServiceKey] | None = None) -> dict[str, set[str]]:
-        """The valid targets in each session affinity map; `services`: only of these."""
+        """Return the valid targets in each session affinity map; `services`: only of these."""
         found: dict[str, set[str]] = {}
         for service in self.rules if services is None else self.rules.keys() & services:
             found.update(affinity_targets(service, self.rules[service]))

@@ -66,7 +66,7 @@ NO_CHAINS = ServiceChains()
 
 
 def chains_of(service: ServiceKey, rules: ServiceRules) -> ServiceChains:
-    """The part of the table for a Service."""
+    """Return the part of the table for a Service."""
     chains = ServiceChains()
     for frontend in rules.frontends:
         _ChainBuilder(service, frontend, chains).build()
@@ -80,7 +80,7 @@ def chains_of(service: ServiceKey, rules: ServiceRules) -> ServiceChains:
 
 
 def affinity_targets(service: ServiceKey, rules: ServiceRules) -> dict[str, set[str]]:
-    """The valid targets in each session affinity map, in the syntax of nft. No targets, no map."""
+    """Return the valid targets in each session affinity map, in the syntax of nft. No targets, no map."""
     found: dict[str, set[str]] = {}
     for frontend in rules.frontends:
         if frontend.affinity_seconds:
@@ -124,11 +124,11 @@ class _ChainBuilder:
             self._after_element(afterwards)
 
     def affinity(self, group: EndpointGroup) -> str:
-        """The name of the session affinity map."""
+        """Return the name of the session affinity map."""
         return f"affinity/{self._frontend.affinity_seconds}/{self._scope(group)}/{self._name}"
 
     def _pick_from(self, group: EndpointGroup) -> str:
-        """A verdict that picks one of the targets; "" if there are none."""
+        """Return a verdict that picks one of the targets; "" if there are none."""
         if not group.targets:
             return ""
         rules: list[Rule] = [Pick(self._protocol, group.targets)]
@@ -141,7 +141,8 @@ class _ChainBuilder:
         return f"goto {name}"
 
     def _by_origin(self, prefix: str, internal: str, external: str) -> str:
-        """A verdict that depends on the client: `internal` for pods and this machine, else `external`."""
+        """Return a verdict that depends on the client: `internal` for pods and this machine, else
+        `external`."""
         name = f"{prefix}/{self._name}"
         # A pod's machine would not pass on answers that go to its own address.
         nodes = f"ip saddr @{NODE_SOURCES} {internal}" if self._keeps else ""
@@ -166,7 +167,7 @@ class _ChainBuilder:
         return f"jump {name}"
 
     def _learn(self, group: EndpointGroup) -> str:
-        """A verdict that records the client's endpoint in the session affinity map."""
+        """Return a verdict that records the client's endpoint in the session affinity map."""
         if not group.targets:
             return ""
         name = f"learn/{self._scope(group)}/{self._name}"
@@ -196,5 +197,5 @@ class _ChainBuilder:
 
 
 def hairpin(addresses: Iterable[str]) -> set[str]:
-    """The elements of the set `hairpin` for these addresses."""
+    """Return the elements of the set `hairpin` for these addresses."""
     return {f"{address} . {address}" for address in addresses}

@@ -281,7 +281,7 @@ def _element(element: tuple[str, str]) -> str:
 
 
 def needs_guard(machine: Machine) -> bool:
-    """Whether node ports are open at loopback addresses: then the kernel must route these."""
+    """Return whether node ports are open at loopback addresses: then the kernel must route these."""
     return any(ipaddress.IPv4Address(address).is_loopback for address in machine.node_addresses)
 
 

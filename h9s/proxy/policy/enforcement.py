@@ -37,7 +37,7 @@ _RETRY_SECONDS = 1.0
 
 
 def policy_table_name(cluster: str) -> str:
-    """The name of a cluster's table; `cluster`: its label."""
+    """Return the name of a cluster's table; `cluster`: its label."""
     return f"h9s-policies-{cluster[:8]}"
 
 

@@ -57,7 +57,7 @@ def pod_info(pod: core_pb2.Pod) -> PodInfo | None:
 
 
 def reduce_pod(pod: core_pb2.Pod) -> core_pb2.Pod:
-    """The pod with only the fields that `pod_info` needs."""
+    """Return the pod with only the fields that `pod_info` needs."""
     kept = core_pb2.Pod()
     kept.metadata.namespace, kept.metadata.name = pod.metadata.namespace, pod.metadata.name
     kept.metadata.labels.update(pod.metadata.labels)
@@ -70,6 +70,6 @@ def reduce_pod(pod: core_pb2.Pod) -> core_pb2.Pod:
 
 
 def _long_running(spec: core_pb2.PodSpec) -> Iterable[core_pb2.Container]:
-    """The pod's containers and sidecars."""
+    """Yield the pod's containers and sidecars."""
     yield from spec.containers
     yield from (each for each in spec.init_containers if each.restart_policy == "Always")

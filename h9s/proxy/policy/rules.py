@@ -48,7 +48,7 @@ class AddressSet:
         return _short("pods", f"{self.namespace}|{self.namespaces}|{self.pods}")
 
     def keys(self, pod: PodInfo, namespace_labels: Mapping[str, str] | None) -> tuple[str, ...]:
-        """The set's elements for a pod. `namespace_labels` None: the namespace does not exist."""
+        """Return the set's elements for a pod. `namespace_labels` None: the namespace does not exist."""
         if self.namespaces is None:
             matches = pod.namespace == self.namespace
         else:
@@ -101,11 +101,11 @@ class Policy:
     guards_machine: bool = False
 
     def rules(self, direction: Direction) -> RuleList | None:
-        """The rules for a direction."""
+        """Return the rules for a direction."""
         return self.ingress if direction == "ingress" else self.egress
 
     def chain(self, direction: Direction) -> str:
-        """The name of the chain with the rules for a direction."""
+        """Return the name of the chain with the rules for a direction."""
         name = f"{direction}/{'/'.join(self.key)}"
         return name if len(name) <= 100 else f"{name[:80]}-{_short('', name)}"
 
@@ -178,7 +178,7 @@ def _peers(
 
 
 def _networks(block: networking_pb2.IPBlock) -> list[ipaddress.IPv4Network]:
-    """A block without its exceptions. IPv6 is left out: pods do not have it."""
+    """Return a block without its exceptions. IPv6 is left out: pods do not have it."""
     left = _parse(block.cidr)
     for text in getattr(block, "except"):
         for hole in _parse(text):

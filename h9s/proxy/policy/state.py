@@ -157,7 +157,7 @@ class PolicyState:
         return self.table.take_changes(table)
 
     def selected_policies(self) -> set[Key]:
-        """The policies that select a pod of this machine, as of the last `take_changes`."""
+        """Return the policies that select a pod of this machine, as of the last `take_changes`."""
         return {key for policies in self._policies_of.values() for key in policies}
 
     def _update_address(self, address: str) -> None:
@@ -281,6 +281,6 @@ class PolicyState:
 
 
 def _chain(direction: Direction, policies: PolicySet) -> str:
-    """The name of the chain for the pods that these policies select."""
+    """Return the name of the chain for the pods that these policies select."""
     text = " ".join("/".join(key) for key in policies)
     return f"{direction}-pods-{hashlib.sha256(text.encode()).hexdigest()[:16]}"

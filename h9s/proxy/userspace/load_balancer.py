@@ -32,12 +32,12 @@ class LoadBalancer:
         self._frontend, self._machine = frontend, machine
 
     def has_target(self, target: EndpointAddress) -> bool:
-        """Whether the frontend still has this target."""
+        """Return whether the frontend still has this target."""
         return target in self._frontend.internal.targets or target in self._frontend.external.targets
 
     def targets_for(self, client: str) -> list[EndpointAddress]:
-        """A few targets for a connection from this address, in the order in which to try them; none if the
-        address is outside the allowed source ranges."""
+        """Return a few targets for a connection from this address, in the order in which to try them; none if
+        the address is outside the allowed source ranges."""
         if self._frontend.source_ranges and not _is_in(client, self._frontend.source_ranges):
             return []
         all_targets = self._target_group(client).targets

@@ -54,7 +54,7 @@ def prepare(writer: sqlite3.Connection, *, identity: str) -> None:
 
 
 def connect_reader(path: Path) -> sqlite3.Connection:
-    """A read-only connection for any thread."""
+    """Return a read-only connection for any thread."""
     connection = sqlite3.connect(
         f"{path.absolute().as_uri()}?mode=ro", uri=True, isolation_level=None, check_same_thread=False
     )
@@ -87,14 +87,14 @@ def translated() -> Iterator[None]:
 
 
 def bounds(connection: sqlite3.Connection) -> tuple[int, int]:
-    """The revision after which the archive begins, and its last one."""
+    """Return the revision after which the archive begins, and its last one."""
     (first,) = connection.execute("SELECT first_revision FROM about").fetchone()
     newest = connection.execute("SELECT last FROM blocks ORDER BY first DESC LIMIT 1").fetchone()
     return first, newest[0] if newest else first
 
 
 def used_bytes(connection: sqlite3.Connection) -> int:
-    """How much of the file is in use."""
+    """Return how much of the file is in use."""
     pages, free = (
         connection.execute(f"PRAGMA {name}").fetchone()[0] for name in ("page_count", "freelist_count")
     )

@@ -75,7 +75,7 @@ def revision_at(connection: sqlite3.Connection, time_ms: int) -> int:
 def _span(
     connection: sqlite3.Connection, keys: KeyRange, span: tuple[int, int], limit: int, *, newest_first: bool
 ) -> list[RevisionRecord]:
-    """The first (or newest) revisions in `span` that changed some of `keys`, ascending."""
+    """Return the first (or newest) revisions in `span` that changed some of `keys`, ascending."""
     after, up_to = span
     if keys.is_single or up_to - after > _NEAR:
         statement = _CHANGES.format(order="DESC" if newest_first else "ASC")

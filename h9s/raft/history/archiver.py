@@ -100,7 +100,7 @@ class HistoryArchiver:
         return max(held, history.compact_revision)
 
     def horizon(self) -> int:
-        """The revision up to which the cluster should drop its history now. The leader proposes it."""
+        """Return the revision up to which the cluster should drop its history now. The leader proposes it."""
         self._look_at_time()
         history = self._history
         if self._is_archived_everywhere:

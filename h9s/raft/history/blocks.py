@@ -48,7 +48,8 @@ def encode(records: Sequence[RevisionRecord], *, compress: bool) -> bytes:
 
 
 def decode(block: bytes, *, revisions: Container[int] | None = None) -> Iterator[RevisionRecord]:
-    """The revisions in a block, ascending; only `revisions` if given. Raises ValueError if it is damaged."""
+    """Yield the revisions in a block, ascending; only `revisions` if given. Raises ValueError if it is
+    damaged."""
     for (revision, time_ms, author), changes in groupby(
         _rows(block, revisions), key=lambda row: (row[0].revision, row[1], row[2])
     ):
@@ -111,7 +112,7 @@ def row_of(records: Sequence[RevisionRecord], *, compress: bool = True) -> Row:
 
 
 def records_of(data: bytes, checksum: int, revisions: set[int] | None = None) -> Iterator[RevisionRecord]:
-    """The revisions in a row's block; only `revisions` if given. Raises ArchiveDamagedError."""
+    """Yield the revisions in a row's block; only `revisions` if given. Raises ArchiveDamagedError."""
     if zlib.crc32(data) != checksum:
         raise ArchiveDamagedError("a block's checksum is wrong")
     try:

@@ -37,12 +37,12 @@ class LeaderEligibility:
             self._reasons[name] = reason_against
 
     def reason_against(self, name: str) -> str:
-        """Why the replica should not lead; empty if it may."""
+        """Return why the replica should not lead; empty if it may."""
         return self._reasons.get(name, "")
 
     def successors(self) -> Collection[str]:
-        """The connected voters that could lead instead of this replica, those with the newest version first.
-        If none is eligible, all of them."""
+        """Return the connected voters that could lead instead of this replica, those with the newest version
+        first. If none is eligible, all of them."""
         connected = [
             name for name in (str(voter.id) for voter in self._core.others) if self._is_connected(name)
         ]
@@ -50,7 +50,7 @@ class LeaderEligibility:
         return sorted(fit or connected, key=self._level_of, reverse=True)
 
     def has_eligible_successor(self) -> bool:
-        """Whether an eligible replica has nearly all entries."""
+        """Return whether an eligible replica has nearly all entries."""
         core = self._core
         return any(
             not self.reason_against(name) and core.match_index(name) >= core.last_index - _MAX_LAG

@@ -57,7 +57,7 @@ class PreVote:
         self._early_requests: dict[str, log_pb2.PeerMessage] = {}
 
     def before_tick(self) -> bool:
-        """Whether the core may begin an election now."""
+        """Return whether the core may begin an election now."""
         core = self._core
         now = self._core.monotonic()
         if not core.is_voter:
@@ -135,12 +135,13 @@ class PreVote:
             self._yield_to(name)
 
     def _is_candidate(self) -> bool:
-        """Whether an election is about to begin or waits for votes, whatever PySyncObj calls its role."""
+        """Return whether an election is about to begin or waits for votes, whatever PySyncObj calls its
+        role."""
         return self._may_campaign or self._core.monotonic() < self._candidate_until
 
     def _insists_on_own(self, name: str) -> bool:
-        """Whether to refuse a replica whose id sorts later, because this one has asked as well. Only once:
-        the others may not grant this one's pre-vote."""
+        """Return whether to refuse a replica whose id sorts later, because this one has asked as well. Only
+        once: the others may not grant this one's pre-vote."""
         is_new = (name, self._core.term) not in self._refused_once
         if not (self._is_asking and self._core.replica_id < name and is_new):
             return False

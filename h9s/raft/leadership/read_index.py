@@ -56,7 +56,7 @@ class ReadIndex:
         self._requests = core.rng.getrandbits(62)
 
     def request(self) -> Waiter:
-        """A future with the read index. Cancel it to give up; there is no timeout."""
+        """Return a future with the read index. Cancel it to give up; there is no timeout."""
         waiter: Waiter = self._loop.create_future()
         self._waiting.append(waiter)
         return waiter

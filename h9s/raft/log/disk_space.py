@@ -75,7 +75,7 @@ class DiskSpace:
     def refusal(
         self, transaction: log_pb2.Transaction, view: View, *, replica_id: str
     ) -> DiskFullError | None:
-        """Why the transaction is refused now; None if it is not."""
+        """Return why the transaction is refused now; None if it is not."""
         self.look()
         if not self.is_short or not adds_data(transaction, view):
             return None
@@ -86,7 +86,7 @@ class DiskSpace:
 
 
 def adds_data(transaction: log_pb2.Transaction, view: View) -> bool:
-    """Whether a transaction creates an object, or makes one noticeably larger."""
+    """Return whether a transaction creates an object, or makes one noticeably larger."""
     growth = 0
     for mutation in transaction.mutations:
         existing = view.get(mutation.key)
@@ -100,6 +100,6 @@ def adds_data(transaction: log_pb2.Transaction, view: View) -> bool:
 
 
 def free_bytes_of(folder: Path) -> int:
-    """How much an ordinary process may still write to the folder's disk."""
+    """Return how much an ordinary process may still write to the folder's disk."""
     found = os.statvfs(folder)
     return found.f_bavail * found.f_frsize

@@ -25,8 +25,8 @@ class Entry(NamedTuple):
 
 
 def decode_entry(encoded: bytes, *, index: int) -> log_pb2.LogEntry:
-    """The part of an entry's command that the state machine applies. Raises SafetyError if a later version
-    wrote it."""
+    """Return the part of an entry's command that the state machine applies. Raises SafetyError if a later
+    version wrote it."""
     entry = log_pb2.LogEntry.FromString(encoded)
     if entry.format_version > FORMAT_VERSION:
         raise SafetyError(

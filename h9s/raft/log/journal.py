@@ -196,12 +196,12 @@ class Journal:
         self._durable_hard_states = self._batch_hard_states
 
     def term_at(self, index: int) -> int | None:
-        """The term of the entry at `index`, or None if it is not in the log."""
+        """Return the term of the entry at `index`, or None if it is not in the log."""
         position = index - self._entries[0].index
         return self._entries[position].term if 0 <= position < len(self._entries) else None
 
     def first_index_of_term_at(self, index: int) -> int:
-        """The first index of the entries around `index` that have the same term; a follower answers a
+        """Return the first index of the entries around `index` that have the same term; a follower answers a
         conflict with it."""
         first = self._entries[0].index
         position = index - first

@@ -60,24 +60,25 @@ class Replayed:
 
 
 def segment_name(number: int) -> str:
-    """The name of the segment's file; sorts by number."""
+    """Return the name of the segment's file; sorts by number."""
     return f"{_PREFIX}{number:08d}{_SUFFIX}"
 
 
 def segment_number(name: str) -> int:
-    """The inverse of `segment_name`."""
+    """Return the inverse of `segment_name`."""
     return int(name.removeprefix(_PREFIX).removesuffix(_SUFFIX))
 
 
 def encode_mark(offset: int, *, commit_index: int, previous_size: int = 0) -> bytes:
-    """A record that says: everything before `offset`, where this record is written, has been synced."""
+    """Return a record that says: everything before `offset`, where this record is written, has been
+    synced."""
     payload = _MARK + _PREVIOUS_SIZE.pack(previous_size)
     return records.encode_record(records.SYNCED, offset, commit_index, payload)
 
 
 def synced_bytes(data: bytes) -> int:
-    """How much of a file is known to have been synced: a segment up to its last mark, a complete snapshot as
-    a whole."""
+    """Return how much of a file is known to have been synced: a segment up to its last mark, a complete
+    snapshot as a whole."""
     if records.ends_with(data, records.END):
         return len(data)
     return max(_marks(data, after=-1), default=0)
@@ -105,8 +106,8 @@ def replay(storage: Storage, *, identity: str, found: Replayed | None = None) ->
 
 
 def _is_unfinished(data: bytes, identity: str) -> bool:
-    """Whether a power failure interrupted the creation of the segment, so that its first write was never
-    synced."""
+    """Return whether a power failure interrupted the creation of the segment, so that its first write was
+    never synced."""
     header = len(records.encode_header(identity))
     if records.is_record(data, 0) or records.is_record(data, header):
         return False
@@ -114,7 +115,8 @@ def _is_unfinished(data: bytes, identity: str) -> bool:
 
 
 def _is_unwritten(data: bytes, offset: int) -> bool:
-    """Whether there are only zeros from `offset` on. That is most of a new segment, so it has to be fast."""
+    """Return whether there are only zeros from `offset` on. That is most of a new segment, so it has to be
+    fast."""
     starts = range(offset, len(data), len(_ZEROS))
     return all(data.startswith(_ZEROS[: len(data) - start], start) for start in starts)
 
@@ -158,7 +160,7 @@ def _check_mark(found: Replayed, mark: records.Record) -> None:
 
 
 def _marks(data: bytes, *, after: int) -> Iterator[int]:
-    """The offsets of the marks behind an offset, ascending."""
+    """Yield the offsets of the marks behind an offset, ascending."""
     at = after
     while (at := data.find(_MARK, at + 1)) >= 0:
         start = at - records.RECORD_BYTES

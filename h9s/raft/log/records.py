@@ -56,18 +56,18 @@ class Record(NamedTuple):
 
 
 def encode_record(kind: int, index: int, term: int, payload: bytes) -> bytes:
-    """A record's bytes."""
+    """Return a record's bytes."""
     crc = zlib.crc32(payload, zlib.crc32(_CHECKED.pack(kind, index, term)))
     return _RECORD.pack(len(payload), crc, kind, index, term) + payload
 
 
 def encode_header(identity: str) -> bytes:
-    """The first bytes of a segment. `identity` names the cluster and the replica that may read it."""
+    """Return the first bytes of a segment. `identity` names the cluster and the replica that may read it."""
     return encode_record(_HEADER_KIND, FORMAT_VERSION, 0, MAGIC + identity.encode())
 
 
 def decode_segment(data: Content, *, identity: str, name: str) -> Iterator[Record]:
-    """The valid records up to the end or to the first damaged one. The last record's `end` tells which.
+    """Yield the valid records up to the end or to the first damaged one. The last record's `end` tells which.
 
     Raises JournalCorruptError if the header is not this replica's.
     """
@@ -87,18 +87,18 @@ def decode_segment(data: Content, *, identity: str, name: str) -> Iterator[Recor
 
 
 def is_record(data: Content, offset: int) -> bool:
-    """Whether there is a valid record at `offset`."""
+    """Return whether there is a valid record at `offset`."""
     return record_at(data, offset) is not None
 
 
 def ends_with(data: Content, kind: int) -> bool:
-    """Whether the content ends with a record of this kind without a payload."""
+    """Return whether the content ends with a record of this kind without a payload."""
     record = record_at(data, len(data) - _RECORD.size) if len(data) > _RECORD.size else None
     return record is not None and record.kind == kind
 
 
 def record_at(data: Content, offset: int) -> Record | None:
-    """The valid record at `offset`, or None."""
+    """Return the valid record at `offset`, or None."""
     if offset < 0 or offset + _RECORD.size > len(data):
         return None
     length, crc, kind, index, term = _RECORD.unpack_from(data, offset)

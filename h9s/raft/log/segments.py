@@ -86,8 +86,8 @@ class Segments:
     # --- writing -----------------------------------------------------------------------------
 
     def batch(self, content: bytes, *, highest_index: int, commit_index: int, hard_state: bytes) -> Batch:
-        """The write that makes `content` durable. If it fills the segment, the next one is created, with the
-        hard state at its beginning."""
+        """Return the write that makes `content` durable. If it fills the segment, the next one is created,
+        with the hard state at its beginning."""
         mark = self._mark(commit_index) if self._is_unmarked else b""
         batch = Batch(mark + content, highest_index=highest_index)
         batch.steps.append(partial(_write, self._file.append, batch.data))
@@ -99,7 +99,7 @@ class Segments:
         return batch
 
     def mark(self, commit_index: int) -> Batch | None:
-        """The write of a mark that the whole file was synced; None if the file ends with one."""
+        """Return the write of a mark that the whole file was synced; None if the file ends with one."""
         if not self._is_unmarked:
             return None
         batch = Batch(self._mark(commit_index), is_mark=True)

@@ -33,19 +33,20 @@ class Storage(Protocol):
     """A folder of files."""
 
     def names(self) -> list[str]:
-        """All files, sorted."""
+        """Return all files, sorted."""
         ...
 
     def read(self, name: str) -> bytes:
-        """A file's content."""
+        """Return a file's content."""
         ...
 
     def map(self, name: str) -> memoryview:
-        """A file's content, read from disk when it is used. It stays valid when the file is removed."""
+        """Return a file's content, read from disk when it is used. It stays valid when the file is
+        removed."""
         ...
 
     def size(self, name: str) -> int:
-        """A file's size in bytes."""
+        """Return a file's size in bytes."""
         ...
 
     def create(self, name: str, *, preallocate_bytes: int) -> AppendFile:

@@ -53,12 +53,12 @@ class Configuration:
 
     @classmethod
     def of(cls, members: Iterable[Member], *, retired: Iterable[MemberIncarnation] = ()) -> Configuration:
-        """A configuration with the members in order."""
+        """Return a configuration with the members in order."""
         return cls(tuple(sorted(members, key=lambda member: member.id)), tuple(retired)[-_MAX_RETIRED:])
 
     @classmethod
     def decode(cls, data: bytes) -> Configuration:
-        """The inverse of `encode`."""
+        """Return the inverse of `encode`."""
         message = log_pb2.Configuration.FromString(data)
         names = [field.name for field in fields(Member)]
         members = [Member(**{name: getattr(member, name) for name in names}) for member in message.members]
@@ -67,7 +67,7 @@ class Configuration:
         )
 
     def encode(self) -> bytes:
-        """A `log_pb2.Configuration`."""
+        """Return a `log_pb2.Configuration`."""
         message = log_pb2.Configuration()
         for member in self.members:
             message.members.add(**asdict(member))
@@ -76,7 +76,7 @@ class Configuration:
         return message.SerializeToString(deterministic=True)
 
     def get(self, replica_id: str) -> Member | None:
-        """The member with that id."""
+        """Return the member with that id."""
         for member in self.members:
             if member.id == replica_id:
                 return member
@@ -174,7 +174,7 @@ class Configuration:
         )
 
     def missing_for_majority(self, reachable: Collection[str]) -> tuple[str, ...]:
-        """The voters that cannot be reached, if the others are no majority; otherwise nothing."""
+        """Return the voters that cannot be reached, if the others are no majority; otherwise nothing."""
         missing = tuple(voter for voter in self.voters if voter not in reachable)
         return missing if 2 * len(missing) >= len(self.voters) else ()
 
@@ -196,7 +196,7 @@ class Configuration:
         return Configuration.of([*others, member], retired=self.retired)
 
     def _with_retired(self, replica_id: str) -> tuple[MemberIncarnation, ...]:
-        """The former members, with this one if it ever connected."""
+        """Return the former members, with this one if it ever connected."""
         member = self.get(replica_id)
         if member is None or not (member.incarnation or member.voter):
             return self.retired
@@ -218,7 +218,7 @@ class ReplicaAddress(NamedTuple):
 
 
 def initial_configuration(addresses: Mapping[str, ReplicaAddress]) -> Configuration:
-    """The members of a new cluster."""
+    """Return the members of a new cluster."""
     return Configuration.of(
         Member(id=name, api_address=address.api, peer_address=address.peer)
         for name, address in addresses.items()

@@ -54,12 +54,12 @@ class FeatureLevels:
         self._heard[name] = level
 
     def of(self, name: str) -> int:
-        """The last known level of that replica; 1 if it never connected."""
+        """Return the last known level of that replica; 1 if it never connected."""
         return self._heard.get(name, 1)
 
     def common(self, members: Iterable[str]) -> int:
-        """The level that all members have. One that never connected may run the first version, unless the
-        log says that all were upgraded."""
+        """Return the level that all members have. One that never connected may run the first version, unless
+        the log says that all were upgraded."""
         agreed = self._agreed()
         if agreed >= FEATURE_LEVEL:
             # Every write asks several times, and this is the answer except during an upgrade.
@@ -67,7 +67,7 @@ class FeatureLevels:
         return max(agreed, min((self._heard.get(name, 1) for name in members), default=1))
 
     def incompatibility(self, name: str, level: int) -> str:
-        """Why a replica with this level may not connect; empty if it may."""
+        """Return why a replica with this level may not connect; empty if it may."""
         agreed = self._agreed()
         if level >= agreed:
             return ""

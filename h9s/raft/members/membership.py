@@ -43,16 +43,17 @@ class Membership:
         return tuple(self._stack)
 
     def configuration_at(self, index: int) -> tuple[int, Configuration]:
-        """The configuration that was in effect after the entry `index`, and the index of its own entry."""
+        """Return the configuration that was in effect after the entry `index`, and the index of its own
+        entry."""
         return next((item for item in reversed(self._stack) if item[0] <= index), self._stack[0])
 
     def incarnation_of(self, replica_id: str) -> int:
-        """The incarnation of a member; 0 for others."""
+        """Return the incarnation of a member; 0 for others."""
         member = self.effective.get(replica_id)
         return 0 if member is None else member.incarnation
 
     def is_member(self, replica_id: str, incarnation: int) -> bool:
-        """Whether the replica is a member with this incarnation."""
+        """Return whether the replica is a member with this incarnation."""
         member = self.effective.get(replica_id)
         return member is not None and member.incarnation == incarnation
 
@@ -69,7 +70,8 @@ class Membership:
         return member is not None and member.voter
 
     def is_retired_at(self, index: int) -> bool:
-        """Whether this replica was removed by the configuration that was in effect after that entry."""
+        """Return whether this replica was removed by the configuration that was in effect after that
+        entry."""
         return (self.replica_id, self.incarnation) in self.configuration_at(index)[1].retired
 
     # --- following the log -------------------------------------------------------------------

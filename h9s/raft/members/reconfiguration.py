@@ -99,8 +99,8 @@ class Reconfiguration:
             raise refusal
 
     def has_caught_up(self, replica_id: str) -> bool:
-        """Whether the member has everything that was committed at the last check. Safety does not depend on
-        this, but with a voter that lacks much a majority may be unable to commit for long."""
+        """Return whether the member has everything that was committed at the last check. Safety does not
+        depend on this, but with a voter that lacks much a majority may be unable to commit for long."""
         return (
             0 < self._recent_commit_index <= self._core.match_index(replica_id) and replica_id in self._hellos
         )
@@ -184,7 +184,7 @@ class Reconfiguration:
         self._submit(after)
 
     def _next_change(self, before: Configuration) -> Configuration:
-        """The configuration after the first change that is due; `before` if none is."""
+        """Return the configuration after the first change that is due; `before` if none is."""
         for member in before.members:
             own = member.id == self._membership.replica_id
             hello = self._own if own else self._hellos.get(member.id)
@@ -230,7 +230,7 @@ class Reconfiguration:
             )
 
     def _is_connected(self, member: Member) -> bool:
-        """Whether the member is connected with this incarnation, not with a later one."""
+        """Return whether the member is connected with this incarnation, not with a later one."""
         hello = self._hellos.get(member.id)
         return hello is not None and hello.incarnation == member.incarnation
 
@@ -257,6 +257,6 @@ def _has_moved(member: Member, hello: PeerHello) -> bool:
 
 
 def describe(configuration: Configuration) -> str:
-    """The voters and learners, in words."""
+    """Return the voters and learners, in words."""
     learners = f"; learners {', '.join(configuration.learners)}" if configuration.learners else ""
     return f"voters {', '.join(configuration.voters)}{learners}"

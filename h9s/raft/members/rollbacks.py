@@ -110,7 +110,7 @@ class Rollbacks:
         return known
 
     def _would_elect_too_little(self, message: log_pb2.PeerMessage) -> bool:
-        """Whether the message asks for a vote for a log that lacks what this replica has lost."""
+        """Return whether the message asks for a vote for a log that lacks what this replica has lost."""
         kind = message.WhichOneof("body") if self._lost.index else None
         if kind is None or kind not in ("request_vote", "pre_vote_request"):
             return False

@@ -38,7 +38,7 @@ class SnapshotInfo(NamedTuple):
 
     @classmethod
     def of(cls, name: str) -> SnapshotInfo:
-        """The inverse of `name`."""
+        """Return the inverse of `name`."""
         index, term = name.removeprefix(_PREFIX).removesuffix(_SUFFIX).split("-")
         return cls(int(index), int(term))
 
@@ -76,12 +76,12 @@ class SnapshotFiles:
                     pass
 
     def infos(self) -> list[SnapshotInfo]:
-        """All snapshots, oldest first."""
+        """Return all snapshots, oldest first."""
         names = [name for name in self._storage.names() if name.startswith(_PREFIX)]
         return [SnapshotInfo.of(name) for name in names]
 
     def size_bytes(self) -> int:
-        """The size of all snapshots. Another thread may remove one meanwhile."""
+        """Return the size of all snapshots. Another thread may remove one meanwhile."""
         total = 0
         for info in self.infos():
             with suppress(FileNotFoundError):
@@ -89,7 +89,7 @@ class SnapshotFiles:
         return total
 
     def latest(self) -> SnapshotInfo | None:
-        """The newest snapshot."""
+        """Return the newest snapshot."""
         infos = self.infos()
         return infos[-1] if infos else None
 
@@ -106,15 +106,15 @@ class SnapshotFiles:
         self._write(info, (content[start : start + _SYNC_BYTES] for start in steps))
 
     def content(self, info: SnapshotInfo) -> memoryview:
-        """A whole file, to send it. Valid even after the file is removed."""
+        """Return a whole file, to send it. Valid even after the file is removed."""
         return self._storage.map(info.name)
 
     def parts(self, info: SnapshotInfo) -> Iterator[bytes]:
-        """The parts of a snapshot. Raises SnapshotCorruptError."""
+        """Return the parts of a snapshot. Raises SnapshotCorruptError."""
         return self.parts_of(self.content(info), name=info.name)
 
     def parts_of(self, content: records.Content, *, name: str) -> Iterator[bytes]:
-        """The parts in a file's content. Raises SnapshotCorruptError."""
+        """Yield the parts in a file's content. Raises SnapshotCorruptError."""
         end = 0
         is_complete = False
         for record in records.decode_segment(content, identity=self._identity, name=f"snapshot {name}"):
@@ -126,7 +126,7 @@ class SnapshotFiles:
             raise SnapshotCorruptError(f"snapshot {name}: offset {end}: the record is damaged")
 
     def configuration_of(self, content: records.Content, *, name: str) -> bytes:
-        """The configuration in a file's content; empty if there is none."""
+        """Return the configuration in a file's content; empty if there is none."""
         for record in records.decode_segment(content, identity=self._identity, name=name):
             if record.kind == records.CONFIGURATION:
                 return record.payload
@@ -176,7 +176,7 @@ def _append(file: AppendFile, pieces: Iterable[records.Content]) -> None:
 
 
 def _was_cut_short(content: records.Content) -> bool:
-    """Whether the file is an incomplete write of the first version."""
+    """Return whether the file is an incomplete write of the first version."""
     if records.ends_with(content, records.END):
         return False
     header = records.record_at(content, 0)

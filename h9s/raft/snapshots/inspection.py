@@ -66,7 +66,8 @@ def inspect(data_dir: Path, *, cluster_id: str, replica_id: str) -> DataReport:
 
 
 def configuration_before_damage(data_dir: Path, *, cluster_id: str, replica_id: str) -> Configuration | None:
-    """The members, from the newest snapshot and the log before its damage; None if these do not have them.
+    """Return the members, from the newest snapshot and the log before its damage; None if these do not have
+    them.
 
     Raises JournalCorruptError, SnapshotCorruptError if the snapshot is damaged.
     """

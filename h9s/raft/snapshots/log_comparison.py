@@ -54,7 +54,8 @@ class LogComparison:
         return bool(self.voters) and 2 * len(self.missing_voters) <= len(self.voters) - 1
 
     def uncommitted(self, replica: ReplicaLog) -> int:
-        """How many entries of this log the most up-to-date one lacks. None of them was ever committed."""
+        """Return how many entries of this log the most up-to-date one lacks. None of them was ever
+        committed."""
         most_up_to_date = self.most_up_to_date
         if most_up_to_date is None or not replica.is_undamaged:
             return 0

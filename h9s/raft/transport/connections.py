@@ -58,7 +58,7 @@ class TlsFiles:
     key: Path
 
     def context(self, purpose: ssl.Purpose) -> ssl.SSLContext:
-        """A TLS context that also requires a certificate from the other side."""
+        """Return a TLS context that also requires a certificate from the other side."""
         context = ssl.SSLContext(
             ssl.PROTOCOL_TLS_SERVER if purpose is ssl.Purpose.CLIENT_AUTH else ssl.PROTOCOL_TLS_CLIENT
         )

@@ -60,11 +60,11 @@ class CoreTransport(Transport):  # type: ignore[misc]
     # --- for the driver ----------------------------------------------------------------------
 
     def last_sequence(self, name: str) -> int:
-        """The sequence of the last AppendEntries to that replica."""
+        """Return the sequence of the last AppendEntries to that replica."""
         return self._sequence.get(name, 0)
 
     def acknowledged_sequence(self, name: str) -> int:
-        """The highest sequence that the replica has acknowledged in the current term."""
+        """Return the highest sequence that the replica has acknowledged in the current term."""
         return self._acknowledged.get(name, 0)
 
     def connected(self, name: str) -> None:

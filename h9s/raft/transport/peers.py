@@ -29,7 +29,8 @@ class Peers:
         self._incarnations: dict[str, int] = {}
 
     def duplicate(self, name: str, hello: PeerHello) -> str:
-        """Why this connection may not replace the one with another machine of that name; empty if it may.
+        """Return why this connection may not replace the one with another machine of that name; empty if it
+        may.
 
         The machine at the address in the configuration always may, so that all replicas choose the same one.
         So may one that was removed, which has to be told to stop.
@@ -53,7 +54,8 @@ class Peers:
         self.update()
 
     def announced(self, name: str) -> str:
-        """A replica's announced address if it is newer than the one in the configuration, or else ""."""
+        """Return a replica's announced address if it is newer than the one in the configuration, or else
+        ""."""
         announced, configured_then = self._announced.get(name, ("", ""))
         return announced if announced != configured_then == self._configured(name) else ""
 
@@ -62,7 +64,7 @@ class Peers:
         self.hellos.pop(name, None)
 
     def take_new_incarnations(self) -> set[str]:
-        """The members whose incarnation has changed since the last call."""
+        """Return the members whose incarnation has changed since the last call."""
         current = {member.id: member.incarnation for member in self._membership.effective.members}
         before, self._incarnations = self._incarnations, current
         return {name for name, incarnation in current.items() if before.get(name, incarnation) != incarnation}

@@ -14,7 +14,7 @@ class PeerHandler(Protocol):
     """Handles what comes from the other replicas."""
 
     def peer_rejection(self, replica_id: str, hello: PeerHello) -> str:
-        """Why a connection with that replica is refused; empty if it is not."""
+        """Return why a connection with that replica is refused; empty if it is not."""
         ...
 
     def peer_connected(self, replica_id: str, hello: PeerHello) -> None:

@@ -105,7 +105,7 @@ class Annotations:
     problems: tuple[tuple[str, str], ...] = ()
 
     def closed(self) -> Annotations:
-        """The same for an Ingress that refuses all requests."""
+        """Return the same for an Ingress that refuses all requests."""
         return replace(self, backend=BackendOptions(is_closed=True))
 
 

@@ -47,7 +47,7 @@ class Pattern(NamedTuple):
 
 @lru_cache(maxsize=8192)
 def pattern_of(path: str) -> Pattern:
-    """The regular expression that a path stands for. Raises PatternError."""
+    """Return the regular expression that a path stands for. Raises PatternError."""
     text = path.removeprefix("(?i)").removeprefix("^") or "/"
     if len(text) > MAX_LENGTH:
         raise PatternError(f"it has {len(text)} characters; the limit is {MAX_LENGTH}")
@@ -62,7 +62,7 @@ def pattern_of(path: str) -> Pattern:
 
 
 def literal_of(path: str) -> str:
-    """The plain text at the beginning of a regular expression, in lower case."""
+    """Return the plain text at the beginning of a regular expression, in lower case."""
     found = _LITERAL.match(path.removeprefix("(?i)").removeprefix("^")[:MAX_LENGTH])
     assert found is not None
     return found[0].replace("\\", "").lower()

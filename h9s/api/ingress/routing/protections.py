@@ -72,20 +72,20 @@ class Protection(NamedTuple):
 
 
 def surely_refuses(key: str, text: str) -> bool:
-    """Whether an annotation of an Ingress is so plainly a guard that nobody can call it harmless."""
+    """Return whether an annotation of an Ingress is so plainly a guard that nobody can call it harmless."""
     name = key.rpartition("/")[2]
     found = _REFUSING_CODE.search(text) if "snippet" in name else _REFUSES.fullmatch(name)
     return bool(found and re.fullmatch(_COMMON, key))
 
 
 def protections_in(annotations: Mapping[str, str]) -> list[Protection]:
-    """The guards that these annotations ask for."""
+    """Return the guards that these annotations ask for."""
     keys = sorted(filter(FOR_A_CONTROLLER.fullmatch, annotations))
     return [Protection(name, key) for key in keys for name in _names(key, annotations[key].strip())]
 
 
 def protections_of_service(service: Service) -> list[Protection]:
-    """The guards that a Service asks of every Ingress that leads to it."""
+    """Return the guards that a Service asks of every Ingress that leads to it."""
     return [
         Protection(name, f"{key} of the Service {service.metadata.name}")
         for name, key in protections_in(service.metadata.annotations)
@@ -126,13 +126,13 @@ def _hashed(name: str, text: str) -> str:
 
 
 def in_force(ingress: Ingress, guards: Sequence[Protection]) -> list[Protection]:
-    """The guards that the owner of the Ingress has not called harmless."""
+    """Return the guards that the owner of the Ingress has not called harmless."""
     harmless = set(ingress.metadata.annotations.get(GUARDS_NOTHING, "").replace(",", " ").split())
     return [each for each in dict.fromkeys(guards) if each.name not in harmless]
 
 
 def explain(ingress: Ingress, guards: Sequence[Protection]) -> tuple[str, str]:
-    """Why these guards close the Ingress, and the way out. Some must be in force."""
+    """Return why these guards close the Ingress, and the way out. Some must be in force."""
     left = in_force(ingress, guards)
     unnamed = set(left[_MAX_NAMED:])
     names = ",".join(dict.fromkeys(each.name for each in guards if each not in unnamed))
@@ -146,7 +146,8 @@ def explain(ingress: Ingress, guards: Sequence[Protection]) -> tuple[str, str]:
 
 
 def host_protection(ingress: Ingress) -> str:
-    """The annotation of a closed Ingress whose protection also holds for others of its hosts, or ""."""
+    """Return the annotation of a closed Ingress whose protection also holds for others of its hosts, or
+    ""."""
     for key, text in sorted(ingress.metadata.annotations.items()):
         is_for_host = key.endswith(("/auth-tls-secret", "/server-snippet", "/server-snippets"))
         if is_for_host and (surely_refuses(key, text) or in_force(ingress, protections_in({key: text}))):

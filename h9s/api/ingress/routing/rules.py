@@ -115,7 +115,7 @@ def served_ingresses(
     classes: Iterable[networking_pb2.IngressClass],
     names: Collection[str],
 ) -> list[networking_pb2.Ingress]:
-    """The Ingresses of this controller's classes, the oldest first. `names`: see `our_classes`."""
+    """Return the Ingresses of this controller's classes, the oldest first. `names`: see `our_classes`."""
     ours = our_classes(classes, names)
     living = (one for one in ingresses if not one.metadata.HasField("deletion_timestamp"))
     return sorted((one for one in living if class_of(one) in ours), key=_age)
@@ -130,8 +130,8 @@ def rules_of(
     namespaces: Iterable[core_pb2.Namespace] | None = None,
     domain: str = DEFAULT_DOMAIN,
 ) -> Rules:
-    """The rules of all Ingresses that this controller serves. `names`: see `our_classes`. A namespace that
-    is not among `namespaces` counts as confined; with None, none does. `domain`: the cluster's."""
+    """Return the rules of all Ingresses that this controller serves. `names`: see `our_classes`. A namespace
+    that is not among `namespaces` counts as confined; with None, none does. `domain`: the cluster's."""
     ours = served_ingresses(ingresses, classes, names)
     chosen = [one for one in ours if not canary_annotation(one)]
     asked = {
@@ -342,8 +342,8 @@ class _RuleCollector:
 def _routed_service(
     url: AuthUrl, namespace: str, routes: Mapping[Match, tuple[Origin, ServiceBackend | None]]
 ) -> ServiceBackend:
-    """The target that the routes of a host have for the path of a URL. Whatever else is asked may answer with
-    200, so any doubt raises _NoServiceError. `namespace`: that of the Ingress which asks."""
+    """Return the target that the routes of a host have for the path of a URL. Whatever else is asked may
+    answer with 200, so any doubt raises _NoServiceError. `namespace`: that of the Ingress which asks."""
     path = url.target.partition("?")[0]
 
     def rank(match: Match) -> tuple[int, bool]:
@@ -370,8 +370,8 @@ def _routed_service(
 
 
 def match_of(host: str, path: str, path_type: str) -> Match:
-    """The requests that an Ingress's path matches. A path of type ImplementationSpecific is a prefix, which
-    may end in `*`."""
+    """Return the requests that an Ingress's path matches. A path of type ImplementationSpecific is a prefix,
+    which may end in `*`."""
     text = quote(path, safe=_PATH_CHARACTERS)
     if path_type == "Exact":
         return Match(host.lower(), text, exact=True)

@@ -59,7 +59,7 @@ class DynamicAdmission:
         )
 
     def is_configured(self) -> bool:
-        """Whether there is any webhook or bound policy. Takes constant time."""
+        """Return whether there is any webhook or bound policy. Takes constant time."""
         return self._webhooks.is_configured() or self._policies.is_configured()
 
     def matches(self, kind: Kind, operation: str, subresource: str, caller: Identity) -> tuple[bool, bool]:
@@ -71,12 +71,12 @@ class DynamicAdmission:
         return by_webhooks[0] or by_policies[0], by_webhooks[1] or by_policies[1]
 
     def snapshot(self) -> AdmissionSnapshot:
-        """What is configured now, for another thread."""
+        """Return what is configured now, for another thread."""
         return AdmissionSnapshot(self, (self._webhooks.rules(), self._policies.rules()))
 
     async def mutate(self, request: AdmissionRequest) -> tuple[ApiObject | None, list[str]]:
-        """The object, and warnings. It is the request's own if nothing has changed it; else it is new, and
-        not validated."""
+        """Return the object, and warnings. It is the request's own if nothing has changed it; else it is new,
+        and not validated."""
         if _is_exempt(request.kind, request.caller):
             return request.object, []
         invocations = Invocations()
@@ -154,7 +154,7 @@ class AdmissionSnapshot:
         return self
 
     def is_configured(self) -> bool:
-        """Whether there is any webhook or bound policy."""
+        """Return whether there is any webhook or bound policy."""
         return bool(self._mutating or self._validating)
 
     def matches(self, kind: Kind, operation: str, subresource: str, caller: Identity) -> tuple[bool, bool]:
@@ -168,8 +168,8 @@ class AdmissionSnapshot:
 
 
 def _is_exempt(kind: Kind, caller: Identity) -> bool:
-    """What must work however webhooks and policies fail: removing them, managing the cluster and its users,
-    the apiservers' own writes, and the Leases that keep components and virtual addresses active."""
+    """Return what must work however webhooks and policies fail: removing them, managing the cluster and its
+    users, the apiservers' own writes, and the Leases that keep components and virtual addresses active."""
     if kind.group == ADMISSION_GROUP or kind.is_own:
         return True
     if caller.role in (ROLE_COMPONENT, ROLE_NODE):

@@ -46,7 +46,7 @@ class Shown(NamedTuple):
     declared: bytes | None = None
 
     def message(self) -> ApiObject:
-        """A new copy of the object."""
+        """Return a new copy of the object."""
         return from_any(PbAny(type_url=self.type_url, value=self.value))
 
     def version(self) -> CustomResourceDefinitionVersion | None:
@@ -55,18 +55,19 @@ class Shown(NamedTuple):
 
 
 def render(shown: Shown) -> bytes:
-    """The JSON."""
+    """Return the JSON."""
     return orjson.dumps(_document(shown))
 
 
 def patched(shown: Shown, patch: bytes) -> bytes | None:
-    """The object after a JSON patch; None if that changes nothing. Raises InvalidError, TooLargeError."""
+    """Return the object after a JSON patch; None if that changes nothing. Raises InvalidError,
+    TooLargeError."""
     before = _document(shown)
     return _changed(shown, before, json_patch(before, _parse(patch)))
 
 
 def replaced(shown: Shown, document: bytes) -> bytes | None:
-    """The object that a changed document stands for; None if it is the same. Raises InvalidError."""
+    """Return the object that a changed document stands for; None if it is the same. Raises InvalidError."""
     return _changed(shown, _document(shown), _parse(document))
 
 

@@ -27,7 +27,7 @@ class AdmissionRules(NamedTuple):
 
 
 def may_match(rules: Iterable[Rule], kind: Kind, operation: str, subresource: str) -> bool:
-    """Whether a rule selects such requests in any version."""
+    """Return whether a rule selects such requests in any version."""
     return any(
         _selects_resource(rule, kind, operation, subresource)
         and any(_selects_version(rule, version) for version in _versions_of(kind, subresource))
@@ -36,8 +36,8 @@ def may_match(rules: Iterable[Rule], kind: Kind, operation: str, subresource: st
 
 
 def matching_version(rules: Iterable[Rule], request: AdmissionRequest, *, equivalent: bool) -> str | None:
-    """The API version in which a rule selects the request; None if none does. `equivalent`: if none selects
-    the requested version, another one of the kind will do."""
+    """Return the API version in which a rule selects the request; None if none does. `equivalent`: if none
+    selects the requested version, another one of the kind will do."""
     kind, subresource = request.kind, request.subresource
     selecting = [
         rule
@@ -54,7 +54,7 @@ def matching_version(rules: Iterable[Rule], request: AdmissionRequest, *, equiva
 
 
 def requested_version(request: AdmissionRequest) -> str:
-    """The API version that the client used."""
+    """Return the API version that the client used."""
     kind, rest = request.kind, request.caller.request
     if rest is not None and rest.resource == kind.plural:
         version = f"{rest.api_group}/{rest.api_version}" if rest.api_group else rest.api_version
@@ -72,7 +72,7 @@ def selectors_match(
     object_selector: meta_pb2.LabelSelector,
     request: AdmissionRequest,
 ) -> bool:
-    """Whether the first selects the request's namespace, and the second its new or its old object."""
+    """Return whether the first selects the request's namespace, and the second its new or its old object."""
     if namespace_selector.ByteSize():
         labels = _namespace_labels(request)
         if labels is not None and not Selector.from_label_selector(namespace_selector).matches(labels):

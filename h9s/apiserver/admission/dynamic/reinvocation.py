@@ -26,6 +26,6 @@ class Invocations:
             self._results[key] = request.object
 
     def start_second_pass(self, request: AdmissionRequest) -> bool:
-        """Whether any mutation is due in it."""
+        """Return whether any mutation is due in it."""
         self._is_second_pass = True
         return any(self.is_due(key, request) for key in self._results)

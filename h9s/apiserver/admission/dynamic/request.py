@@ -43,7 +43,8 @@ class AdmissionRequest:
 def operation_of(
     operation: api_pb2.Operation, caller: Identity, new: ApiObject | None, old: ApiObject | None
 ) -> tuple[str, str]:
-    """The operation and the subresource with which Kubernetes would make this change. Not for CHECK."""
+    """Return the operation and the subresource with which Kubernetes would make this change. Not for
+    CHECK."""
     match operation.verb:
         case api_pb2.Operation.CREATE:
             return CREATE, ""
@@ -65,7 +66,7 @@ def operation_of(
 
 
 def _only_binds(new: core_pb2.Pod, old: core_pb2.Pod) -> bool:
-    """An update that changes more than the node must not get past the webhooks for pods."""
+    """Return an update that changes more than the node must not get past the webhooks for pods."""
     if old.spec.node_name or not new.spec.node_name:
         return False
     bound = core_pb2.PodSpec(node_name=new.spec.node_name)
@@ -77,7 +78,7 @@ def _only_binds(new: core_pb2.Pod, old: core_pb2.Pod) -> bool:
 
 
 def options_of(operation: api_pb2.Operation) -> dict[str, Any]:
-    """The `options` of the operation's AdmissionRequest."""
+    """Return the `options` of the operation's AdmissionRequest."""
     options: dict[str, Any] = {}
     if operation.HasField("grace_period_seconds"):
         options["gracePeriodSeconds"] = operation.grace_period_seconds

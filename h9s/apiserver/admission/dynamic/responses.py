@@ -48,7 +48,7 @@ def read_response(name: str, is_mutating: bool, envelope: Envelope, answer: byte
 
 
 def _texts(values: Any, path: str) -> list[str]:
-    """The first ones, each in one line."""
+    """Return the first ones, each in one line."""
     texts = list(islice(values, _MAX_TEXTS))
     if not all(isinstance(text, str) for text in texts):
         raise CallError(f"in its answer, {path} must have only strings")

@@ -43,7 +43,7 @@ class Reviews:
         self._work = JsonWork(workers)
 
     async def request_json(self, request: AdmissionRequest, api_version: str) -> bytes:
-        """The request of an AdmissionReview, without uid, with the objects in this version."""
+        """Return the request of an AdmissionReview, without uid, with the objects in this version."""
         if api_version not in request.rendered:
             document = _attributes(request, api_version)
             if (given := _options_object(request)) is not None:
@@ -61,7 +61,7 @@ class Reviews:
         return await self._render(kind, await self._shown(kind, obj, api_version, ""))
 
     def namespace_json(self, request: AdmissionRequest) -> bytes:
-        """The request's Namespace, or null."""
+        """Return the request's Namespace, or null."""
         namespace = request.namespace_object
         if namespace is None:
             return b"null"
@@ -69,8 +69,8 @@ class Reviews:
         return documents.render(Shown(type_url, namespace.SerializeToString(), "v1"))
 
     async def with_patch(self, request: AdmissionRequest, api_version: str, patch: bytes) -> AdmissionRequest:
-        """The request after a JSON patch of the object that `request_json` shows; the same request if that
-        changes nothing. Raises InvalidError, TooLargeError."""
+        """Return the request after a JSON patch of the object that `request_json` shows; the same request if
+        that changes nothing. Raises InvalidError, TooLargeError."""
         # A few `copy` operations can make megabytes; an escape could hide one.
         may_grow = b"copy" in patch or b"\\u006" in patch or b"\\u007" in patch
         size = len(patch) + (INLINE_BYTES if may_grow else 0)
@@ -79,7 +79,7 @@ class Reviews:
     async def with_document(
         self, request: AdmissionRequest, api_version: str, document: bytes
     ) -> AdmissionRequest:
-        """The same for the whole changed object."""
+        """Return the same for the whole changed object."""
         return await self._change(request, api_version, documents.replaced, document, len(document))
 
     async def _change(
@@ -187,7 +187,7 @@ def _options(request: AdmissionRequest) -> dict[str, Any] | None:
 
 
 def _options_object(request: AdmissionRequest) -> dict[str, Any] | None:
-    """The object of an eviction or a connection, which consists of the request's options."""
+    """Return the object of an eviction or a connection, which consists of the request's options."""
     api_version, kind = _type_of(request, "")
     if request.operation == CONNECT:
         return {"kind": kind, "apiVersion": api_version, **request.options}

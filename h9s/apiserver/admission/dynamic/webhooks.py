@@ -73,7 +73,7 @@ class _Configured:
         return self._webhooks
 
     def candidates(self, view: View, kind: Kind, operation: str, subresource: str) -> list[_Webhook]:
-        """Those with a rule for such requests."""
+        """Return those with a rule for such requests."""
         webhooks, key = self.all(view), (kind, operation, subresource)
         found = self._candidates.get(key)
         if found is None:
@@ -110,7 +110,7 @@ class Webhooks:
         self._failing: set[str] = set()
 
     def is_configured(self) -> bool:
-        """Whether there is any webhook."""
+        """Return whether there is any webhook."""
         view = self._store.view()
         return bool(self._mutating.all(view) or self._validating.all(view))
 
@@ -120,7 +120,7 @@ class Webhooks:
         return bool(self._mutating.candidates(*asked)), bool(self._validating.candidates(*asked))
 
     def rules(self) -> AdmissionRules:
-        """The rules that `matches` goes by now."""
+        """Return the rules that `matches` goes by now."""
         view = self._store.view()
         return AdmissionRules(
             mutating=tuple(each.settings.rules for each in self._mutating.all(view)),
@@ -170,7 +170,7 @@ class Webhooks:
         return configured.candidates(self._store.view(), request.kind, request.operation, request.subresource)
 
     async def _ask(self, webhook: _Webhook, request: AdmissionRequest, version: str) -> Response | None:
-        """The response that allows the request; None if the matchConditions do not select it."""
+        """Return the response that allows the request; None if the matchConditions do not select it."""
         settings = webhook.settings
         shown = await self._reviews.request_json(request, version)
         try:

@@ -44,7 +44,7 @@ class BoundPolicies(Generic[P, B]):
         return self._pairs
 
     def candidates(self, view: View, kind: Kind, operation: str, subresource: str) -> list[tuple[P, B]]:
-        """Those whose policy has a rule for such requests."""
+        """Return those whose policy has a rule for such requests."""
         pairs = self.at(view)
         if not pairs:
             return pairs
@@ -63,7 +63,8 @@ class BoundPolicies(Generic[P, B]):
 
 
 def version_to_show(policy: Policy, binding: Binding, request: AdmissionRequest) -> str | None:
-    """The version in which the policy sees the request; None unless both policy and binding match it."""
+    """Return the version in which the policy sees the request; None unless both policy and binding match
+    it."""
     constraints, resources = policy.spec.match_constraints, binding.spec.match_resources
     version = _by_rules(constraints.resource_rules, constraints, request)
     if version is None or (

@@ -30,7 +30,7 @@ class _Expression(NamedTuple):
 
 
 def has_expressions(obj: ApiObject) -> bool:
-    """Whether `expression_errors` has anything to do."""
+    """Return whether `expression_errors` has anything to do."""
     if isinstance(obj, ValidatingWebhookConfiguration | MutatingWebhookConfiguration):
         return any(webhook.match_conditions for webhook in obj.webhooks)
     return isinstance(obj, ValidatingAdmissionPolicy | MutatingAdmissionPolicy)
@@ -61,7 +61,7 @@ def type_warnings(serialized: bytes, subjects: Sequence[Subject], params: Subjec
 
 
 def _problem(one: _Expression, schemas: Mapping[str, Mapping[str, Any]]) -> str:
-    """Why it does not compile; "" if it does."""
+    """Return why it does not compile; "" if it does."""
     from h9s import cel
 
     variables = {"type": "object", "properties": {name: {} for name in one.fields}}

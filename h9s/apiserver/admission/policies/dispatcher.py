@@ -56,7 +56,7 @@ class Policies:
         self._validating = BoundPolicies(pb.ValidatingAdmissionPolicy, pb.ValidatingAdmissionPolicyBinding)
 
     def is_configured(self) -> bool:
-        """Whether any policy has a binding."""
+        """Return whether any policy has a binding."""
         view = self._store.view()
         return bool(self._mutating.at(view) or self._validating.at(view))
 
@@ -69,7 +69,7 @@ class Policies:
         )
 
     def rules(self) -> AdmissionRules:
-        """The rules that `matches` goes by now."""
+        """Return the rules that `matches` goes by now."""
         view = self._store.view()
         mutating, validating = self._mutating.at(view), self._validating.at(view)
         return AdmissionRules(
@@ -78,7 +78,7 @@ class Policies:
         )
 
     async def mutate(self, request: AdmissionRequest, invocations: Invocations) -> AdmissionRequest:
-        """The request with the mutated object. Raises AdmissionError."""
+        """Return the request with the mutated object. Raises AdmissionError."""
         if request.object is None:
             return request
         for policy, binding in self._mutating.candidates(
@@ -95,7 +95,7 @@ class Policies:
         return request
 
     async def validate(self, request: AdmissionRequest) -> list[str]:
-        """The warnings. Adds to the request's audit annotations. Raises AdmissionError."""
+        """Return the warnings. Adds to the request's audit annotations. Raises AdmissionError."""
         findings = _Findings(request)
         try:
             for policy, binding in self._validating.candidates(

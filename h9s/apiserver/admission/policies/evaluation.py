@@ -44,7 +44,7 @@ class Evaluator:
     async def conditions_match(
         self, conditions: Iterable[MatchCondition], review: Review, *, queue: str
     ) -> bool:
-        """Whether all conditions of a webhook are true. Raises ConditionError."""
+        """Return whether all conditions of a webhook are true. Raises ConditionError."""
         expressions = tuple(condition.expression for condition in conditions)
         if not expressions:
             return True
@@ -56,8 +56,8 @@ class Evaluator:
     async def run(
         self, job: Callable[[Inputs, *Arguments], Outcome], review: Review, *arguments: *Arguments, queue: str
     ) -> Outcome:
-        """A worker knows no roles. So a job that meets new access checks runs again with their answers; the
-        cost of a check limits how often."""
+        """Return a worker knows no roles. So a job that meets new access checks runs again with their
+        answers; the cost of a check limits how often."""
         answers: dict[AccessCheck, bool] = {}
         while True:
             inputs = Inputs(review.request, review.namespace, review.params, answers)

@@ -52,7 +52,7 @@ class Environment:
             raise ExpressionError(f"expression '{_quoted(text)}' resulted in error: {error}") from None
 
     def match(self, conditions: Iterable[str]) -> Outcome:
-        """A condition that is false hides the errors of the others."""
+        """Return a condition that is false hides the errors of the others."""
         failures = []
         for condition in conditions:
             try:
@@ -63,7 +63,7 @@ class Environment:
         return Outcome(failures=tuple(failures[:1]))
 
     def finish(self, outcome: Outcome) -> Outcome:
-        """The outcome, unless it rests on access checks that have no answer yet."""
+        """Return the outcome, unless it rests on access checks that have no answer yet."""
         return Outcome(unanswered=tuple(self._unanswered)) if self._unanswered else outcome
 
     def _evaluate(self, text: str, result: type | None) -> Any:

@@ -53,7 +53,7 @@ def needed_to_write(new: Any, old: Any, view: View, custom_kinds: CustomKinds) -
 
 
 def _reading(verb: str, param_kind: pb.ParamKind, custom_kinds: CustomKinds) -> Attributes:
-    """What is not known yet may become anything."""
+    """Return what is not known yet may become anything."""
     kind = kind_of_params(param_kind, custom_kinds)
     group = param_kind.api_version.rpartition("/")[0] if param_kind.api_version else ANY
     return Attributes(verb, group, kind.plural if kind else ANY)

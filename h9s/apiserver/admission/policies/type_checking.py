@@ -32,7 +32,7 @@ class Subject(NamedTuple):
 
 
 def matched_subjects(policy: ValidatingAdmissionPolicy, custom: CustomKinds) -> list[Subject]:
-    """The first known kinds that its rules name without a wildcard."""
+    """Return the first known kinds that its rules name without a wildcard."""
     found: dict[Subject, None] = {}
     kinds = [*KINDS, *custom]
     for rule in policy.spec.match_constraints.resource_rules:
@@ -47,7 +47,7 @@ def matched_subjects(policy: ValidatingAdmissionPolicy, custom: CustomKinds) -> 
 
 
 def params_subject(policy: ValidatingAdmissionPolicy, custom: CustomKinds) -> Subject | None:
-    """The kind of its parameters, if it has any and that is known."""
+    """Return the kind of its parameters, if it has any and that is known."""
     wanted = policy.spec.param_kind
     group, _, version = wanted.api_version.rpartition("/")
     kind = next((each for each in (*KINDS, *custom) if (each.group, each.kind) == (group, wanted.kind)), None)

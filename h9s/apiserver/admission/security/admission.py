@@ -261,7 +261,7 @@ def _verdict(standard: Standard, pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -
 
 
 def _host_folder(claim: ApiObject | None) -> str:
-    """The folder and the node that a stack's claim gives access to; "" for other claims."""
+    """Return the folder and the node that a stack's claim gives access to; "" for other claims."""
     if not (isinstance(claim, volumes_pb2.PersistentVolumeClaim) and host_folders.is_tie(claim)):
         return ""
     node = host_folders.node_of(claim)

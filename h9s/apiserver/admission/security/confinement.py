@@ -23,7 +23,7 @@ _FIRST_UNPRIVILEGED_PORT = 1024
 
 
 def pod_problems(pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> list[str]:
-    """What the level baseline allows, although the node does it with its own address, as root."""
+    """Return what the level baseline allows, although the node does it with its own address, as root."""
     names = (each.name for each in pod.spec.volumes if each.HasField("nfs"))
     problems = [f'volume "{name}" must not name an NFS export: use a claim' for name in names]
     problems += [
@@ -45,7 +45,7 @@ def pod_problems(pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> list[str]:
 
 
 def name_server_annotations(pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> dict[str, str]:
-    """Those that name servers, for the whole pod or for one container."""
+    """Return those that name servers, for the whole pod or for one container."""
     return _annotations(pod, stack_labels.DNS)
 
 
@@ -64,8 +64,8 @@ def _annotations(pod: core_pb2.Pod | core_pb2.PodTemplateSpec, name: str) -> dic
 
 
 def claims_of(obj: ApiObject | None) -> frozenset[str]:
-    """What only one namespace can have: the hosts of an Ingress, and the ports (`80/TCP`) that a Service may
-    have at the addresses of nodes."""
+    """Return what only one namespace can have: the hosts of an Ingress, and the ports (`80/TCP`) that a
+    Service may have at the addresses of nodes."""
     if isinstance(obj, services_pb2.Service):
         is_outside = uses_builtin_load_balancer(obj.spec) or obj.spec.external_ips
         return frozenset(f"{each.port}/{each.protocol}" for each in obj.spec.ports if is_outside)
@@ -88,7 +88,7 @@ class Confinement:
         self._others = {name: policy for name, policy in policies.items() if name != namespace}
 
     def problems(self, obj: networking_pb2.Ingress | services_pb2.Service) -> Iterator[str]:
-        """What the object may not have. No other namespace is named: the caller may not know of it."""
+        """Yield what the object may not have. No other namespace is named: the caller may not know of it."""
         if isinstance(obj, services_pb2.Service):
             yield from self._service_problems(obj)
             return

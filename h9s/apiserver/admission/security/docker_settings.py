@@ -69,12 +69,12 @@ _RULES = {
 
 
 def is_judged(key: str) -> bool:
-    """Whether an annotation is one of these, for the whole pod or for one container."""
+    """Return whether an annotation is one of these, for the whole pod or for one container."""
     return _general_form(key) in _RULES
 
 
 def violations(annotations: Mapping[str, str], level: int) -> Iterator[tuple[str, str]]:
-    """The reason and the detail for each kind of annotation that asks for too much."""
+    """Yield the reason and the detail for each kind of annotation that asks for too much."""
     keys = sorted(filter(is_judged, annotations))
     for name, (lowest, reason, problem_of) in _RULES.items():
         problems = ((key, problem_of(annotations[key])) for key in keys if _general_form(key) == name)

@@ -50,7 +50,8 @@ class Policy(NamedTuple):
 
 
 def policy_of(namespace: meta_pb2.ObjectMeta) -> Policy:
-    """An invalid label, which an earlier version may have stored, enforces the most and warns of nothing."""
+    """Return an invalid label, which an earlier version may have stored, enforces the most and warns of
+    nothing."""
     labels = namespace.labels
 
     def standard(mode: str, invalid: int) -> Standard:
@@ -80,7 +81,7 @@ def policy_of(namespace: meta_pb2.ObjectMeta) -> Policy:
 
 
 def policy_errors(namespace: meta_pb2.ObjectMeta) -> Iterator[FieldError]:
-    """The labels and annotations whose values mean nothing."""
+    """Yield the labels and annotations whose values mean nothing."""
     expected = [(CONFINED, "true|false", 'must be "true" or "false"')]
     for mode in _MODES:
         expected += (
@@ -98,7 +99,7 @@ def policy_errors(namespace: meta_pb2.ObjectMeta) -> Iterator[FieldError]:
 
 
 def overridden_labels(namespace: meta_pb2.ObjectMeta) -> list[str]:
-    """The labels that have no effect because the namespace is confined."""
+    """Return the labels that have no effect because the namespace is confined."""
     labels = namespace.labels
     is_lax = {
         f"{PREFIX}enforce": labels.get(f"{PREFIX}enforce") == "privileged",

@@ -54,7 +54,7 @@ class Violation(NamedTuple):
 
 
 def violations(standard: Standard, annotations: Mapping[str, str], spec: core_pb2.PodSpec) -> list[Violation]:
-    """What a pod, or a template for one, does against the standard."""
+    """Return what a pod, or a template for one, does against the standard."""
     if standard.level == PRIVILEGED:
         return []
     pod = _Pod(annotations, spec, standard)
@@ -64,7 +64,7 @@ def violations(standard: Standard, annotations: Mapping[str, str], spec: core_pb
 
 
 def judged_annotations(annotations: Mapping[str, str]) -> dict[str, str]:
-    """Those on which `violations` depends."""
+    """Return those on which `violations` depends."""
     return {
         key: value
         for key, value in annotations.items()
@@ -81,20 +81,20 @@ class _Pod:
         self.containers: list[Any] = [*spec.init_containers, *spec.containers, *spec.ephemeral_containers]
 
     def values(self, of: Callable[[Any], Iterable[str]], *, with_pod: bool = False) -> tuple[str, list[str]]:
-        """Who has something, as in `pod and container "web"`; and what they have, sorted. `of` gets each
-        container, and `with_pod` the spec too."""
+        """Return who has something, as in `pod and container "web"`; and what they have, sorted. `of` gets
+        each container, and `with_pod` the spec too."""
         own = [*of(self.spec)] if with_pod else []
         found = {each.name: values for each in self.containers if (values := [*of(each)])}
         who = _joined(" and ", "pod" if own else "", _named("container", found))
         return who, sorted(set(own).union(*found.values()))
 
     def who(self, test: Callable[[Any], bool], says: str, *, with_pod: bool = False) -> str:
-        """A sentence about those whose security context meets the test; "" if there are none."""
+        """Return a sentence about those whose security context meets the test; "" if there are none."""
         who, _ = self.values(lambda each: [""] * test(each.security_context), with_pod=with_pod)
         return who and f"{who} {says}"
 
     def lacking(self, field: str, says: str) -> str:
-        """A sentence about the containers for which neither they nor the pod set the field."""
+        """Return a sentence about the containers for which neither they nor the pod set the field."""
         is_shared = self.spec.security_context.HasField(field)  # type: ignore[arg-type]
         who = self.who(lambda context: not is_shared and not context.HasField(field), says)
         return who and f"pod or {who}"

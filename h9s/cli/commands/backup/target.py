@@ -145,7 +145,7 @@ def remove(session: Session, name: str) -> None:
 
 
 async def keys_of(client: Client, name: str) -> dict[str, bytes]:
-    """The data of a target's Secret."""
+    """Return the data of a target's Secret."""
     secret, _ = await client.look_up(Secret, backups.secret_name(name), backups.NAMESPACE)
     return dict(secret.data) if secret else {}
 

@@ -52,7 +52,7 @@ def listing(
 
 
 def description(backup: ClusterBackup, now: float) -> Iterator[str]:
-    """What it has, and what it has not."""
+    """Yield what it has, and what it has not."""
     status = backup.status
     added = size_text(sum(part.added_bytes for part in status.parts))
     yield f"backup {backup.metadata.name} on {backup.spec.target_name}: {status.phase or 'Pending'}"

@@ -43,7 +43,7 @@ def run(
 
 
 async def until(client: Client, obj: R, is_over: Callable[[R], object]) -> R:
-    """The object when that holds. The work goes on if this is interrupted. Raises NotFoundError."""
+    """Return the object when that holds. The work goes on if this is interrupted. Raises NotFoundError."""
     hint, shown = asyncio.create_task(warn_of_silence(client, backups.LEASE)), ""
     try:
         async with aclosing(watch_object(client, type(obj), obj.metadata.name, "")) as states:

@@ -76,7 +76,7 @@ def _split_path(parts: list[str], known: Discovery) -> tuple[Kind, Sequence[str]
 
 
 def _may_be_field(kind: Kind, rest: Sequence[str]) -> bool:
-    """Whether `rest` is no group, as it is in `services.serving.knative.dev`: groups have a dot."""
+    """Return whether `rest` is no group, as it is in `services.serving.knative.dev`: groups have a dot."""
     return len(rest) == 1 or rest[0] in kind.message.DESCRIPTOR.fields_by_camelcase_name
 
 

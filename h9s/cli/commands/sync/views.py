@@ -83,7 +83,7 @@ async def describe(client: Client, sync: Sync) -> dict[str, Any]:
 
 
 async def _are_gone(client: Client, orphans: Sequence[SyncObject]) -> bool:
-    """The status only learns at a later run that somebody has deleted them."""
+    """Return the status only learns at a later run that somebody has deleted them."""
     try:
         for each in filter(syncs.is_stack, orphans):
             if await read_members(client, Stack(each.name, each.namespace)):

@@ -134,7 +134,7 @@ def wait_until_mounted(session: Session, promoted: ReplicatedVolume, timeout: fl
 
 
 def wait_until_compared(session: Session, asked: ReplicatedVolume, timeout: float) -> ReplicatedVolume:
-    """The record with the result. Raises CommandError if the copies lose each other."""
+    """Return the record with the result. Raises CommandError if the copies lose each other."""
 
     def is_compared(record: ReplicatedVolume) -> bool:
         status = record.status

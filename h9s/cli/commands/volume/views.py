@@ -69,7 +69,7 @@ async def read_storage(client: Client, namespace: str) -> Storage:
 
 
 def bound_volume(claim: PersistentVolumeClaim) -> str:
-    """The name of its volume, or "". A claim that is not bound may name another's."""
+    """Return the name of its volume, or "". A claim that is not bound may name another's."""
     return claim.spec.volume_name if claim.status.phase == "Bound" else ""
 
 
@@ -84,7 +84,7 @@ def table(seen: Storage, now: float, *, namespaces: bool, wide: bool) -> str:
 
 
 def description(seen: Storage, claim: PersistentVolumeClaim, now: float) -> str:
-    """The claim with its copies and snapshots."""
+    """Return the claim with its copies and snapshots."""
     section, summary = Section(), _summary(seen, claim)
     section.add("Claim", claim.metadata.name)
     section.add("Namespace", claim.metadata.namespace)
@@ -109,7 +109,7 @@ def description(seen: Storage, claim: PersistentVolumeClaim, now: float) -> str:
 
 
 def outcome(comparison: VolumeComparison) -> str:
-    """What a comparison has found."""
+    """Return what a comparison has found."""
     differing = comparison.differing_bytes
     return f"the copies differ in {format_bytes(differing)}" if differing else "the copies are the same"
 

@@ -99,7 +99,7 @@ def _problem(router: Router, match: Match) -> str:
 
 
 def _stripping(route: _Route) -> Iterator[_Route]:
-    """The route in parts, each with the first of the prefixes that its paths have."""
+    """Yield the route in parts, each with the first of the prefixes that its paths have."""
     for prefix in () if route.closed else route.router.effects.stripped:
         if route.match.path.startswith(prefix):
             yield replace(route, stripped=prefix)
@@ -150,8 +150,9 @@ def _annotations(route: _Route) -> dict[str, str]:
 
 
 def _path(route: _Route, *, rewrites: bool) -> tuple[str, str]:
-    """The path and its type. Traefik's prefix `/admin` also has `/admin.php`, as only a regular expression
-    does. Of these the longest as written wins, so all are written alike if one has a group for a rewrite."""
+    """Return the path and its type. Traefik's prefix `/admin` also has `/admin.php`, as only a regular
+    expression does. Of these the longest as written wins, so all are written alike if one has a group for a
+    rewrite."""
     path, is_whole = route.match.path, route.match.is_whole_path
     if "rewrite-target" in _annotations(route):
         start = route.stripped.rstrip("/")

@@ -12,7 +12,7 @@ Named: TypeAlias = dict[str, dict[str, str]]
 
 
 def labels_of(service: Model) -> dict[str, str]:
-    """Those of the container and those under `deploy`, without `traefik.`."""
+    """Return those of the container and those under `deploy`, without `traefik.`."""
     both = service.get("labels", {}) | service.get("deploy", {}).get("labels", {})
     return below({key.lower(): (value or "").strip() for key, value in both.items()}, "traefik.")
 
@@ -39,7 +39,7 @@ def named(labels: Mapping[str, str], section: str, *, protocol: str = "http") ->
 
 
 def is_enabled(labels: Mapping[str, str]) -> bool:
-    """Whether these labels of a service ask Traefik for anything."""
+    """Return whether these labels of a service ask Traefik for anything."""
     return bool(labels) and is_true(labels.get("enable", "true"))
 
 
@@ -49,5 +49,5 @@ def is_true(text: str | None) -> bool:
 
 
 def below(options: Mapping[str, str], prefix: str) -> dict[str, str]:
-    """The options that begin so, without that beginning."""
+    """Return the options that begin so, without that beginning."""
     return {key.removeprefix(prefix): value for key, value in options.items() if key.startswith(prefix)}

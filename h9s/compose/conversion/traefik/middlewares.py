@@ -37,7 +37,7 @@ class Effects:
 
 
 def items(text: str) -> list[str]:
-    """The entries of a label's list."""
+    """Return the entries of a label's list."""
     return [item.strip() for item in text.split(",") if item.strip()]
 
 
@@ -75,7 +75,7 @@ def effects_of(
 
 
 def _convert(effects: Effects, option: str, value: str) -> bool:
-    """Whether the option has a counterpart. An Ingress has only one of each kind."""
+    """Return whether the option has a counterpart. An Ingress has only one of each kind."""
     annotations, values = effects.annotations, items(value)
     match option:
         case "basicauth.users" if effects.users in ([], values):

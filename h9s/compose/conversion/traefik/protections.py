@@ -170,6 +170,7 @@ def _default_service(service: str, stack: str) -> str:
 
 
 def _is_stray(label: str) -> bool:
-    """Whether a label may be meant as a protection, but is no option of a router, service or middleware."""
+    """Return whether a label may be meant as a protection, but is no option of a router, service or
+    middleware."""
     is_option = re.fullmatch(r"http\.(routers|services|middlewares)\.[^.]+\..+", label)
     return not is_option and bool(_SUSPICIOUS.fullmatch(label))

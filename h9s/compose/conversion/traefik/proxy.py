@@ -96,7 +96,7 @@ class Proxy:
         return sorted({int(each[1]) for each in found if each})
 
     def running(self) -> StackProxy:
-        """What other stacks have to know if it runs on the cluster's view."""
+        """Return what other stacks have to know if it runs on the cluster's view."""
         lag = _LAG_SECONDS + self._seconds("providers.providersthrottleduration", 2)
         refresh = self._seconds(
             "providers.swarm.refreshseconds", self._seconds("providers.docker.swarmmoderefreshseconds", 15)
@@ -130,23 +130,23 @@ class Proxy:
 
 
 def has_socket(service: Model) -> bool:
-    """Whether it mounts Docker's socket."""
+    """Return whether it mounts Docker's socket."""
     return any(is_socket(each.get("source") or "") for each in service.get("volumes", ()))
 
 
 def is_socket(path: str) -> bool:
-    """Whether a path of a machine is Docker's socket."""
+    """Return whether a path of a machine is Docker's socket."""
     return path.rstrip("/").endswith("/docker.sock")
 
 
 def has_tls(options: Mapping[str, str]) -> bool:
-    """Whether the options of a router or entry point turn TLS on."""
+    """Return whether the options of a router or entry point turn TLS on."""
     return is_true(options["tls"]) if "tls" in options else bool(below(options, "tls."))
 
 
 def find_proxy(project: Project, *, has_routers: bool, is_assumed: bool = False) -> Proxy:
-    """A Traefik that routes only by its own files works here as it is, and is not replaced. `is_assumed`: one
-    whose configuration is not in the project reads labels."""
+    """Return a Traefik that routes only by its own files works here as it is, and is not replaced.
+    `is_assumed`: one whose configuration is not in the project reads labels."""
     proxy = Proxy()
     for name, service in project.services.items():
         words = _words(service)
@@ -186,7 +186,8 @@ def find_proxy(project: Project, *, has_routers: bool, is_assumed: bool = False)
 
 
 def _merged(options: Mapping[str, str], more: Iterable[tuple[str, str]]) -> dict[str, str]:
-    """A later value replaces an earlier one, but lists of middlewares add up, so that none gets lost."""
+    """Return a later value replaces an earlier one, but lists of middlewares add up, so that none gets
+    lost."""
     merged = dict(options)
     for key, value in more:
         if key.endswith(".middlewares"):

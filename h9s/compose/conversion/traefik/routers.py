@@ -53,7 +53,7 @@ def _advice(routing: Routing) -> str:
 
 
 def read_routers(project: Project, stack: Stack) -> list[Router]:
-    """All routers. Notes the labels that have no effect."""
+    """Return all routers. Notes the labels that have no effect."""
     proxy, advice = stack.routing.own, _advice(stack.routing)
     labels = _enabled_labels(project, proxy)
     middlewares = _middlewares(project, labels)
@@ -133,8 +133,8 @@ def _protect_https(routers: Sequence[Router], labels: Named) -> None:
 
 
 def guards_of(project: Project, routing: Routing) -> list[EntryPointGuard]:
-    """What the entry points of the stack's Traefik ask of the routers of other stacks. Passwords are not
-    handed on, so those routers close."""
+    """Return what the entry points of the stack's Traefik ask of the routers of other stacks. Passwords are
+    not handed on, so those routers close."""
     proxy, found = routing.own, []
     middlewares = _middlewares(project, _enabled_labels(project, proxy))
     defaults = [

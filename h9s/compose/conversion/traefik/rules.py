@@ -25,7 +25,7 @@ class Match(NamedTuple):
     lacks: str = ""
 
     def covers(self, other: Match) -> bool:
-        """Whether it has all requests of the other one."""
+        """Return whether it has all requests of the other one."""
         if self.host not in ("", other.host):
             return False
         if self.is_whole_path:
@@ -34,7 +34,7 @@ class Match(NamedTuple):
 
 
 def parse_rule(text: str) -> list[Match]:
-    """The alternatives of a rule. Raises ValueError."""
+    """Return the alternatives of a rule. Raises ValueError."""
     if len(text) > _MAX_LENGTH:
         raise ValueError(f"its rule is longer than {_MAX_LENGTH} characters")
     tokens, position = deque[str](), 0

@@ -68,7 +68,7 @@ class OpenApi:
         return made[1]
 
     def _v3(self, groups: Groups, path: str) -> StaticBody:
-        """The document of `/apis/apps/v1` and so on; for "", the index."""
+        """Return the document of `/apis/apps/v1` and so on; for "", the index."""
         if not path:
             return self._index(groups)
         if path in VERSIONS:

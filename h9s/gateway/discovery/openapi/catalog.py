@@ -73,7 +73,7 @@ def definition_name(type_name: str) -> str:
 
 
 def object_type(type_name: str) -> ObjectType:
-    """The type of this name, with its fields in alphabetical order."""
+    """Return the type of this name, with its fields in alphabetical order."""
     api_version, _, name = type_name.rpartition(".")
     is_kind = name.removesuffix("List") in _KINDS and type_name not in _NAMED_LIKE_KINDS
     fields = sorted([*(_TYPE_META if is_kind else ()), *_fields(type_name)], key=lambda field: field.name)
@@ -91,7 +91,7 @@ def object_type(type_name: str) -> ObjectType:
 
 @cache
 def data_file(name: str) -> Any:
-    """The content of `descriptions.yaml` or `own_types.yaml`."""
+    """Return the content of `descriptions.yaml` or `own_types.yaml`."""
     text = files(__package__).joinpath(f"{name}.yaml").read_bytes()
     return yaml.load(text, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
 
@@ -112,7 +112,7 @@ def _fields(type_name: str) -> Iterator[Field]:
 
 
 def _required(name: str) -> set[str]:
-    """The fields that a manifest must have."""
+    """Return the fields that a manifest must have."""
     is_checked = name in _own_messages() and not name.endswith("Status")
     required = {field.name for field in json_fields(type_of(name)).values() if field.required and is_checked}
     required.update(exceptions.REQUIRED_IN_OPENAPI.get(name, ()))

@@ -21,14 +21,14 @@ _PATCHES = (*_CUSTOM_PATCHES, "application/strategic-merge-patch+json")
 
 
 def v2(resources: Iterable[Resource]) -> Document:
-    """The OpenAPI v2 document of these resources."""
+    """Return the OpenAPI v2 document of these resources."""
     schemas = Schemas(v3=False)
     paths = _paths(resources, schemas)
     return {"swagger": "2.0", "info": _info(), "paths": paths, "definitions": schemas.definitions}
 
 
 def v3(resources: Iterable[Resource]) -> Document:
-    """The OpenAPI v3 document of these resources."""
+    """Return the OpenAPI v3 document of these resources."""
     schemas = Schemas(v3=True)
     paths = _paths(resources, schemas)
     return {

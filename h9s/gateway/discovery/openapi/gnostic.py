@@ -23,7 +23,7 @@ def _varint(value: int) -> bytes:
 
 
 def _field(number: int, content: _Encoder = str.encode) -> _Encoder:
-    """A string or a message."""
+    """Return a string or a message."""
     tag = _varint(number << 3 | 2)
 
     def encoded(value: Any) -> bytes:
@@ -34,7 +34,7 @@ def _field(number: int, content: _Encoder = str.encode) -> _Encoder:
 
 
 def _integer(number: int) -> _Encoder:
-    """An integer or a boolean."""
+    """Return an integer or a boolean."""
     return lambda value: _varint(number << 3) + _varint(int(value) % 2**64)
 
 
@@ -53,7 +53,7 @@ def _repeated(number: int, content: _Encoder = str.encode) -> _Encoder:
 
 
 def _named(number: int, content: _Encoder) -> _Encoder:
-    """A JSON object, as repeated pairs of name and value."""
+    """Return a JSON object, as repeated pairs of name and value."""
     name, value = _field(1), _field(2, content)
     pairs = _repeated(number, lambda pair: name(pair[0]) + value(pair[1]))
     return lambda mapping: pairs(mapping.items())
@@ -146,15 +146,15 @@ _DOCUMENT = _message(
 
 
 def encode_paths(paths: Mapping[str, Any]) -> bytes:
-    """The content of `paths`. Several results can be joined."""
+    """Return the content of `paths`. Several results can be joined."""
     return _named(2, _PATH)(paths)
 
 
 def encode_definitions(definitions: Mapping[str, Any]) -> bytes:
-    """The content of `definitions`. Several results can be joined."""
+    """Return the content of `definitions`. Several results can be joined."""
     return _named(1, _schema)(definitions)
 
 
 def encode_document(document: Mapping[str, Any]) -> bytes:
-    """The bytes of the message. Its paths and definitions are encoded already."""
+    """Return the bytes of the message. Its paths and definitions are encoded already."""
     return _DOCUMENT(document)

@@ -107,7 +107,7 @@ class Operation(NamedTuple):
 
 
 def operations_of(resource: Resource) -> Iterator[Operation]:
-    """All operations on a resource and its subresources."""
+    """Yield all operations on a resource and its subresources."""
     for verb in resource.verbs:
         if verb != "watch" or "list" not in resource.verbs:
             yield _operation(resource, verb, namespaced=resource.namespaced)

@@ -68,7 +68,7 @@ class Schemas:
         }
 
     def of(self, type_name: str) -> Document:
-        """The schema of a type. What it refers to is defined."""
+        """Return the schema of a type. What it refers to is defined."""
         short = type_name.rpartition(".")[2]
         if short in _UNNAMED and type_name not in self._custom:
             return _UNNAMED[short]

@@ -20,7 +20,7 @@ class Part(NamedTuple):
 
 
 def part_of(resources: Iterable[Resource], *, as_json: bool, without: frozenset[str] = frozenset()) -> Part:
-    """What describes these resources, but for the definitions that another part has."""
+    """Return what describes these resources, but for the definitions that another part has."""
     document = documents.v2(resources)
     paths = document["paths"]
     definitions = {name: schema for name, schema in document["definitions"].items() if name not in without}
@@ -30,7 +30,7 @@ def part_of(resources: Iterable[Resource], *, as_json: bool, without: frozenset[
 
 
 def join(parts: Sequence[Part], *, as_json: bool) -> bytes:
-    """The whole document."""
+    """Return the whole document."""
     separator = b"," if as_json else b""
     paths = separator.join(part.paths for part in parts if part.paths)
     definitions = separator.join(part.definitions for part in parts if part.definitions)

@@ -34,7 +34,7 @@ def event(revision: int, event_type: str, resource: str, obj: bytes) -> Event:
 
 
 def lists(resource: str, items: Sequence[bytes]) -> Iterator[bytes]:
-    """The LIST lines with these objects; none without objects."""
+    """Yield the LIST lines with these objects; none without objects."""
     for start, end in _runs(items):
         yield b'{"type":"LIST","resource":%b,"items":[%b]}\n' % (
             orjson.dumps(resource),
@@ -43,8 +43,8 @@ def lists(resource: str, items: Sequence[bytes]) -> Iterator[bytes]:
 
 
 def changes(events: Sequence[Event], revision: int) -> Iterator[bytes]:
-    """The CHANGE lines with all events up to `revision`. Each names the last revision that is complete with
-    it, so a client that resumes there misses nothing."""
+    """Yield the CHANGE lines with all events up to `revision`. Each names the last revision that is complete
+    with it, so a client that resumes there misses nothing."""
     texts = [each.text for each in events]
     for start, end in _runs(texts):
         complete = events[end].revision - 1 if end < len(events) else revision
@@ -52,7 +52,7 @@ def changes(events: Sequence[Event], revision: int) -> Iterator[bytes]:
 
 
 def diagnoses(uids: Mapping[tuple[str, Verdict], Sequence[str]]) -> Iterator[bytes]:
-    """The DIAGNOSES lines for these objects, by their kind and verdict; none without objects."""
+    """Yield the DIAGNOSES lines for these objects, by their kind and verdict; none without objects."""
     texts = [
         orjson.dumps({"kind": kind, "uids": alike[start : start + _MAX_UIDS], **verdict.document()})
         for (kind, verdict), alike in uids.items()
@@ -73,7 +73,7 @@ def bookmark(revision: int, problem: str) -> bytes:
 
 
 def error(status: StatusError) -> bytes:
-    """The last line."""
+    """Return the last line."""
     return _line(type="ERROR", status=status.document())
 
 
@@ -82,7 +82,7 @@ def _line(**fields: object) -> bytes:
 
 
 def _runs(texts: Sequence[bytes]) -> Iterator[tuple[int, int]]:
-    """Where the texts of each line start and end."""
+    """Yield where the texts of each line start and end."""
     start = size = 0
     for index, text in enumerate(texts):
         if size and size + len(text) > MAX_LINE_BYTES:

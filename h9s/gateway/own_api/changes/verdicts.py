@@ -184,7 +184,7 @@ class Verdicts:
 
 
 def _slim(obj: ApiObject) -> ApiObject:
-    """A copy without what is large and no rule reads. Only a copy frees the memory."""
+    """Return a copy without what is large and no rule reads. Only a copy frees the memory."""
     obj.metadata.ClearField("managed_fields")
     obj.metadata.annotations.pop(LAST_APPLIED, None)
     if isinstance(obj, Secret):

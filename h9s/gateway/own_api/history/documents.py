@@ -38,7 +38,7 @@ def change_document(change: ObjectChange, *, with_status: bool) -> Document | No
 
 
 def reference(message: ApiObject) -> Document:
-    """The fields that name an object, and the owner that manages it."""
+    """Return the fields that name an object, and the owner that manages it."""
     kind, owner = kind_of(message), controller_of(message)
     fields = {
         "apiVersion": kind.api_version,
@@ -72,7 +72,8 @@ def changed_fields(
 
 
 def _essential(message: ApiObject, with_status: bool) -> ApiObject:
-    """A copy without what is not compared. Most changes then need no document, which is slow to make."""
+    """Return a copy without what is not compared. Most changes then need no document, which is slow to
+    make."""
     stripped: Any = copy.deepcopy(message)
     stripped.metadata.ClearField("managed_fields")
     stripped.metadata.ClearField("resource_version")
@@ -109,7 +110,7 @@ def object_text(change: Document) -> str:
 
 
 def fields_text(change: Document) -> str:
-    """The first changed field with its values, and how many more there are."""
+    """Return the first changed field with its values, and how many more there are."""
     fields = change.get("fields")
     if not fields:
         return ""

@@ -70,7 +70,7 @@ class Query:
         return history_pb2.HistoryFilter(namespace=self.namespace, skipped_kinds=skipped)
 
     def selects(self, key: api_pb2.ObjectKey, author: str) -> bool:
-        """Whether a change is asked for. Older apiservers ignore `filter`."""
+        """Return whether a change is asked for. Older apiservers ignore `filter`."""
         return (
             (key.group, key.kind) not in self.skipped_kinds
             and self.namespace in ("", key.namespace)
@@ -80,7 +80,7 @@ class Query:
 
 
 def selected_fields(request: ApiRequest, names: Container[str]) -> dict[str, str]:
-    """The values that the field selector gives to these fields. Raises StatusError."""
+    """Return the values that the field selector gives to these fields. Raises StatusError."""
     fields: dict[str, str] = {}
     for each in FieldSelector.parse(request.query.get("fieldSelector", "")).requirements:
         if each.path not in names:
@@ -98,8 +98,8 @@ def _flag(fields: dict[str, str], name: str, default: bool) -> bool:
 
 
 async def find_any_kind(client: Client, name: str) -> Kind:
-    """The kind of `deploy` or `widgets.example.com`; a custom one in its preferred version, with its schema.
-    Raises InvalidError."""
+    """Return the kind of `deploy` or `widgets.example.com`; a custom one in its preferred version, with its
+    schema. Raises InvalidError."""
     try:
         return find_kind(name)
     except InvalidError:
@@ -120,7 +120,7 @@ def parse_point(client: Client, text: str) -> PointInTime:
 
 
 async def find_point(client: Client, text: str) -> Point:
-    """The revision that `oldest`, `latest`, `812`, `10m` or a time means. Raises StatusError and
+    """Return the revision that `oldest`, `latest`, `812`, `10m` or a time means. Raises StatusError and
     CompactedError."""
     if text == OLDEST:
         return await client.history.point()

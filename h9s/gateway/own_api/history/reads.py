@@ -31,7 +31,7 @@ _CHANGE_COLUMNS = ("Revision", "Time", "Author", "Verb", "Object", "Fields")
 
 
 async def serve_history(request: ApiRequest) -> web.StreamResponse:
-    """The revision and time that a name means. The list has `oldest` and `latest`."""
+    """Return the revision and time that a name means. The list has `oldest` and `latest`."""
     items: list[Document] = []
     for name in [request.name] if request.name else [OLDEST, LATEST]:
         point = await find_point(request.client, name)
@@ -118,7 +118,7 @@ def _revisions(revisions: Sequence[history_pb2.Revision], query: Query) -> list[
 
 
 async def serve_diffs(request: ApiRequest) -> web.StreamResponse:
-    """A page of the objects that differ between two revisions. The apiserver chooses its size."""
+    """Return a page of the objects that differ between two revisions. The apiserver chooses its size."""
     query, client = await Query.of(request), request.client
     wanted = history_pb2.DiffRequest(key=query.key, filter=query.filter)
     if token := request.query.get("continue", ""):
@@ -193,5 +193,5 @@ def _row(item: Document, change: Document) -> Row:
 
 
 def _seconds(item: Document) -> str:
-    """The time without its fraction."""
+    """Return the time without its fraction."""
     return f"{item['time'].partition('.')[0]}Z" if "time" in item else "<unknown>"

@@ -35,5 +35,6 @@ class Budget:
 
 
 def queue_of(username: str) -> str:
-    """The service accounts of a namespace share a queue, because an editor can create any number of them."""
+    """Return the service accounts of a namespace share a queue, because an editor can create any number of
+    them."""
     return username.rpartition(":")[0] if username.startswith(_SERVICE_ACCOUNT) else username

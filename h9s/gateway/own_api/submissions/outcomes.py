@@ -100,7 +100,8 @@ def _content(message: ApiObject) -> dict[str, Any]:
 
 
 def _merged(before: Any, mine: Any, theirs: Any, path: str, contested: list[str]) -> Any:
-    """A three-way merge. Where both sides differ, `mine` counts, and the path is added to `contested`."""
+    """Return a three-way merge. Where both sides differ, `mine` counts, and the path is added to
+    `contested`."""
     if mine in (before, theirs):
         return theirs
     if theirs == before:
@@ -120,6 +121,6 @@ def _merged(before: Any, mine: Any, theirs: Any, path: str, contested: list[str]
 
 
 def _names(items: Any) -> list[Any] | None:
-    """The names of a list's items, if all have one."""
+    """Return the names of a list's items, if all have one."""
     is_named = isinstance(items, list) and all(isinstance(each, dict) and "name" in each for each in items)
     return [each["name"] for each in items] if is_named else None

@@ -52,7 +52,7 @@ def _sendable(text: str) -> str:
 
 
 def line_of(document: Any, path: str) -> int:
-    """The line of a field, or of the nearest one above it that is written; 0 if the text has no lines.
+    """Return the line of a field, or of the nearest one above it that is written; 0 if the text has no lines.
 
     Items of lists may be named as `ports[0]`, `containers[web]` or `containers[name="web"]`.
     """
@@ -71,7 +71,7 @@ def line_of(document: Any, path: str) -> int:
 
 
 def _key_at(mapping: dict[str, Any], path: str) -> tuple[str, str] | None:
-    """The key that a path begins with, and the rest. Keys such as those of labels have dots."""
+    """Return the key that a path begins with, and the rest. Keys such as those of labels have dots."""
     for key in sorted(mapping, key=len, reverse=True):
         for spelling in (f"[{key}]", key):
             if spelling and path.startswith(spelling) and path[len(spelling) :][:1] in ("", ".", "["):

@@ -70,7 +70,7 @@ class Reading:
     custom_groups: set[str] = field(default_factory=set)
 
     def defined_kinds(self) -> list[Kind]:
-        """The kinds of the valid definitions among the manifests, in each version."""
+        """Return the kinds of the valid definitions among the manifests, in each version."""
         kinds: list[Kind | None] = []
         for manifest in self.manifests:
             if isinstance(manifest.message, CustomResourceDefinition):

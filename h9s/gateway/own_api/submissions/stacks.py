@@ -31,7 +31,8 @@ _VERBS = {Action.CREATE: "created", Action.UPDATE: "changed", Action.PRUNE: "del
 async def deploy(
     request: ApiRequest, budget: Budget, text: str, namespace: str, *, dry_run: bool
 ) -> tuple[list[dict[str, Any]], list[Problem]]:
-    """What was done to each object, or would be, and the problems. After an error nothing was written."""
+    """Return what was done to each object, or would be, and the problems. After an error nothing was
+    written."""
     problems: list[Problem] = []
 
     def warn(message: str) -> None:

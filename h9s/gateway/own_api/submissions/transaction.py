@@ -109,7 +109,7 @@ class Transaction:
         return step
 
     async def _commit(self, steps: list[_Step], *, dry_run: bool) -> bool:
-        """Whether all steps were judged. The request's time limit ends the attempts after races."""
+        """Return whether all steps were judged. The request's time limit ends the attempts after races."""
         #: The step that the last commit failed at.
         failed: _Step | None = None
 

@@ -84,5 +84,5 @@ async def _service_destination(request: ApiRequest, name: str, port: str, *, use
 
 
 def unavailable(message: str) -> StatusError:
-    """The answer when the target cannot be reached."""
+    """Return the answer when the target cannot be reached."""
     return StatusError(503, "ServiceUnavailable", message)

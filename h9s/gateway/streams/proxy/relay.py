@@ -40,7 +40,7 @@ _SANDBOX = "sandbox allow-scripts allow-forms allow-popups allow-modals allow-do
 
 
 def forwarded_headers(http: web.BaseRequest) -> CIMultiDict[str]:
-    """The client's headers for a connection that serves only this request."""
+    """Return the client's headers for a connection that serves only this request."""
     headers = _end_to_end(pair for pair in http.headers.items() if not _is_withheld(pair[0]))
     if protocols := websocket_protocols(http):
         headers["Sec-WebSocket-Protocol"] = ", ".join(protocols)

@@ -77,8 +77,8 @@ class ZoneClient:
         await self._change(self._settings, zone, records, remove=remove)
 
     async def _alias_of(self, name: str) -> str:
-        """The target of its CNAME, or "". That of a wildcard delegates nothing: a record of the name itself
-        will take its place."""
+        """Return the target of its CNAME, or "". That of a wildcard delegates nothing: a record of the name
+        itself will take its place."""
         aliases = await self._resolve(name, "CNAME")
         if not aliases or aliases == await self._resolve(
             f"{_UNUSED_LABEL}.{name.partition('.')[2]}", "CNAME"
@@ -128,7 +128,7 @@ class ZoneClient:
         return addresses[:_MAX_SERVERS]
 
     async def _resolve(self, name: str, kind: str) -> list[Any]:
-        """The records of the name itself."""
+        """Return the records of the name itself."""
         try:
             resolver = dns.asyncresolver.Resolver(configure=not self._settings.resolvers)
             if self._settings.resolvers:

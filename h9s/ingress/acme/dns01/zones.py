@@ -19,15 +19,17 @@ class Zones(Protocol):
     """The zones at one provider. Each call has a time limit, and raises DnsError."""
 
     async def locate(self, host: str) -> tuple[str, str]:
-        """The name at which the authority looks for a host's record, after any CNAMEs, and its zone."""
+        """Return the name at which the authority looks for a host's record, after any CNAMEs, and its
+        zone."""
         ...
 
     async def servers(self, zone: str) -> Mapping[str, Sequence[Server]]:
-        """The servers that must show a new record, each with its addresses."""
+        """Return the servers that must show a new record, each with its addresses."""
         ...
 
     async def values(self, addresses: Sequence[Server], name: str) -> Collection[str] | None:
-        """The TXT records that a server shows at all of its addresses that answer; None if none does."""
+        """Return the TXT records that a server shows at all of its addresses that answer; None if none
+        does."""
         ...
 
     async def add(self, zone: str, records: Sequence[Record]) -> None:
