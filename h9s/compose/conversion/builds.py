@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from h9s.compose.conversion.context import object_name
+from h9s.api.stacks.stack_names import object_name
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.project import Project
 

@@ -14,8 +14,8 @@ from pathlib import Path
 
 from h9s._pb.docker_view_pb2 import FindProxiesResponse
 from h9s.api.stacks import stack_volumes
+from h9s.api.stacks.stack_names import digest, object_name
 from h9s.compose import files
-from h9s.compose.conversion.context import digest, object_name
 from h9s.compose.project import Model, Project
 
 #: Of files that programs fill themselves.

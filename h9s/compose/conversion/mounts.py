@@ -10,11 +10,12 @@ from collections.abc import Collection
 from pathlib import Path
 
 from h9s.api.stacks import stack_labels, stack_volumes
+from h9s.api.stacks.stack_names import digest, object_name
 from h9s.api.volumes import smb
 from h9s.compose import files
 from h9s.compose.conversion import tmpfs, volumes
 from h9s.compose.conversion.borrowed_volumes import Holdings, Loan
-from h9s.compose.conversion.context import Service, digest, metadata_of, object_name
+from h9s.compose.conversion.context import Service, metadata_of
 from h9s.compose.conversion.docker_socket import convert_socket
 from h9s.compose.conversion.folders import DATA_ENDINGS, Folder, Folders, shared_ending
 from h9s.compose.conversion.keys import Keys

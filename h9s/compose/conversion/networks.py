@@ -9,10 +9,10 @@ from typing import TypeAlias
 
 from h9s._pb.docker_view_pb2 import DescribedPort
 from h9s.api.stacks import stack_labels
-from h9s.api.stacks.stack_names import OWN_NETWORK, SHARED_NETWORK
+from h9s.api.stacks.stack_names import OWN_NETWORK, SHARED_NETWORK, object_name
 from h9s.api.workloads.container_extras import host_name
 from h9s.compose.conversion import extras
-from h9s.compose.conversion.context import Service, Stack, object_name
+from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.extras import checked
 from h9s.compose.project import Model
 from h9s.compose.reading.short_syntax import port_range

@@ -10,11 +10,12 @@ from h9s._pb.docker_view_pb2 import StackRecord
 from h9s.api import defaults, validation
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests import codec
+from h9s.api.stacks.stack_names import object_name
 from h9s.compose.conversion import volumes, workloads
 from h9s.compose.conversion.borrowed_volumes import BorrowedVolumes
 from h9s.compose.conversion.builds import build_of
 from h9s.compose.conversion.container import convert_container
-from h9s.compose.conversion.context import Service, Stack, object_name
+from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.descriptions import add_description, outlast_proxies
 from h9s.compose.conversion.docker_socket import add_grant, note_remote_engine
 from h9s.compose.conversion.folders import Deployed, Folder, Folders

@@ -5,7 +5,8 @@ Earlier versions made such empty ones. Services may have written to them since, 
 
 from __future__ import annotations
 
-from h9s.compose.conversion.context import Service, Stack, object_name
+from h9s.api.stacks.stack_names import object_name
+from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.folders import Deployed
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.volume_shares import SHARE_TYPES

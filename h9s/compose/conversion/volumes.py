@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
+from h9s.api.stacks.stack_names import digest, object_name
 from h9s.api.stacks.stack_volumes import FOLDER
 from h9s.api.workloads.single_pods import WRITER_LABEL
-from h9s.compose.conversion.context import Service, Stack, digest, metadata_of, object_name
+from h9s.compose.conversion.context import Service, Stack, metadata_of
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.placement import REQUIRED, on_machine_of
 from h9s.compose.conversion.volume_shares import SHARE_TYPES, share_volume

@@ -6,8 +6,9 @@ import re
 from collections.abc import Mapping
 
 from h9s.api.stacks import stack_labels
+from h9s.api.stacks.stack_names import digest
 from h9s.api.stacks.stack_volumes import IMAGE_VOLUMES
-from h9s.compose.conversion.context import Service, digest, label_value, metadata_of
+from h9s.compose.conversion.context import Service, label_value, metadata_of
 from h9s.compose.conversion.health import has_health_check, is_unchecked
 from h9s.compose.conversion.volumes import unnamed_claim
 from h9s.compose.project import Model

@@ -7,7 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from h9s.api.ingress.ingress_secrets import CLOSED_BECAUSE, NGINX_PREFIX
-from h9s.compose.conversion.context import Service, digest, object_name
+from h9s.api.stacks.stack_names import digest, object_name
+from h9s.compose.conversion.context import Service
 from h9s.compose.conversion.traefik.routers import Router
 from h9s.compose.conversion.traefik.rules import Match
 from h9s.compose.project import Model
