@@ -1,1 +1,1 @@
-../../h9s/local/hello.yaml
+../../h9s/local_cluster/hello.yaml

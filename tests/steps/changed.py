@@ -185,7 +185,7 @@ AREAS_OF_SUBJECT: Mapping[str, str] = {
     "maintenance reboot drill": "maintenance",
     "node_address": "network addresses",
     "oidc session": "api web",
-    "replicated replication volume_record last_copies": "sim volume-faults volume-operations",
+    "replicated replication last_copies": "sim volume-faults volume-operations",
     "saved_log": "compose",
     "smb": "smb",
     "stack": "compose sync",

@@ -8,11 +8,11 @@ import sys, threading
 import h9s.machine.commands.server
 from h9s.machine_parts.forking import preload
 from h9s.machine_parts.layout import Layout
-from h9s.machine_parts.inventory import MachineSpec, plan
+from h9s.machine_parts.inventory import MachineSpec, inventory_of
 from h9s.machine_parts.settings import MachineSettings
 
 machine = MachineSpec.alone(MachineSettings("m1"), Layout(), "127.0.0.1", is_server=True)
-preload(plan(machine).components.values())
+preload(inventory_of(machine).components.values())
 assert threading.active_count() == 1
 print(*sys.modules)
 """
