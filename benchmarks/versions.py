@@ -5,7 +5,6 @@ from __future__ import annotations
 import compileall
 import json
 import os
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -16,16 +15,9 @@ from benchmarks.report import Result
 from cluster.releases import unpack
 from h9s.errors import UnavailableError
 
-_BENCHMARKS = Path(__file__).resolve().parent
-
 
 def _prepare(commit: str, folder: Path) -> None:
     unpack(commit, folder, also=("benchmarks", "cluster"))
-    if not (folder / "benchmarks" / "counts").exists():
-        # That version did not count yet. These modules import only what it has too.
-        shutil.copytree(_BENCHMARKS / "counts", folder / "benchmarks" / "counts")
-        for name in ("store.py", "gateway.py"):
-            shutil.copy(_BENCHMARKS / name, folder / "benchmarks")
     compileall.compile_dir(folder / "h9s", quiet=2)
 
 

@@ -1,12 +1,13 @@
 """Which areas a change touches. The basic steps always run, so they are not named here.
 
 Imports cannot tell: every test with a cluster reaches nearly every module. So each part of the project names
-the areas that are about it, and the gate covers what a change does to the others. Folders such as `api` and
-`conventions` mix all subjects, so a file of `h9s` touches:
+the areas that are about it, and the gate covers what a change does to the others. A file of `h9s` touches:
 
 1. the areas of its folder (`AREAS_OF`),
-2. the areas of the subjects in its path (`AREAS_OF_SUBJECT`),
-3. the area of each feature that imports it directly (`AREA_OF_FEATURE`).
+2. the areas of the subjects in its path (`AREAS_OF_SUBJECT`), because a subject has one name in all layers,
+3. the area of each package that imports it directly (`AREA_OF_IMPORTER`).
+
+The table of features in `docs/architecture.md` shows the result, and a unit test compares the two.
 
 A helper of the tests touches the areas of the tests that use it.
 """
@@ -35,13 +36,27 @@ _INSTALLED = (
     " hangs"
     " release-upgrade"
 )
+_API = "properties api access controllers kubernetes comparison fuzzing"
 _COMMON = "properties store api controllers nodes network machines"
 
 #: The areas for each file or folder. The longest path that fits a file counts.
 AREAS_OF: Mapping[str, str] = {
     "h9s/__init__.py": "local upgrade",
     "h9s/_pb": f"{_COMMON} access formats kubernetes upgrade",
-    "h9s/api": "properties api access controllers kubernetes comparison fuzzing",
+    "h9s/api": _API,
+    "h9s/api/access": f"{_API} web machines",
+    "h9s/api/backups": f"{_API} sim restore-faults restore",
+    "h9s/api/cluster": f"{_API} sim machines",
+    "h9s/api/images": f"{_API} sim nodes",
+    "h9s/api/ingress": f"{_API} network compose",
+    "h9s/api/machines": f"{_API} machines",
+    "h9s/api/network": f"{_API} network",
+    "h9s/api/nodes": f"{_API} sim nodes power-cut",
+    "h9s/api/scheduling": f"{_API} sim",
+    "h9s/api/stacks": f"{_API} nodes",
+    "h9s/api/volumes": f"{_API} sim backups power-cut",
+    "h9s/api/volumes/replication_records.py": f"{_API} sim soak-seeds {_VOLUMES}",
+    "h9s/api/workloads": f"{_API} sim nodes compose",
     "h9s/apiserver": "properties sim api access formats controllers kubernetes long-waits churn",
     "h9s/apiserver/commit": f"properties sim store api access formats controllers kubernetes {_SOAK}",
     "h9s/apiserver/data": "store api formats clones upgrade restore",
@@ -66,8 +81,6 @@ AREAS_OF: Mapping[str, str] = {
     "h9s/controllers/volumes": (
         "properties sim controllers backups power-cut restore-faults volume-operations volume-moves"
     ),
-    "h9s/api/ingress/routing": "properties ingress network compose",
-    "h9s/api/volumes/replication_records.py": f"sim controllers soak-seeds {_VOLUMES}",
     "h9s/diagnosis": "properties sim controllers ingress web",
     "h9s/errors.py": "store api controllers",
     "h9s/files": "properties store formats nodes machines",
@@ -174,13 +187,15 @@ AREAS_OF_SUBJECT: Mapping[str, str] = {
     "backup snapshot restore restored": "backups",
     "client_address": "network firewalls",
     "cluster_network load_balancer virtual_ip path_probe": "network",
-    "docker_view": "access own-proxy",
+    "docker_view docker_socket": "access own-proxy",
+    "drain": "controllers reboots",
     "hang supervisor": "local-hangs hangs",
     "haproxy_watch virtual_ip": "hangs",
     "host_folder": "backups hosts",
-    "image_pin": "images",
+    "image": "images",
     "loaded_image": "nodes",
-    "machine_default join joining join_token": "machines",
+    "machine": "machines",
+    "join joining join_token": "machines",
     "machine_name": "clones addresses",
     "maintenance reboot drill": "maintenance",
     "node_address": "network addresses",
@@ -191,10 +206,11 @@ AREAS_OF_SUBJECT: Mapping[str, str] = {
     "stack": "compose sync",
     "sync": "sync",
     "upgrade feature_level": "formats upgrade",
+    "volume": "controllers nodes",
 }
 
 #: The area that tests a package through and through, with the modules that it imports.
-AREA_OF_FEATURE: Mapping[str, str] = {
+AREA_OF_IMPORTER: Mapping[str, str] = {
     "h9s/backups": "backups",
     "h9s/compose": "compose",
     "h9s/ingress": "ingress",
@@ -211,7 +227,7 @@ def areas_of(path: str, tests: Collection[str]) -> set[str] | None:
     if places := [place for place in AREAS_OF if is_within(path, place)]:
         areas = set(AREAS_OF[max(places, key=len)].split())
         if is_within(path, "h9s") and path.endswith(".py"):
-            areas |= _areas_of_subjects(path) | _areas_of_features(path)
+            areas |= _areas_of_subjects(path) | _areas_of_importers(path)
         return areas
     if not is_within(path, "tests"):
         return None
@@ -231,8 +247,8 @@ def _areas_of_subjects(path: str) -> set[str]:
     return found
 
 
-def _areas_of_features(path: str) -> set[str]:
-    return {area for folder, area in AREA_OF_FEATURE.items() if path in _importers(folder, "h9s")}
+def _areas_of_importers(path: str) -> set[str]:
+    return {area for folder, area in AREA_OF_IMPORTER.items() if path in _importers(folder, "h9s")}
 
 
 def _served_by(path: str, tests: Collection[str]) -> list[str]:

@@ -11,7 +11,7 @@ import pytest
 from tests.conftest import ROOT
 from tests.steps.__main__ import UsageError, choose, command_of
 from tests.steps.changed import (
-    AREA_OF_FEATURE,
+    AREA_OF_IMPORTER,
     AREAS_OF,
     AREAS_OF_SUBJECT,
     all_test_files,
@@ -121,11 +121,11 @@ def test_a_module_in_a_shared_folder_touches_the_area_of_its_subject(path, area)
     assert area in names(touched_areas([f"h9s/{path}"], TESTS))
 
 
-def test_subjects_and_features_name_only_what_exists(files):
+def test_subjects_and_importers_name_only_what_exists(files):
     modules = " ".join(path for path in files if path.startswith("h9s/"))
     assert [word for word in " ".join(AREAS_OF_SUBJECT).split() if word not in modules] == []
-    assert [folder for folder in AREA_OF_FEATURE if not (ROOT / folder).is_dir()] == []
-    areas = " ".join((*AREAS_OF_SUBJECT.values(), *AREA_OF_FEATURE.values())).split()
+    assert [folder for folder in AREA_OF_IMPORTER if not (ROOT / folder).is_dir()] == []
+    areas = " ".join((*AREAS_OF_SUBJECT.values(), *AREA_OF_IMPORTER.values())).split()
     assert set(areas) <= set(names((*AREAS, *SLOW_AREAS)))
 
 
