@@ -41,3 +41,4 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_STATESNAPSHOTCONFIGURATION']._serialized_start=1981
   _globals['_STATESNAPSHOTCONFIGURATION']._serialized_end=2117
 # @@protoc_insertion_point(module_scope)
+BackupConfiguration = StateSnapshotConfiguration

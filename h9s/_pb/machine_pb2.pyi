@@ -428,3 +428,4 @@ class StateSnapshotConfiguration(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__keep) -> _WhichOneofReturnType__keep | None: ...
 
 Global___StateSnapshotConfiguration: _TypeAlias = StateSnapshotConfiguration  # noqa: Y015
+BackupConfiguration = StateSnapshotConfiguration

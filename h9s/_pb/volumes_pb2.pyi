@@ -156,7 +156,7 @@ Global___NFSVolumeSource: _TypeAlias = NFSVolumeSource  # noqa: Y015
 
 @_typing.final
 class CSIVolumeSource(_message.Message):
-    """Always an SMB share: see h9s/api/smb.py."""
+    """Always an SMB share: see h9s/api/volumes/smb.py."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
