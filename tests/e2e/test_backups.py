@@ -12,7 +12,6 @@ import shutil
 import signal
 import subprocess
 import tarfile
-from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
@@ -21,7 +20,6 @@ from cluster.slowness import scaled
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget
 from h9s.apiserver.stored_objects import find
 from h9s.backups.new_cluster import choose_backup
-from h9s.cli import root as program
 from h9s.client.machines.join_tokens import JoinTokens
 from h9s.clock import SystemClock
 from h9s.errors import RefusedError
@@ -41,6 +39,7 @@ from tests.backup_targets import (
     repository_at,
     served,
 )
+from tests.e2e.backup_site import Site
 from tests.e2e.conftest import start
 from tests.kubernetes import tools
 from tests.kubernetes.programs import Program
@@ -140,45 +139,6 @@ spec:
 ---
 {apiVersion: example.com/v1, kind: Toy, metadata: {name: ball}, color: red}
 """
-
-
-class Site:
-    """The cluster, its coordinator, and howbectl in this process."""
-
-    def __init__(self, cluster):
-        self.cluster, self.namespace = cluster, "default"
-
-    def run(self, line, *more, stdin=None):
-        namespace = ["-n", self.namespace] if self.namespace else []
-        arguments = ["--config", self.cluster.layout.admin_config, *namespace, *line.split(), *more]
-        return CliRunner().invoke(program.howbectl, list(map(str, arguments)), input=stdin)
-
-    def ok(self, line, *more, stdin=None):
-        done = self.run(line, *more, stdin=stdin)
-        if done.exception:
-            raise AssertionError(done.output) from done.exception
-        return done.output
-
-    def fails(self, line, *more):
-        done = self.run(line, *more)
-        assert isinstance(done.exception, SystemExit), (done.output, done.exception)
-        return done.output.strip()
-
-    def get(self, what):
-        return json.loads(self.ok(f"get {what} -o json"))
-
-    def folder(self, claim):
-        volume = self.get(f"pvc {claim}-db-0")["spec"]["volumeName"]
-        return Path(self.get(f"pv {volume}")["spec"]["local"]["path"])
-
-    def starts(self):
-        """What the database has found in its two volumes at each start."""
-        file = self.folder("data") / "starts"
-        return block_until(lambda: file.exists() and file.read_text().endswith(".") and file.read_text())
-
-    def write(self, text):
-        (self.folder("data") / "note").write_text(f"{text} ")
-        (self.folder("log") / "note").write_text(f"{text}.")
 
 
 @pytest.fixture(scope="module")

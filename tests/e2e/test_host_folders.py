@@ -15,8 +15,8 @@ from h9s.local_cluster.layout import Layout
 from h9s.local_cluster.manager import take_down
 from tests.backup_programs import system_program
 from tests.backup_targets import PASSWORD, quick_target
+from tests.e2e.backup_site import Site
 from tests.e2e.conftest import start
-from tests.e2e.test_backups import Site
 from tests.waiting import block_until
 
 pytestmark = pytest.mark.skipif(

@@ -9,9 +9,9 @@ import pytest
 
 from tests.backup_programs import system_program
 from tests.backup_targets import PASSWORD, quick_target
-from tests.e2e.test_backups import Site
-from tests.e2e.test_stack_volumes import BUSYBOX
-from tests.e2e.test_stack_volumes import project as project
+from tests.e2e.backup_site import Site
+from tests.e2e.stack_project import BUSYBOX
+from tests.e2e.stack_project import project as project
 from tests.waiting import block_until
 
 pytestmark = pytest.mark.docker

@@ -9,8 +9,11 @@ import uuid
 
 import pytest
 
+from tests.e2e.stack_project import (
+    BUSYBOX,
+    project,  # noqa: F401
+)
 from tests.e2e.support import ForkedHowbectl
-from tests.e2e.test_stack_volumes import BUSYBOX, project  # noqa: F401  a fixture
 from tests.waiting import until
 
 pytestmark = pytest.mark.docker

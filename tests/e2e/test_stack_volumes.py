@@ -5,61 +5,17 @@ from __future__ import annotations
 import json
 import os
 import shlex
-import uuid
-from pathlib import Path
 
 import docker
 import pytest
 
-from cluster.images.published import own_name
-from tests.e2e.support import Done, ForkedHowbectl, Howbectl
-from tests.waiting import TIMEOUT_SECONDS, until
+from tests.e2e.stack_project import BUSYBOX, SLEEPS
+from tests.e2e.stack_project import project as project
+from tests.waiting import until
 
 pytestmark = pytest.mark.docker
 
-BUSYBOX = own_name("busybox")
 WITH_VOLUME = "h9s-test.invalid/with-volume:1"
-SLEEPS = "pull_policy: never, stop_grace_period: 0s, command: sleep 9999"
-
-
-class Project:
-    def __init__(self, howbectl: Howbectl, folder: Path, name: str) -> None:
-        self.howbectl, self.folder, self.name = howbectl, folder, name
-
-    async def deploy(self, *options: str, **services: str) -> Done:
-        lines = (f"  {name}: {{{SLEEPS}, {keys}}}\n" for name, keys in services.items())
-        file = self.folder / "compose.yaml"
-        file.write_text("services:\n" + "".join(lines))
-        command = (
-            "stack",
-            "deploy",
-            "-c",
-            str(file),
-            f"--timeout={TIMEOUT_SECONDS:.0f}s",
-            *options,
-            self.name,
-        )
-        return await self.howbectl.run(*command, timeout=3 * TIMEOUT_SECONDS)
-
-    async def up(self, *options: str, **services: str) -> str:
-        done = await self.deploy(*options, **services)
-        assert done.code == 0, done.out + done.err
-        return str(done.err)
-
-    async def shell(self, service: str, script: str) -> str:
-        return await self.howbectl.ok(
-            "exec", "-n", self.name, f"deployment/{service}", "--", "sh", "-ec", script
-        )
-
-    async def volume(self, *words: object) -> None:
-        await self.howbectl.ok("volume", *map(str, words), "-n", self.name)
-
-
-@pytest.fixture
-async def project(docker_cluster, tmp_path):
-    found = Project(ForkedHowbectl(docker_cluster), tmp_path, f"stack-{uuid.uuid4().hex[:8]}")
-    yield found
-    await found.howbectl.run("stack", "rm", "--volumes", "--detach", found.name)
 
 
 @pytest.fixture

@@ -13,6 +13,17 @@ PORT = 8080
 NODE_PORT = 30808
 #: How long a pod waits for the rest of a request.
 _TIMEOUT_SECONDS = round(scaled(120))
+FAILING_JOB = """
+apiVersion: batch/v1
+kind: Job
+metadata: {name: after-reboot}
+spec:
+  backoffLimit: 0
+  template:
+    spec:
+      restartPolicy: Never
+      containers: [{name: a, image: busybox, imagePullPolicy: Never, command: ["false"]}]
+"""
 
 
 def _template(app: str, version: str = "1") -> dict[str, Any]:

@@ -187,3 +187,10 @@ async def constant_load(
             process.stdin.close() if process.stdin else None
             async with asyncio.timeout(TIMEOUT_SECONDS):
                 await process.wait()
+
+
+def own_tables(lab: Laboratory, name: str) -> list[str]:
+    """h9s's tables in a host's nftables, as nft names them."""
+    listed = json.loads(lab.run(name, "nft", "-j", "list", "tables"))["nftables"]
+    tables = [one["table"] for one in listed if "table" in one]
+    return [f"{one['family']} {one['name']}" for one in tables if one["name"].startswith("h9s")]

@@ -14,8 +14,7 @@ from h9s._pb import core_pb2
 from h9s.machine_parts.layout import PROXY
 from tests.e2e.support import Howbectl, until
 from tests.lab.manifests import PORT
-from tests.lab.support import Expected, ask_from_host, ask_from_pod, check_no_failure
-from tests.lab.test_reaching import own_tables
+from tests.lab.support import Expected, ask_from_host, ask_from_pod, check_no_failure, own_tables
 
 Talkers = dict[str, core_pb2.Pod]
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable
 
 import pytest
@@ -16,7 +15,7 @@ from h9s.machine_parts.layout import APISERVER, HOWBELET, PROXY
 from h9s.machine_parts.probes import missing_from_control_plane, missing_nodes
 from tests.e2e.support import Howbectl, await_ready_pods, until
 from tests.lab.manifests import NODE_PORT, PORT
-from tests.lab.support import FAR, NEAR, Expected, await_talk, check_no_failure
+from tests.lab.support import FAR, NEAR, Expected, await_talk, check_no_failure, own_tables
 
 Talkers = dict[str, core_pb2.Pod]
 #: Chance leaves out one of four answerers less often than once in 10,000 times.
@@ -162,13 +161,6 @@ async def test_what_works_goes_on_without_a_component_and_after_its_restart(
     await await_talk(lab, list(talkers.values()), everything(lab, talkers))
     after = await await_ready_pods(client, "app=talkers", len(talkers))
     assert {pod.metadata.uid for pod in after} == {pod.metadata.uid for pod in talkers.values()}
-
-
-def own_tables(lab: Laboratory, name: str) -> list[str]:
-    """h9s's tables in a host's nftables, as nft names them."""
-    listed = json.loads(lab.run(name, "nft", "-j", "list", "tables"))["nftables"]
-    tables = [one["table"] for one in listed if "table" in one]
-    return [f"{one['family']} {one['name']}" for one in tables if one["name"].startswith("h9s")]
 
 
 @pytest.mark.parametrize("command", ["flush", "delete"])

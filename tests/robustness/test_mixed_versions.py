@@ -22,9 +22,10 @@ from h9s.client import operations
 from h9s.client.caches.cache import Cache
 from h9s.errors import RefusedError
 from h9s.raft.members.feature_levels import FEATURE_LEVEL
+from tests.builders.leases import lease
+from tests.builders.metadata import meta
 from tests.integration.apiserver.replicas import Replicas
 from tests.releases import LAST_RELEASE, RELEASES, python_of, release_of, reported_version
-from tests.unit.apiserver.support import lease, meta
 
 THIS = (sys.executable,)
 DATA_SCRIPT = Path(__file__).with_name("data_of_a_version.py")

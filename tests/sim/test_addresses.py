@@ -18,13 +18,9 @@ from h9s.clock import LoopClock
 from h9s.errors import H9sError
 from h9s.pki import ROLE_ADMIN, Identity
 from h9s.testing.virtual_loop import run_virtual
-from tests.unit.apiserver.support import namespace
-from tests.unit.apiserver.test_addresses_model import (
-    REFUSED,
-    Step,
-    assert_true_to_what_there_is,
-    small_network,
-)
+from tests.builders.metadata import namespace
+from tests.builders.services import small_network
+from tests.unit.apiserver.allocations import REFUSED, Step, assert_true_to_what_there_is
 
 SECONDS = 15.0
 CLIENTS = 5

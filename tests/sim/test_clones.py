@@ -10,8 +10,7 @@ from cluster.sim.whole.cluster import simulate
 from h9s._pb.core_pb2 import Node, Pod
 from h9s.api.machines.machine_names import Claimant, OwnMachine
 from h9s.apiserver.nodes.claimants import Claimants
-from tests.sim.test_cluster_invariants import NODES
-from tests.sim.test_runs_once import database, running, start
+from tests.sim.workloads import NODES, database, running, start
 
 
 async def cloned(cluster):

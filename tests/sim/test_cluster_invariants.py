@@ -9,31 +9,12 @@ from typing import Any
 import pytest
 
 from cluster.sim.whole.cluster import CONTROLLERS, SimCluster, simulate
-from cluster.sim.whole.nodes import NodeSpec
 from h9s._pb.core_pb2 import Pod
-from h9s.api.manifests.codec import from_dict
 from h9s.client import operations
 from h9s.errors import TooManyDisruptionsError
 from h9s.placement.preemption import Preemption
 from h9s.settings.table import Rebalancing
-
-NODES = [NodeSpec("n1", cpu_millis=1100), NodeSpec("n2", cpu_millis=1100)]
-
-
-def made(version: str, kind: str, name: str, **fields: Any) -> Any:
-    metadata = {"name": name, "namespace": "" if kind == "PriorityClass" else "default"}
-    return from_dict({"apiVersion": version, "kind": kind, "metadata": metadata, **fields})
-
-
-def workload(name: str, replicas: int, cpu: str = "100m", kind: str = "Deployment", **pod: Any) -> Any:
-    pod["containers"] = [{"name": "main", "image": "app:1", "resources": {"requests": {"cpu": cpu}}}]
-    template = {"metadata": {"labels": {"app": name}}, "spec": pod}
-    return made(
-        "apps/v1",
-        kind,
-        name,
-        spec={"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "template": template},
-    )
+from tests.sim.workloads import NODES, deploy, made, workload
 
 
 def budget(name: str, needed: int) -> Any:
@@ -43,11 +24,6 @@ def budget(name: str, needed: int) -> Any:
         name,
         spec={"selector": {"matchLabels": {"app": name}}, "minAvailable": needed},
     )
-
-
-async def deploy(cluster: SimCluster, *objects: Any) -> None:
-    await cluster.create(objects)
-    await cluster.rest(3, within=15)
 
 
 async def evict_all(cluster: SimCluster) -> None:

@@ -17,7 +17,7 @@ from h9s.api.stacks import stack_labels
 from h9s.api.workloads.config_changes import CONFIG_VERSIONS, ROLLOUT_ON_CHANGE
 from h9s.apiserver.secret_encryption import SecretKey
 from h9s.client import Client
-from tests.unit.controllers.test_config_changes import workload
+from tests.builders.workloads import workload_with_config
 
 NODES = [NodeSpec("n1")]
 SETTINGS = ConfigMap(metadata=ObjectMeta(name="a", namespace="default"), data={"COLOR": "red"})
@@ -39,7 +39,7 @@ async def outcome(cluster: SimCluster) -> tuple[set[str], int]:
 
 def test_each_change_of_data_is_one_rollout_also_while_no_controller_runs() -> None:
     async def story(cluster: SimCluster) -> None:
-        await start(cluster, *map(workload, ("Deployment", "StatefulSet", "DaemonSet")))
+        await start(cluster, *map(workload_with_config, ("Deployment", "StatefulSet", "DaemonSet")))
         assert await outcome(cluster) == ({"red one"}, 3)
         await cluster.edit(SECRET, lambda stored: stored.string_data.update(WORD="two"))
         assert await outcome(cluster) == ({"red two"}, 6)
@@ -49,7 +49,9 @@ def test_each_change_of_data_is_one_rollout_also_while_no_controller_runs() -> N
 
         await cluster.kill("server", CONTROLLERS)
         await cluster.edit(SETTINGS, lambda stored: stored.data.update(COLOR="blue"))
-        await cluster.edit(workload(), lambda stored: stored.metadata.annotations.pop(CONFIG_VERSIONS))
+        await cluster.edit(
+            workload_with_config(), lambda stored: stored.metadata.annotations.pop(CONFIG_VERSIONS)
+        )
         await cluster.power_on("server")
         assert await outcome(cluster) == ({"blue two"}, 9)
 
@@ -58,7 +60,7 @@ def test_each_change_of_data_is_one_rollout_also_while_no_controller_runs() -> N
 
 def test_nothing_else_is_a_rollout() -> None:
     async def story(cluster: SimCluster) -> None:
-        await start(cluster, workload(value="false"))
+        await start(cluster, workload_with_config(value="false"))
         for added in ({ROLLOUT_ON_CHANGE: "true"}, {CONFIG_VERSIONS: "secret/a=exported@1"}):
             (stored,) = (await cluster.admin.list(Deployment)).items
             stored.metadata.annotations.update(added)
@@ -82,7 +84,7 @@ def test_nothing_else_is_a_rollout() -> None:
 
 def test_an_automatic_rollback_stays() -> None:
     async def story(cluster: SimCluster) -> None:
-        deployment = workload()
+        deployment = workload_with_config()
         deployment.metadata.annotations[stack_labels.ROLLBACK] = stack_labels.ON_FAILURE
         await start(cluster, deployment)
         cluster.runtimes["n1"].broken_images.add("app:1")
@@ -105,7 +107,7 @@ def test_new_pods_get_the_new_data_although_the_watch_of_their_node_is_behind(
             yield batch
 
     async def story(cluster: SimCluster) -> None:
-        await cluster.create([SETTINGS, SECRET, workload()])
+        await cluster.create([SETTINGS, SECRET, workload_with_config()])
         await cluster.rest(4)
         await cluster.edit(SETTINGS, lambda stored: stored.data.update(COLOR="blue"))
         assert await outcome(cluster) == ({"blue one"}, 2)

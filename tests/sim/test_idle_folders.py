@@ -12,7 +12,7 @@ from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.stacks.stack_volumes import new_claim
 from h9s.api.volumes import host_folders, storage
-from tests.sim.test_cluster_invariants import NODES, workload
+from tests.sim.workloads import NODES, workload
 
 
 @pytest.mark.parametrize("level", ["privileged", "baseline"])

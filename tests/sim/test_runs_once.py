@@ -21,30 +21,7 @@ from h9s.controllers.node_evictions import STOPPED_SECONDS
 from h9s.controllers.pod_gc import OUT_OF_SERVICE
 from h9s.diagnosis.reading import Reader
 from h9s.errors import RefusedError
-from tests.sim.test_cluster_invariants import NODES, deploy, made, workload
-
-
-def database(kind: str = "StatefulSet", grace: int = 0) -> Any:
-    found = workload("db", 1, "600m", kind=kind, terminationGracePeriodSeconds=grace)
-    if kind == "Deployment":
-        found.spec.strategy.type = "Recreate"
-    return found
-
-
-def running(cluster: SimCluster) -> dict[str, str]:
-    """The nodes of the database's pods, by uid."""
-    return {
-        pod.uid: name
-        for name, runtime in cluster.runtimes.items()
-        for pod in runtime.running_pods()
-        if pod.name.startswith("db-")
-    }
-
-
-async def start(cluster: SimCluster, obj: Any) -> tuple[Pod, Node]:
-    await deploy(cluster, obj)
-    (pod,) = cluster.objects(Pod)
-    return pod, await cluster.admin.get(Node, pod.spec.node_name)
+from tests.sim.workloads import NODES, database, made, running, start, workload
 
 
 def with_image(image: str) -> Callable[[Any], None]:

@@ -23,7 +23,7 @@ from h9s.api.volumes.replication import current_nodes
 from h9s.client.objects import undo
 from h9s.kubelet.replication import decide
 from h9s.kubelet.replication.observed import Observed
-from tests.sim.test_seeds import CHUNKS
+from tests.sim.seeds import CHUNKS
 
 LOSS = "confirmed write|second writer|last good copy"
 real_handle, real_set_bitmap = Copy.handle, Disk.set_bitmap

@@ -23,7 +23,8 @@ from h9s.gateway.streams.byte_streams import ProtocolError
 from h9s.presentation.jsonpath import Path, Template
 from h9s.syntax import caches, cron_schedules, image_names
 from h9s.syntax.completion_indexes import Indexes
-from tests.unit.apiserver.support import World, pod
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import World
 
 MEGABYTE = 2**20
 

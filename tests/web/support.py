@@ -166,3 +166,20 @@ def check_accessibility(page: Page) -> None:
 def check_no_markup(page: Page) -> None:
     """Fail if `HOSTILE` has become elements."""
     assert page.locator("#injected, img[src=x]").count() == 0
+
+
+def manifest(version: str, kind: str, name: str, **fields: Any) -> Document:
+    return {
+        "apiVersion": version,
+        "kind": kind,
+        **fields,
+        "metadata": {"name": name, **fields.get("metadata", {})},
+    }
+
+
+def hello_pod(name: str, *containers: dict[str, Any]) -> dict[str, Any]:
+    spec = {
+        "terminationGracePeriodSeconds": 1,
+        "containers": [{"name": "main", "image": "h9s-hello:1"} | each for each in containers],
+    }
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}

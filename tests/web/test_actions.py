@@ -4,28 +4,12 @@ from __future__ import annotations
 
 import re
 
-from playwright.sync_api import Locator, Page, expect
+from playwright.sync_api import expect
 
+from tests.web.locators import act, actions, confirm
 from tests.web.support import HOSTILE, check_accessibility, check_no_markup, deployment
 
 CHANGE_CAUSE = "kubernetes.io/change-cause"
-
-
-def actions(page: Page) -> Locator:
-    return page.get_by_role("group", name="Actions")
-
-
-def act(page: Page, name: str, *, in_menu: bool = False) -> Locator:
-    """Choose an action. Returns the dialog that it may open."""
-    if in_menu:
-        actions(page).get_by_role("button", name="More").click()
-    actions(page).get_by_role("button", name=name, exact=True).click()
-    return page.get_by_role("dialog")
-
-
-def confirm(dialog: Locator) -> None:
-    dialog.locator("[type=submit]").click()
-    expect(dialog).to_have_count(0)
 
 
 def image_of(workload) -> str:

@@ -11,9 +11,8 @@ from playwright.sync_api import Locator, Page, expect
 from tests.backup_programs import system_program
 from tests.backup_targets import PASSWORD, plain_restic, quick_target
 from tests.waiting import block_until
-from tests.web.support import Document, check_accessibility
-from tests.web.test_actions import act, confirm
-from tests.web.test_see import PHONE, manifest, row
+from tests.web.locators import PHONE, act, confirm, row
+from tests.web.support import Document, check_accessibility, manifest
 from tests.web.volumes import fact, needs_root, note_of, own_objects, used_claim
 
 pytestmark = needs_root

@@ -7,9 +7,18 @@ import time
 from pathlib import Path
 from typing import Any
 
-from playwright.sync_api import Locator, Page, expect
+from playwright.sync_api import Page, expect
 
-from tests.web.support import HOSTILE, HOSTILE_SHOWN, Api, check_accessibility, check_no_markup, deployment
+from tests.web.locators import lines, tab
+from tests.web.support import (
+    HOSTILE,
+    HOSTILE_SHOWN,
+    Api,
+    check_accessibility,
+    check_no_markup,
+    deployment,
+    hello_pod,
+)
 
 #: Keeps the page's WebSockets, so that a test can break them.
 KEEP_SOCKETS = """
@@ -19,22 +28,6 @@ KEEP_SOCKETS = """
     };
 """
 WAIT = ["/bin/sleep", "1000"]
-
-
-def tab(kind: str, namespace: str, name: str, path: str) -> str:
-    return f"#/object/{kind}/{namespace}/{name}/{path}"
-
-
-def pod(name: str, *containers: dict[str, Any]) -> dict[str, Any]:
-    spec = {
-        "terminationGracePeriodSeconds": 1,
-        "containers": [{"name": "main", "image": "h9s-hello:1"} | each for each in containers],
-    }
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
-
-
-def lines(page: Page) -> Locator:
-    return page.get_by_role("log").locator(".log-text")
 
 
 def test_the_logs_of_a_workload_are_merged_resumed_searched_and_downloaded(
@@ -81,7 +74,7 @@ def test_a_long_log_keeps_its_last_lines_and_a_restart_its_previous_run(
     chatty = f"echo ready; {wait}; seq 15000; head -c 100000 /dev/zero | tr '\\0' x; echo; exec sleep 1000"
     flaky = f"mkdir {tmp_path}/ran 2>/dev/null && printf first && exit 1; echo second; exec sleep 1000"
     containers = {"command": ["sh", "-c", chatty]}, {"name": "flaky", "command": ["sh", "-c", flaky]}
-    api.create(pod("web", *containers), namespace)
+    api.create(hello_pod("web", *containers), namespace)
     page.goto(tab("Pod", namespace, "web", "logs?container=main"))
     expect(lines(page)).to_have_text(["ready"])
     (tmp_path / "go").touch()
@@ -127,7 +120,9 @@ def test_a_terminal_runs_commands_follows_its_size_and_lets_the_keyboard_go(
     page: Page, api: Api, namespace: str
 ) -> None:
     bare = {"name": "bare", "command": WAIT, "env": [{"name": "PATH", "value": "/nowhere"}]}
-    api.create(pod("web", {"command": WAIT, "env": [{"name": "TEXT", "value": HOSTILE}]}, bare), namespace)
+    api.create(
+        hello_pod("web", {"command": WAIT, "env": [{"name": "TEXT", "value": HOSTILE}]}, bare), namespace
+    )
     page.goto(tab("Pod", namespace, "web", "terminal?container=main"))
     frame = page.frame_locator("iframe")
     screen, keys = frame.locator(".xterm-rows"), frame.get_by_label("Terminal input")
@@ -175,7 +170,7 @@ def test_a_terminal_runs_commands_follows_its_size_and_lets_the_keyboard_go(
 
 def test_a_viewer_sees_a_pods_usage_but_gets_no_terminal(open_page: Any, api: Api, namespace: str) -> None:
     resources = {"requests": {"cpu": "10m", "memory": "8Mi"}, "limits": {"memory": "64Mi"}}
-    api.create(pod("web", {"command": WAIT, "resources": resources}), namespace)
+    api.create(hello_pod("web", {"command": WAIT, "resources": resources}), namespace)
     page = open_page(api.create_user(f"viewer-{namespace}", "view", namespace))
     page.goto(tab("Pod", namespace, "web", "terminal"))
     expect(page.get_by_text("You may not open a terminal here")).to_be_visible()

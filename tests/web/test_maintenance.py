@@ -8,8 +8,8 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.waiting import block_until
+from tests.web.locators import act, actions, confirm, section, submit
 from tests.web.support import HOSTILE, HOSTILE_SHOWN, check_accessibility, check_no_markup, deployment
-from tests.web.test_actions import act, actions, confirm
 
 NODE = "/api/v1/nodes/n2"
 ORDERS = "/apis/h9s.io/v1/maintenances"
@@ -24,14 +24,6 @@ def pods_on(api, node, namespace=""):
 
 def is_cordoned(api):
     return api.request("GET", NODE)["spec"].get("unschedulable", False)
-
-
-def section(page, title):
-    return page.locator("section.card", has=page.get_by_role("heading", name=title, exact=True))
-
-
-def submit(dialog):
-    return dialog.locator("[type=submit]")
 
 
 @pytest.fixture(autouse=True)

@@ -5,8 +5,15 @@ from __future__ import annotations
 from playwright.sync_api import expect
 
 from tests.waiting import block_until
-from tests.web.support import HOSTILE, HOSTILE_SHOWN, check_accessibility, check_no_markup, deployment
-from tests.web.test_inspect import lines, pod, tab
+from tests.web.locators import lines, tab
+from tests.web.support import (
+    HOSTILE,
+    HOSTILE_SHOWN,
+    check_accessibility,
+    check_no_markup,
+    deployment,
+    hello_pod,
+)
 
 
 def says(text):
@@ -57,7 +64,7 @@ def test_lines_are_not_repeated_when_the_last_pod_goes(page, api, namespace):
 
 
 def test_saved_logs_need_the_rights_of_their_namespace(open_page, api, namespace):
-    made = api.create(pod("web", {"command": says("secret")}), namespace)
+    made = api.create(hello_pod("web", {"command": says("secret")}), namespace)
     block_until(lambda: api.get(made)["status"].get("phase") == "Running")
     api.delete(made)
     block_until(lambda: api.get(made) is None)

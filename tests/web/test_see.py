@@ -4,36 +4,20 @@ from __future__ import annotations
 
 import base64
 import re
-from typing import Any
 
 from playwright.sync_api import Locator, Page, expect
 
+from tests.web.locators import PHONE, REVISION, row
 from tests.web.support import (
     HOSTILE,
     HOSTILE_SHOWN,
-    Document,
     check_accessibility,
     check_no_markup,
     deployment,
+    manifest,
 )
 
 SLEEP = ["sleep", "600"]
-PHONE: Any = {"width": 360, "height": 740}
-REVISION = "import('./cluster/state.js').then(({ cluster }) => cluster.revision)"
-
-
-def manifest(version: str, kind: str, name: str, **fields: Any) -> Document:
-    return {
-        "apiVersion": version,
-        "kind": kind,
-        **fields,
-        "metadata": {"name": name, **fields.get("metadata", {})},
-    }
-
-
-def row(page: Page, name: str) -> Locator:
-    link = page.get_by_role("link", name=name, exact=True)
-    return page.get_by_role("row").filter(has=page.locator("td:first-child").filter(has=link))
 
 
 def names(page: Page) -> Locator:

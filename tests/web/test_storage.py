@@ -14,8 +14,8 @@ from h9s.api.kubernetes.documents import from_document
 from h9s.diagnosis.rules import diagnose
 from h9s.gateway.own_api.changes import lines
 from tests.unit.diagnosis.objects import snapshot_of
-from tests.web.support import HOSTILE, HOSTILE_SHOWN, Document, check_accessibility, check_no_markup
-from tests.web.test_see import PHONE, REVISION, manifest, row
+from tests.web.locators import PHONE, REVISION, row
+from tests.web.support import HOSTILE, HOSTILE_SHOWN, Document, check_accessibility, check_no_markup, manifest
 
 LONG_AGO = "2020-01-01T00:00:00Z"
 RESYNC = {"connection": "SyncTarget", "percentDone": 40, "secondsLeft": 150}

@@ -7,9 +7,8 @@ import re
 from playwright.sync_api import expect
 
 from tests.waiting import block_until
+from tests.web.locators import PHONE, REVISION, act, actions, confirm, row
 from tests.web.support import check_accessibility
-from tests.web.test_actions import act, actions, confirm
-from tests.web.test_see import PHONE, REVISION, row
 from tests.web.volumes import fact, needs_root, new_claim, note_of, own_objects, used_claim
 
 pytestmark = needs_root

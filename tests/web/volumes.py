@@ -9,8 +9,7 @@ import pytest
 from playwright.sync_api import Locator, Page
 
 from tests.waiting import block_until
-from tests.web.support import Api, Document, deployment
-from tests.web.test_see import manifest
+from tests.web.support import Api, Document, deployment, manifest
 
 needs_root = pytest.mark.skipif(
     os.geteuid() != 0, reason="pods of plain processes mount volumes only as root"

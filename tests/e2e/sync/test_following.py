@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 from cluster.slowness import scaled
+from tests.builders.stacks import traefik_stack
 from tests.e2e.sync.conftest import config_map, stack
-from tests.integration.cli.test_stack_proxies import edge
 from tests.waiting import block_until
 
 CLAIM = "{accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}"
@@ -171,7 +171,7 @@ def test_stacks_wait_for_their_proxy(site):
     site.add(code=1)
     site.await_states(app="Failed", proxy="Failed")
     assert site.folders()["app"]["message"] == "it is waiting for the proxy in proxy"
-    site.push({"proxy/compose.yaml": json.dumps({"services": edge(ports=())})})
+    site.push({"proxy/compose.yaml": json.dumps({"services": traefik_stack(ports=())})})
     assert site.names("deployments,ingresses -n app") == ["web"]
 
 

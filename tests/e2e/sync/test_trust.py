@@ -13,7 +13,7 @@ from cluster.slowness import scaled
 from h9s.programs.runner import run_blocking, run_to_end
 from tests.age_keys import AgeKey
 from tests.e2e.sync.conftest import HIDDEN, config_map, stack
-from tests.unit.compose.test_sync_reading import has_landlock
+from tests.landlock import has_landlock
 from tests.waiting import block_until
 
 SECRET = "apiVersion: v1\nkind: Secret\nmetadata: {name: %s}\n# a comment\n%s\n"

@@ -16,10 +16,12 @@ from h9s.api.kinds import ALL_KINDS_LEVEL, is_unknown_kind
 from h9s.client import operations
 from h9s.client.connection.transport import WATCH
 from h9s.errors import CompactedError, ForbiddenError, InvalidError, NotFoundError, UnauthenticatedError
+from tests.builders.access import binding, granted, rule
+from tests.builders.metadata import meta, namespace
+from tests.builders.pods import pod
 from tests.integration.apiserver.serving import serving
 from tests.unit.api.custom_resources.samples import definition, widget
-from tests.unit.apiserver.auth.roles import behind_gateway, binding, granted, rule
-from tests.unit.apiserver.support import meta, namespace, pod
+from tests.unit.apiserver.auth.roles import behind_gateway
 
 
 def secret(name="password", ns="default"):

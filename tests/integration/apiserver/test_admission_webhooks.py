@@ -9,8 +9,13 @@ from h9s import pki
 from h9s._pb import apps_pb2, config_pb2, core_pb2, webhooks_pb2
 from h9s.client import operations
 from h9s.errors import AdmissionError, InvalidError, NotFoundError
+from tests.builders.leases import lease
+from tests.builders.metadata import meta, namespace
+from tests.builders.nodes import node
+from tests.builders.pods import pod
+from tests.builders.workloads import replica_set
+from tests.integration.apiserver.fake_howbelet import with_howbelet
 from tests.integration.apiserver.serving import serving
-from tests.integration.apiserver.test_pods import with_howbelet
 from tests.integration.apiserver.webhook_server import (
     allow,
     deny,
@@ -21,7 +26,6 @@ from tests.integration.apiserver.webhook_server import (
     validating,
 )
 from tests.integration.gateway.serving import serving_gateway
-from tests.unit.apiserver.support import lease, meta, namespace, node, pod, replica_set
 from tests.waiting import until
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"

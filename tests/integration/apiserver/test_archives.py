@@ -11,8 +11,8 @@ import signal
 import pytest
 
 from h9s.errors import HistoryNotHeldError
+from tests.builders.leases import lease
 from tests.integration.apiserver.replicas import Replicas
-from tests.unit.apiserver.support import lease
 
 WRITES = 120
 

@@ -11,9 +11,9 @@ from h9s._pb import coordination_pb2
 from h9s.apiserver.__main__ import main as howbe_apiserver
 from h9s.client import operations
 from h9s.errors import CompactedError
+from tests.builders.leases import lease
 from tests.integration.apiserver.replicas import Replicas
 from tests.integration.commands import run_command
-from tests.unit.apiserver.support import lease
 
 Lease = coordination_pb2.Lease
 

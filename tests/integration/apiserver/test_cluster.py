@@ -31,8 +31,9 @@ from h9s.errors import (
     UnauthenticatedError,
 )
 from h9s.kubelet.node.heartbeats import Heartbeats
+from tests.builders.nodes import node
 from tests.integration.apiserver.serving import CA, CLOCK, PATIENT, Serving, serving
-from tests.unit.apiserver.support import NODE_1, node
+from tests.unit.apiserver.support import NODE_1
 from tests.waiting import until
 
 

@@ -8,10 +8,10 @@ from h9s.api.custom_resources.custom_kinds import content_of
 from h9s.api.kinds import RBAC_GROUP
 from h9s.api.manifests import codec
 from h9s.errors import AdmissionError, ForbiddenError, InvalidError
+from tests.builders.metadata import meta
 from tests.integration.apiserver.serving import serving
 from tests.integration.apiserver.webhook_server import ca_bundle, mutating, patch, put, serving_webhooks
 from tests.integration.gateway.serving import serving_gateway
-from tests.unit.apiserver.support import meta
 
 V1, V2 = "example.com/v1", "example.com/v2"
 

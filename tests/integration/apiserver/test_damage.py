@@ -10,8 +10,8 @@ import pytest
 from h9s._pb import coordination_pb2
 from h9s.client import operations
 from h9s.raft.log import records
+from tests.builders.leases import lease
 from tests.integration.apiserver.replicas import Replicas
-from tests.unit.apiserver.support import lease
 
 
 @pytest.fixture

@@ -16,11 +16,14 @@ from h9s.apiserver.webhooks import client as webhook_client
 from h9s.apiserver.webhooks.envelope import Envelope
 from h9s.client.operations import create, update
 from h9s.errors import ForbiddenError, InvalidError
+from tests.builders.leases import lease
+from tests.builders.metadata import meta
+from tests.builders.pods import pod
 from tests.integration.apiserver.serving import serving
 from tests.integration.apiserver.users import allow
 from tests.integration.apiserver.webhook_server import serving_webhooks, validating
 from tests.unit.apiserver.commit.extended import WatchedWorkers, definition, version, widget
-from tests.unit.apiserver.support import Turns, lease, meta, pod
+from tests.unit.apiserver.support import Turns
 from tests.waiting import until
 
 KEYS = [f"k{number}" for number in range(20_000)]

@@ -25,6 +25,10 @@ from h9s.client import Client
 from h9s.client.operations import create
 from h9s.errors import H9sError
 from h9s.store.sorted_keys import SortedKeys
+from tests.builders.leases import lease
+from tests.builders.metadata import meta
+from tests.builders.nodes import node
+from tests.builders.pods import pod
 from tests.integration.apiserver.serving import serving
 from tests.integration.apiserver.users import allow
 from tests.integration.apiserver.webhook_server import (
@@ -36,7 +40,6 @@ from tests.integration.apiserver.webhook_server import (
     validating,
 )
 from tests.unit.apiserver.commit.extended import WatchedWorkers, definition, version, widget
-from tests.unit.apiserver.support import lease, meta, node, pod
 
 WEIGHT = {f"k{number}": "v" for number in range(HEAVY)}
 RULES = """
@@ -113,9 +116,9 @@ CASES = {
     "mutating webhook": Case(lease, "by-webhook"),
     "validating webhook": Case(lambda: core_pb2.Namespace(metadata=meta("new")), "no more namespaces"),
     "policy": Case(lambda: manifest("v1", "ConfigMap", "default", "data: {a: b}"), "no data here"),
-    "quota": Case(lambda: pod(ns="full"), "would be exceeded"),
+    "quota": Case(lambda: pod(namespace="full"), "would be exceeded"),
     "limit range": Case(pod, "300m"),
-    "pod security": Case(lambda: pod(ns="strict"), "violates PodSecurity"),
+    "pod security": Case(lambda: pod(namespace="strict"), "violates PodSecurity"),
     "confined host": Case(lambda: ingress("team"), "belongs to another namespace"),
     "confined port": Case(
         lambda: manifest("v1", "Service", "team", "spec: {type: LoadBalancer, ports: [{port: 8080}]}"),

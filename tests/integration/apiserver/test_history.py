@@ -11,8 +11,9 @@ from h9s.apiserver.commit.object_metadata import SYSTEM_NAMESPACES
 from h9s.client import operations
 from h9s.client.operations import key_of
 from h9s.errors import CompactedError, FutureRevisionError, HistoryNotHeldError, InvalidError, NotFoundError
+from tests.builders.pods import pod
+from tests.builders.workloads import replica_set
 from tests.integration.apiserver.serving import serving
-from tests.unit.apiserver.support import pod, replica_set
 
 RS = key_of(type(replica_set()), "web", "default")
 

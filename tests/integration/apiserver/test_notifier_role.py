@@ -22,8 +22,9 @@ from h9s.diagnosis.verdict import Subject
 from h9s.errors import ForbiddenError
 from h9s.notifier.observer import Observer
 from h9s.placement.state import CLASSES
+from tests.builders.metadata import meta
+from tests.builders.pods import pod
 from tests.integration.apiserver.serving import CA, serving
-from tests.unit.apiserver.support import meta, pod
 from tests.waiting import TIMEOUT_SECONDS
 
 NOTIFIER = ("m1.notifier", pki.ROLE_COMPONENT)

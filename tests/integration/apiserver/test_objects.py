@@ -25,8 +25,10 @@ from h9s.errors import (
     UnavailableError,
 )
 from h9s.store.protocol import Leadership
+from tests.builders.leases import lease
+from tests.builders.pods import pod
+from tests.builders.workloads import replica_set
 from tests.integration.apiserver.serving import CA, serving
-from tests.unit.apiserver.support import lease, pod, replica_set
 from tests.waiting import until
 
 

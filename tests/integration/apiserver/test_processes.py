@@ -9,8 +9,8 @@ import pytest
 import yaml
 
 from h9s.client import operations
+from tests.builders.leases import lease
 from tests.integration.apiserver.replicas import Replicas, read
-from tests.unit.apiserver.support import lease
 
 
 @pytest.fixture

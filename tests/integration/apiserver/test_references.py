@@ -13,8 +13,9 @@ from h9s import pki
 from h9s._pb import api_pb2, api_pb2_grpc, config_pb2, core_pb2, history_pb2, history_pb2_grpc
 from h9s.client import EventType, operations
 from h9s.errors import ForbiddenError
+from tests.builders.metadata import meta
+from tests.builders.pods import pod
 from tests.integration.apiserver.serving import Serving, serving
-from tests.unit.apiserver.support import meta, pod
 
 WORD = b"correct horse"
 

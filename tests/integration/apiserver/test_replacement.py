@@ -17,8 +17,8 @@ from h9s.client.cluster.control_plane import load_members
 from h9s.client.election import NAMESPACE
 from h9s.config import ClientConfig
 from h9s.errors import H9sError, RefusedError
+from tests.builders.leases import lease
 from tests.integration.apiserver.replicas import Replicas
-from tests.unit.apiserver.support import lease
 
 FOUNDERS, LATER = ("r1", "r2", "r3"), ("r4", "r5", "r6")
 

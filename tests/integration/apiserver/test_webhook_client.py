@@ -18,11 +18,13 @@ from h9s.apiserver.webhooks.client import MAX_SECONDS, WebhookClient
 from h9s.apiserver.webhooks.envelope import CallError
 from h9s.client.http.streams import SocketConnection
 from h9s.testing.memory_store import MemoryStore
+from tests.builders.metadata import meta
+from tests.builders.nodes import node
+from tests.builders.pods import pod
+from tests.integration.apiserver.fake_howbelet import FakeHowbelet
 from tests.integration.apiserver.serving import CA, CLOCK
-from tests.integration.apiserver.test_pods import FakeHowbelet
 from tests.integration.apiserver.webhook_server import AUTHORITY, SERVICE, serving_webhooks
 from tests.integration.ports import free_ports
-from tests.unit.apiserver.support import meta, node, pod
 from tests.waiting import until
 
 REVIEW = b'{"request": {"uid": "1"}}'

@@ -11,53 +11,7 @@ from typing import Any
 import pytest
 
 from tests.integration.cli.conftest import Howbectl, Run
-
-DEFINITION = """
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: {name: widgets.example.com}
-spec:
-  group: example.com
-  scope: Namespaced
-  names: {plural: widgets, kind: Widget, shortNames: [wd], categories: [all, toys]}
-  versions:
-  - &v1
-    name: v1
-    served: true
-    storage: true
-    subresources:
-      status: {}
-      scale: {specReplicasPath: .spec.count, statusReplicasPath: .status.count}
-    selectableFields: [{jsonPath: .spec.color}]
-    additionalPrinterColumns:
-    - {name: Color, type: string, jsonPath: .spec.color}
-    - {name: Count, type: integer, jsonPath: .spec.count, priority: 1}
-    schema:
-      openAPIV3Schema:
-        type: object
-        properties:
-          spec:
-            type: object
-            required: [color]
-            properties:
-              color: {type: string, description: What it looks like.}
-              count: {type: integer, default: 1, maximum: 10}
-              parts:
-                type: array
-                x-kubernetes-list-type: map
-                x-kubernetes-list-map-keys: [name]
-                items: {type: object, required: [name], properties: {name: {type: string}}}
-          status:
-            type: object
-            x-kubernetes-preserve-unknown-fields: true
-            properties: {count: {type: integer}}
-  - {<<: *v1, name: v1beta1, storage: false, deprecated: true}
-"""
-
-
-def widget(name: str = "a", spec: str = "color: red", *, version: str = "v1") -> str:
-    head = f"---\napiVersion: example.com/{version}\nkind: Widget\n"
-    return f"{head}metadata: {{name: {name}}}\nspec: {{{spec}}}\n"
+from tests.integration.cli.support import DEFINITION, widget
 
 
 @pytest.fixture

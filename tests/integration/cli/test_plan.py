@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from h9s.api.manifests.codec import to_yaml
-from tests.integration.cli.test_users import make_user
+from tests.integration.cli.support import make_user
 from tests.sim.planning import make, workload
 
 

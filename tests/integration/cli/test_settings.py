@@ -12,7 +12,7 @@ from h9s.cli.resources import settings
 from h9s.cli.resources.commits import commit
 from h9s.controllers.volumes.classes import local_path_class, replicated_class
 from h9s.settings.table import GROUPS, Rebalancing
-from tests.integration.cli.test_users import make_user
+from tests.integration.cli.support import make_user
 
 SHOW, APPLY = "cluster settings", "cluster settings apply -f -"
 OBJECTS = """

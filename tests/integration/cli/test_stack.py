@@ -12,6 +12,7 @@ from h9s._pb.batch_pb2 import Job
 from h9s.cli.session import Session
 from h9s.client.client import Client
 from tests.integration.cli.conftest import Howbectl, Run
+from tests.integration.cli.support import deploy
 
 SHOP = """\
 services:
@@ -38,12 +39,6 @@ ALL = "deployments,daemonsets,jobs,services,configmaps,secrets,networkpolicies,p
 
 def published(port: int, service: str = "web") -> str:
     return json.dumps({"services": {service: {"image": "web:1", "ports": [f"{port}:80"]}}})
-
-
-def deploy(run: Run, stack: str, text: str) -> list[str]:
-    """Return the lines about objects that have changed."""
-    lines = run(f"stack deploy -d -c - {stack}", stdin=text).splitlines()
-    return [line for line in lines if not line.endswith(" unchanged")]
 
 
 def objects(run: Run, namespace: str) -> dict[str, str]:

@@ -11,7 +11,7 @@ from h9s._pb.core_pb2 import Pod
 from h9s.api.images import image_pins
 from h9s.api.stacks.stack_labels import NEW_IMAGE, ON_FAILURE, ROLLBACK, ROLLED_BACK
 from tests.integration.cli.conftest import Howbectl, Run
-from tests.integration.cli.test_stack import deploy
+from tests.integration.cli.support import deploy
 
 SHOP = """\
 services:

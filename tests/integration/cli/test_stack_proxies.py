@@ -16,32 +16,13 @@ from h9s.client.client import Client
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.errors import NotFoundError, RefusedError
+from tests.builders.stacks import USERS, traefik_stack
 
 CLUSTER = "--docker-socket cluster"
 LONG = "traefik.http.routers.a-name-that-no-label-of-kubernetes-can-hold.middlewares"
-USERS = "traefik.http.middlewares.staff.basicauth.users"
 ALLOWED, DENIED = (f"nginx.ingress.kubernetes.io/{each}list-source-range" for each in ("allow", "deny"))
 RUNNING = {"name": "web", "image": "web", "ready": True, "state": {"running": {}}}
 _NUMBERS = itertools.count()
-
-
-def edge(middlewares="", ports=("80:80",)):
-    command = [
-        "--providers.docker",
-        "--entrypoints.web.address=:80",
-        f"--entrypoints.web.http.middlewares={middlewares}",
-    ]
-    labels = {"traefik.http.middlewares.office.ipallowlist.sourcerange": "192.0.2.0/24", USERS: "ann:hash"}
-    socket = ["/var/run/docker.sock:/var/run/docker.sock:ro"]
-    return {
-        "traefik": {
-            "image": "traefik",
-            "command": command,
-            "ports": ports,
-            "volumes": socket,
-            "labels": labels,
-        }
-    }
 
 
 def wiki(more=None):
@@ -137,8 +118,8 @@ def is_unchanged(result):
 
 def test_new_stacks_go_to_the_proxy_and_deployed_ones_when_they_are_handed_over(stacks):
     stacks.deploy("old", wiki())
-    assert "with --routing proxy: old -n old-" in stacks.deploy("edge", edge(), CLUSTER).stderr
-    assert is_unchanged(stacks.deploy("edge", edge()))
+    assert "with --routing proxy: old -n old-" in stacks.deploy("edge", traefik_stack(), CLUSTER).stderr
+    assert is_unchanged(stacks.deploy("edge", traefik_stack()))
     assert stacks.deploy("new", wiki({LONG: "x@file"}), stacks.editor("new")).stderr == ""
     assert stacks.ingress("new") is None
 
@@ -149,7 +130,9 @@ def test_new_stacks_go_to_the_proxy_and_deployed_ones_when_they_are_handed_over(
     stacks.deploy("old", wiki(), "--routing proxy")
     assert stacks.ingress("old") is None
 
-    assert "have no routes" in stacks.deploy("edge", edge(), "--docker-socket machine --prune").stderr
+    assert (
+        "have no routes" in stacks.deploy("edge", traefik_stack(), "--docker-socket machine --prune").stderr
+    )
     assert "docker-socket" not in stacks.run("get clusterrolebindings,serviceaccounts -A")
     assert "LOST FUNCTION" in stacks.deploy("old", wiki()).stderr
     assert stacks.ingress("old") is None
@@ -160,15 +143,18 @@ def test_new_stacks_go_to_the_proxy_and_deployed_ones_when_they_are_handed_over(
 
 def test_only_somebody_who_may_read_the_view_grants_it(stacks):
     editor = stacks.editor("edge")
-    assert "only somebody who may read" in stacks.deploy("edge", edge(), f"{CLUSTER} {editor}", code=1).stderr
+    assert (
+        "only somebody who may read"
+        in stacks.deploy("edge", traefik_stack(), f"{CLUSTER} {editor}", code=1).stderr
+    )
     stacks.run("create clusterrole binder --verb=get,create --resource=clusterrolebindings")
     stacks.run(f"create clusterrolebinding binder --clusterrole=binder --user={stacks.namespace('edge')}")
-    assert "containers" in stacks.deploy("edge", edge(), f"{CLUSTER} {editor}", code=1).stderr
+    assert "containers" in stacks.deploy("edge", traefik_stack(), f"{CLUSTER} {editor}", code=1).stderr
     assert stacks.at("edge", "get deployments -o name") == ""
     stacks.run("delete clusterrolebinding binder")
 
-    stacks.deploy("edge", edge(), CLUSTER)
-    stacks.deploy("edge", edge("office"), editor)
+    stacks.deploy("edge", traefik_stack(), CLUSTER)
+    stacks.deploy("edge", traefik_stack("office"), editor)
     stacks.start_pod("edge", "traefik")
     assert stacks.shown("edge")
     with pytest.raises(NotFoundError):
@@ -176,14 +162,14 @@ def test_only_somebody_who_may_read_the_view_grants_it(stacks):
     stacks.run(f"delete clusterrolebinding h9s:docker-socket:{stacks.namespace('edge')}:edge")
     with pytest.raises(RefusedError, match="may not list containers"):
         stacks.view()
-    assert "grants that again" in stacks.deploy("edge", edge(), code=1).stderr
+    assert "grants that again" in stacks.deploy("edge", traefik_stack(), code=1).stderr
     stacks.deploy("wiki", wiki())
     assert stacks.ingress("wiki") is not None, "a record alone takes no stack's labels"
 
 
 def test_the_view_has_all_labels_and_nothing_else_of_a_service(stacks):
     stacks.deploy("old", wiki({"team": "a b"}))
-    stacks.deploy("edge", edge(), CLUSTER)
+    stacks.deploy("edge", traefik_stack(), CLUSTER)
     stacks.start_pod("edge", "traefik")
     services = wiki({LONG: "staff", USERS: "bob:hash"})
     stacks.deploy("wiki", services)
@@ -206,7 +192,7 @@ def test_the_view_has_all_labels_and_nothing_else_of_a_service(stacks):
 
 
 def test_a_namespace_loses_the_view_when_it_is_confined_although_its_binding_stays(stacks):
-    stacks.deploy("edge", edge(), CLUSTER)
+    stacks.deploy("edge", traefik_stack(), CLUSTER)
     stacks.start_pod("edge", "traefik")
     stacks.deploy("wiki", wiki())
     assert stacks.shown("wiki") is not None
@@ -216,7 +202,7 @@ def test_a_namespace_loses_the_view_when_it_is_confined_although_its_binding_sta
         stacks.view()
     for kind in ("pod", "deployment"):
         assert f'{kind} "traefik" violates h9s.io/confined: annotation "h9s.io/docker-socket"' in warnings
-    assert "cannot be used in one" in stacks.deploy("edge", edge(), code=1).stderr
+    assert "cannot be used in one" in stacks.deploy("edge", traefik_stack(), code=1).stderr
 
     stacks.run(f"label namespace {stacks.namespace('edge')} h9s.io/confined-")
     assert stacks.shown("wiki") is not None
@@ -239,7 +225,7 @@ def test_an_editor_of_a_confined_namespace_joins_a_shared_network_once_it_is_lis
 
 
 def test_a_confined_namespace_does_not_learn_the_services_and_networks_of_a_proxy(stacks):
-    stacks.deploy("edge", edge("office"), CLUSTER)
+    stacks.deploy("edge", traefik_stack("office"), CLUSTER)
     stacks.run(f"create namespace {stacks.namespace('team')}")
     (proxy,) = stacks.proxies("team")
     assert all((proxy.services, proxy.networks, proxy.guards))
@@ -250,7 +236,7 @@ def test_a_confined_namespace_does_not_learn_the_services_and_networks_of_a_prox
 
 
 def test_the_view_follows_a_pod(stacks):
-    stacks.deploy("edge", edge(), CLUSTER)
+    stacks.deploy("edge", traefik_stack(), CLUSTER)
     stacks.start_pod("edge", "traefik")
     stacks.deploy("wiki", wiki())
     stacks.start_pod("wiki", "web")
@@ -284,18 +270,18 @@ def test_the_view_follows_a_pod(stacks):
 
 def test_an_entry_point_guards_the_ingresses_of_other_stacks(stacks):
     stacks.deploy("wiki", wiki())
-    assert "until you deploy them again: wiki" in stacks.deploy("edge", edge("office@docker")).stderr
+    assert "until you deploy them again: wiki" in stacks.deploy("edge", traefik_stack("office@docker")).stderr
     editor = stacks.editor("wiki")
     stacks.deploy("wiki", wiki(), editor)
     assert stacks.ingress("wiki")[ALLOWED] == "192.0.2.0/24"
     for guard in ("staff", "office,headers@file"):
-        stacks.deploy("edge", edge(guard))
+        stacks.deploy("edge", traefik_stack(guard))
         assert "entry point web of stack edge" in stacks.deploy("wiki", wiki(), editor).stderr
         assert DENIED in stacks.ingress("wiki")
-    stacks.deploy("edge", edge())
+    stacks.deploy("edge", traefik_stack())
     stacks.deploy("wiki", wiki())
     assert not {ALLOWED, DENIED} & stacks.ingress("wiki").keys()
-    stacks.deploy("edge", edge("office,headers@file"), "--harmless-middlewares headers@file")
+    stacks.deploy("edge", traefik_stack("office,headers@file"), "--harmless-middlewares headers@file")
     stacks.deploy("wiki", wiki())
     assert {ALLOWED, DENIED} & stacks.ingress("wiki").keys() == {ALLOWED}
 
@@ -307,22 +293,22 @@ def test_the_ports_of_the_web_have_one_owner(stacks):
             "{apiVersion: v1, kind: Node, metadata: {name: door, annotations: {h9s.io/ingress-ports: '80'}}}"
         ),
     )
-    refusal = stacks.deploy("edge", edge(), CLUSTER, code=1).stderr
+    refusal = stacks.deploy("edge", traefik_stack(), CLUSTER, code=1).stderr
     assert "cannot publish port 80/tcp on door" in refusal
     assert "--no-ingress" in refusal
-    on_host = {"traefik": edge(ports=[])["traefik"] | {"network_mode": "host"}}
-    for services in (edge(ports=["192.0.2.1:80:80"]), on_host):
+    on_host = {"traefik": traefik_stack(ports=[])["traefik"] | {"network_mode": "host"}}
+    for services in (traefik_stack(ports=["192.0.2.1:80:80"]), on_host):
         assert "port 80/tcp on door" in stacks.deploy("edge", services, CLUSTER, code=1).stderr
         services["traefik"]["deploy"] = {"placement": {"constraints": ["node.hostname == other"]}}
         stacks.deploy("edge", services, f"{CLUSTER} --dry-run")
-    stacks.deploy("edge", edge(ports=["8080:80"]), CLUSTER)
+    stacks.deploy("edge", traefik_stack(ports=["8080:80"]), CLUSTER)
     stacks.run("delete node door")
-    stacks.deploy("edge", edge())
-    assert "stack edge has it" in stacks.deploy("second", edge(), CLUSTER, code=1).stderr
+    stacks.deploy("edge", traefik_stack())
+    assert "stack edge has it" in stacks.deploy("second", traefik_stack(), CLUSTER, code=1).stderr
 
 
 def test_the_labels_of_a_service_stay_as_long_as_it_does(stacks):
-    stacks.deploy("edge", edge(), CLUSTER)
+    stacks.deploy("edge", traefik_stack(), CLUSTER)
     stacks.deploy("wiki", wiki())
     stacks.deploy("wiki", {"other": {"image": "other"}})
     assert "web-docker-labels" in stacks.at("wiki", "get secrets")
@@ -331,7 +317,7 @@ def test_the_labels_of_a_service_stay_as_long_as_it_does(stacks):
 
 
 def test_a_private_entry_point_closes_other_stacks_unless_they_say_otherwise(stacks):
-    stacks.deploy("edge", edge(ports=["10.8.0.1:80:80"]))
+    stacks.deploy("edge", traefik_stack(ports=["10.8.0.1:80:80"]))
     stacks.deploy("wiki", wiki())
     assert DENIED in stacks.ingress("wiki")
     stacks.deploy("wiki", wiki(), "--harmless-middlewares web@edge")
@@ -339,7 +325,7 @@ def test_a_private_entry_point_closes_other_stacks_unless_they_say_otherwise(sta
 
 
 def test_a_proxy_counts_until_it_is_removed(stacks):
-    services = {"traefik": edge()["traefik"] | {"profiles": ["edge"]}, "other": {"image": "other"}}
+    services = {"traefik": traefik_stack()["traefik"] | {"profiles": ["edge"]}, "other": {"image": "other"}}
     stacks.deploy("edge", services, f"{CLUSTER} --profile edge")
     stacks.deploy("edge", services)
     stacks.deploy("wiki", wiki())
@@ -352,19 +338,19 @@ def test_a_proxy_counts_until_it_is_removed(stacks):
 
 
 def test_a_handover_names_what_it_could_break(stacks):
-    stacks.deploy("edge", edge("office"))
+    stacks.deploy("edge", traefik_stack("office"))
     stacks.deploy("auth", {"web": {"image": "a", "labels": ["traefik.http.middlewares.a.compress=true"]}})
     services = {"web": wiki()["web"] | {"expose": []}}
     assert "allow-list of the entry point web of stack edge applies" in stacks.deploy("wiki", services).stderr
-    assert "--routing proxy: auth -n" in stacks.deploy("second", edge(), CLUSTER).stderr
+    assert "--routing proxy: auth -n" in stacks.deploy("second", traefik_stack(), CLUSTER).stderr
     said = stacks.deploy("wiki", services, "--routing proxy --dry-run").stderr
     assert "the entry points of stack edge protect only Ingresses" in said
     assert "does not assume port 80" in said
-    assert "lose the protection" in stacks.deploy("edge", edge()).stderr
+    assert "lose the protection" in stacks.deploy("edge", traefik_stack()).stderr
 
 
 def test_guards_hold_for_a_user_who_may_only_change_what_exists(stacks):
-    stacks.deploy("edge", edge("office"))
+    stacks.deploy("edge", traefik_stack("office"))
     stacks.deploy("wiki", wiki())
     name = stacks.namespace("wiki")
     stacks.at("wiki", f"user create {name}")

@@ -19,10 +19,10 @@ from h9s.errors import UnavailableError
 from h9s.stacks.members import Stack
 from h9s.sync.owned_data import OwnedData
 from h9s.sync.pruning import prune, stacks_to_prune
+from tests.builders.access import granted, rule
+from tests.builders.metadata import meta
 from tests.integration.apiserver.serving import serving
 from tests.unit.api.custom_resources.samples import definition, widget
-from tests.unit.apiserver.auth.roles import granted, rule
-from tests.unit.apiserver.support import meta
 
 CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
 POD = {"containers": [{"name": "a", "image": "a"}]}

@@ -13,16 +13,7 @@ import yaml
 
 from h9s.config import ClientConfig
 from tests.integration.cli.conftest import Howbectl, Run
-from tests.integration.cli.test_custom_kinds import DEFINITION, widget
-
-
-def make_user(run: Run, name: str, role: str = "") -> str:
-    """Create a user with a namespace of their name; return the option that makes a command theirs."""
-    run(f"create namespace {name}")
-    run(f"user create {name} -n {name}")
-    if role:
-        run(f"create rolebinding {name} {role} --user={name} -n {name}")
-    return f"--config {name}/howbectl.yaml"
+from tests.integration.cli.support import DEFINITION, make_user, widget
 
 
 def test_a_new_user_has_files_that_work_until_revoked(howbectl: Howbectl, run: Run) -> None:

@@ -7,7 +7,8 @@ import pytest
 from h9s._pb.core_pb2 import Node
 from h9s.client.objects.updates import change_status
 from h9s.client.operations import create, update_status
-from tests.unit.apiserver.test_replicated_volumes import VOLUME, level_record, ready_node
+from tests.builders.nodes import ready_node
+from tests.builders.replicated_volumes import VOLUME, level_record
 
 API = "/apis/h9s.io/v1"
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import copy
 import json
-from contextlib import asynccontextmanager
 
 from h9s.apiserver.rpc import history as history_service
 from h9s.client.connection.calls import Calls
@@ -20,9 +19,8 @@ from tests.integration.gateway.objects import (
     created,
     patch,
 )
+from tests.integration.gateway.own_api import OWN, rule, user_with
 
-OWN = "/apis/h9s.io/v1"
-RBAC = "/apis/rbac.authorization.k8s.io/v1"
 SECRETS = "/api/v1/namespaces/default/secrets"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
 
@@ -60,27 +58,6 @@ async def undo(https, revision, *objects, **params):
 
 async def data_of(https, name):
     return (await https.get(f"{MAPS}/{name}")).json.get("data")
-
-
-@asynccontextmanager
-async def user_with(role, https, client, gateway, *, rules=(), namespace="default"):
-    await created(https, f"{OWN}/users", {"metadata": {"name": role}})
-    await created(https, f"{RBAC}/clusterroles", {"metadata": {"name": role}, "rules": list(rules)})
-    binding = {
-        "metadata": {"name": role},
-        "subjects": [{"kind": "User", "name": role}],
-        "roleRef": {"kind": "ClusterRole", "name": role},
-    }
-    path = f"namespaces/{namespace}/rolebindings" if namespace else "clusterrolebindings"
-    await created(https, f"{RBAC}/{path}", binding)
-    token = (await client.access.create_token(role, "")).token
-    async with gateway.https(None) as user:
-        user.session.headers["Authorization"] = f"Bearer {token}"
-        yield user
-
-
-def rule(verbs, resource):
-    return {"apiGroups": ["*"], "resources": [resource], "verbs": verbs.split()}
 
 
 async def test_revisions_name_time_author_and_fields_and_an_exact_list_has_the_old_state(https):

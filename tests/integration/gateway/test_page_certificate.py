@@ -15,10 +15,10 @@ from h9s.cli.page_name import named_address, set_name
 from h9s.errors import UsageError
 from h9s.ingress.acme.permission import allow_acme
 from tests.integration.apiserver.serving import CA
+from tests.integration.gateway.gateway_process import started
 from tests.integration.gateway.serving import client_context, gateway_config
-from tests.integration.gateway.test_process import started
+from tests.integration.ingress.ingress_process import NODE, Running
 from tests.integration.ingress.pebble import running_pebble
-from tests.integration.ingress.test_ingress import NODE, Running
 from tests.waiting import until
 
 NAME = "cluster.home.example"

@@ -2,21 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
 import resource
-import sys
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 
 from cluster.slowness import scaled
 from h9s import pki
-from h9s._pb import services_pb2
-from h9s.api.cluster.gateways import ApiEndpoint, gateways_in
 from h9s.cli.cluster_status import Component
 from h9s.cli.commands.cluster import list_components
 from h9s.clock import SystemClock
@@ -25,38 +19,16 @@ from h9s.errors import UsageError
 from h9s.gateway.__main__ import main
 from h9s.gateway.tls import ClientCertificate, listen
 from h9s.monitoring.certificates import CertificateInfo
-from tests.integration.apiserver.serving import CA, Serving
+from tests.integration.apiserver.serving import CA
+from tests.integration.gateway.gateway_process import endpoints, started
 from tests.integration.gateway.raw_http import GET, MALFORMED, connected, read_response
-from tests.integration.gateway.serving import ALICE, Gateway, gateway_config
+from tests.integration.gateway.serving import ALICE, gateway_config
 from tests.waiting import until
 
 
 class InFourMinutes(SystemClock):
     def wall(self) -> float:
         return super().wall() + 240
-
-
-def endpoints(apiserver: Serving) -> list[ApiEndpoint]:
-    stored = apiserver.store.view().scan("/discovery.k8s.io/EndpointSlice/")
-    return gateways_in(services_pb2.EndpointSlice.FromString(each.value) for each in stored)
-
-
-@asynccontextmanager
-async def started(
-    apiserver: Serving, config: ClientConfig, directory: Path
-) -> AsyncIterator[tuple[asyncio.subprocess.Process, Gateway]]:
-    config.save(directory / "gateway.yaml")
-    command = ["-m", "h9s.gateway", f"--client-config={directory / 'gateway.yaml'}", "--address=127.0.0.1:0"]
-    with (directory / "log").open("wb") as log:
-        process = await asyncio.create_subprocess_exec(sys.executable, *command, stderr=log)
-    try:
-        await until(lambda: bool(endpoints(apiserver)) or process.returncode is not None)
-        assert process.returncode is None, (directory / "log").read_text()
-        yield process, Gateway(endpoints(apiserver)[0].port)
-    finally:
-        if process.returncode is None:
-            process.kill()
-        await process.wait()
 
 
 async def test_bad_input_disturbs_no_watch_and_the_stop_is_orderly(apiserver, tmp_path):

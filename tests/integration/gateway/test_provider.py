@@ -38,12 +38,12 @@ from tests.id_tokens import Issuer
 from tests.integration.apiserver.serving import CA, CLOCK, PATIENT
 from tests.integration.apiserver.users import allow, create_account, create_user, named
 from tests.integration.gateway.serving import gateway_config
-from tests.integration.gateway.test_sessions import (  # noqa: F401
+from tests.integration.gateway.signing_in import (
     CONFIG_MAPS,
-    apiserver,
+    apiserver,  # noqa: F401
     bearer,
-    browser,
-    later,
+    browser,  # noqa: F401
+    later,  # noqa: F401
 )
 from tests.integration.ports import free_ports
 from tests.waiting import expiring, until

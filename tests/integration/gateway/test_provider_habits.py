@@ -24,7 +24,7 @@ from h9s.cli.root import howbectl
 from h9s.config import ClientConfig
 from h9s.gateway.tls import _server_context
 from tests.integration.apiserver.serving import CA, CLOCK
-from tests.integration.gateway.test_sessions import WHO_AM_I, bearer
+from tests.integration.gateway.signing_in import WHO_AM_I, bearer
 from tests.integration.ports import free_ports
 from tests.provider_habits import HABITS, SECRET, Imitation
 

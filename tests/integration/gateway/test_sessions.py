@@ -17,38 +17,17 @@ from h9s.apiserver.auth import session_leases, sessions
 from h9s.client import operations
 from h9s.errors import ForbiddenError, UnavailableError, UnsupportedError
 from h9s.monitoring.certificates import CertificateInfo
-from tests.integration.apiserver.serving import CLOCK, serving
+from tests.integration.apiserver.serving import CLOCK
 from tests.integration.apiserver.users import allow, client_with, create_account, create_user
 from tests.integration.gateway.serving import serving_gateway
+from tests.integration.gateway.signing_in import CONFIG_MAPS, WHO_AM_I, bearer
+from tests.integration.gateway.signing_in import apiserver as apiserver
+from tests.integration.gateway.signing_in import browser as browser
+from tests.integration.gateway.signing_in import later as later
 from tests.waiting import until
 
 SESSION = "/ui/session"
-CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
-WHO_AM_I = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
 SYSTEM = "h9s-system"
-
-
-@pytest.fixture
-async def apiserver(tmp_path):
-    async with serving(audit=tmp_path / "audit.log") as served:
-        yield served
-
-
-@pytest.fixture
-async def browser(gateway):
-    async with gateway.https(None) as made:
-        yield made
-
-
-@pytest.fixture
-def later(monkeypatch):
-    """Sets the clock of all servers forward."""
-    wall = CLOCK.wall
-    return lambda seconds: monkeypatch.setattr(CLOCK, "wall", lambda: wall() + seconds)
-
-
-def bearer(token):
-    return {"headers": {"Authorization": f"Bearer {token}"}}
 
 
 async def new_code(client):

@@ -7,8 +7,7 @@ from pathlib import Path
 
 from h9s.compose import limits
 from h9s.gateway.own_api.submissions.budget import queue_of
-from tests.integration.gateway.test_history import user_with
-from tests.integration.gateway.test_submissions import problems, verbs
+from tests.integration.gateway.own_api import problems, user_with, verbs
 from tests.waiting import until
 
 WEB = "name: shop\nservices:\n  web:\n    image: app\n"

@@ -2,8 +2,7 @@
 
 import pytest
 
-from tests.integration.gateway.test_history import OWN, rule, user_with
-from tests.integration.gateway.test_submissions import verbs
+from tests.integration.gateway.own_api import OWN, rule, user_with, verbs
 
 SHOP = "name: default\nservices: {web: {image: app, volumes: ['data:/data']}}\nvolumes: {data: {}}"
 STACK, ACTIONS = f"{OWN}/namespaces/default/stacks/default", f"{OWN}/namespaces/default/stackactions"

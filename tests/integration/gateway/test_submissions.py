@@ -13,9 +13,8 @@ from h9s.gateway.own_api.submissions import reading
 from h9s.gateway.own_api.submissions.problems import line_of
 from tests.integration.gateway.custom.widgets import WIDGETS, define, definition, widget
 from tests.integration.gateway.objects import DEPLOYMENTS, MAPS, config_map, created, patch
-from tests.integration.gateway.test_history import rule, user_with
+from tests.integration.gateway.own_api import SUBMISSIONS, problems, rule, submit, user_with, verbs
 
-SUBMISSIONS = "/apis/h9s.io/v1/submissions"
 WEB = """\
 apiVersion: apps/v1
 kind: Deployment
@@ -38,27 +37,6 @@ spec:
 def map_text(name="a", namespace="", **data):
     metadata = {"name": name} | ({"namespace": namespace} if namespace else {})
     return yaml.safe_dump({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data})
-
-
-async def submit(https, text, *, dry_run=False, **spec):
-    params = {"dryRun": "All"} if dry_run else {}
-    return await https.post(SUBMISSIONS, {"spec": {"text": text, **spec}}, params=params)
-
-
-async def verbs(https, text, **options):
-    answer = await submit(https, text, **options)
-    assert answer.status == 201, answer.body
-    assert not answer.json["status"]["problems"]
-    return [f"{each['verb']} {each['name']}" for each in answer.json["status"]["objects"]]
-
-
-async def problems(https, text, **spec):
-    answer = await submit(https, text, dry_run=True, **spec)
-    assert answer.status == 201, answer.body
-    return [
-        f"{each['severity']} {each.get('line', '-')} {each.get('path', '-')} {each['message']}"
-        for each in answer.json["status"]["problems"]
-    ]
 
 
 async def test_it_tells_what_is_created_changed_and_unchanged(https):

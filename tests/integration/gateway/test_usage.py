@@ -12,9 +12,9 @@ from h9s._pb import api_pb2, api_pb2_grpc, core_pb2, meta_pb2
 from h9s.client import Client
 from h9s.errors import UnsupportedError
 from h9s.gateway.own_api import usage
+from tests.builders.access import binding, role, rule
 from tests.integration.apiserver.serving import CA
 from tests.integration.apiserver.users import create_user
-from tests.unit.apiserver.auth.roles import binding, role, rule
 
 OWN = "/apis/h9s.io/v1"
 PODS = f"{OWN}/namespaces/default/podusages"

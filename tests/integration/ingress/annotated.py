@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import contextlib
 import json
 import os
@@ -22,13 +23,15 @@ from h9s.ingress.haproxy_config import Contents, ListenOptions, backend_name, re
 from h9s.ingress.htpasswd import PasswordSource
 from h9s.ingress.password_server import DIRECTORY_VARIABLE, PasswordServer
 from h9s.ingress.ports import check_ports
-from tests.integration.ingress.test_haproxy import FALLBACK, PROGRAM
+from tests.builders.ingress import ingress, path, rule
+from tests.builders.services import endpoint, endpoint_slice, service, services
+from tests.integration.ingress.haproxy_process import FALLBACK, PROGRAM
 from tests.integration.ports import free_ports
-from tests.unit.ingress.hashes import HASHES
-from tests.unit.ingress.objects import endpoint, endpoint_slice, ingress, path, rule, service, services
+from tests.unit.ingress.hashes import HASHES, PASSWORD
 
 PODS = ["127.0.0.1", "127.0.0.2", "127.0.0.3"]
 USERS = {name.encode(): hashed.encode() for name, hashed in HASHES.items()}
+AUTH = {"auth-type": "basic", "auth-secret": "users"}
 
 
 def site(name, annotations=None, *paths, host=None, **spec):
@@ -156,3 +159,12 @@ async def annotated(folder, ingresses, *, hosts=("127.0.0.1",), others=None, **l
                 with contextlib.suppress(asyncio.CancelledError):
                     await task
             await runner.cleanup()
+
+
+def signed_in(user="apr1", password=PASSWORD):
+    return {"Authorization": "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()}
+
+
+async def chunks(size):
+    for start in range(0, size, 10_000):
+        yield b"x" * min(10_000, size - start)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import ssl
 from functools import partial
 from pathlib import Path
 
@@ -12,23 +10,12 @@ import pytest
 from h9s._pb import config_pb2
 from h9s.ingress.acme.permission import allow_acme
 from tests.integration.apiserver.serving import serving
+from tests.integration.ingress.ingress_process import NODE, Running, endpoint_slice, ingress, service
 from tests.integration.ingress.pebble import REFUSED_HOST, running_pebble
-from tests.integration.ingress.test_ingress import NODE, Running, endpoint_slice, ingress, service
-from tests.integration.ingress.upstreams import Connection, Upstream, get
+from tests.integration.ingress.upstreams import Upstream, get, secure_answer
 from tests.waiting import until
 
 pytestmark = [pytest.mark.haproxy, pytest.mark.pebble]
-
-
-async def secure_answer(port, host, trust):
-    """The body over HTTPS; None while the certificate is not trusted for the host."""
-    connection = Connection(port, tls=trust, server_name=host)
-    try:
-        return (await connection.get(host))[1]
-    except (ssl.SSLError, OSError, asyncio.IncompleteReadError):
-        return None
-    finally:
-        connection.close()
 
 
 async def test_a_host_gets_a_trusted_certificate_beside_one_that_is_refused(tmp_path):

@@ -19,7 +19,7 @@ from h9s.errors import ForbiddenError
 from h9s.ingress.acme.permission import allow_acme
 from h9s.ingress.acme.tls_secrets import write_secret
 from tests.integration.apiserver.serving import CLOCK, serving
-from tests.integration.ingress.test_ingress import ingress
+from tests.integration.ingress.ingress_process import ingress
 
 ACCOUNT = acme.ACCOUNT_PREFIX + "0123"
 LABELLING = """

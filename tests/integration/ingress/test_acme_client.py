@@ -3,45 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-import ssl
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import asynccontextmanager, suppress
+from contextlib import suppress
 
 import pytest
 from aiohttp import web
 
 from cluster.slowness import scaled
 from h9s import pki
-from h9s.clock import SystemClock
-from h9s.ingress.acme.acme_client import connect
 from h9s.ingress.acme.authority import AuthorityError
-from h9s.ingress.acme.settings import AcmeSettings
-from h9s.ingress.acme.tls_secrets import new_key
 from h9s.ingress.acme.transport import retry_after_seconds
-from tests.waiting import TIMEOUT_SECONDS
+from tests.integration.ingress.scripted_authority import NONCE, answer, raw, session_with
 
-CA = pki.create_ca("authority")
-OWN = pki.issue(CA, common_name="authority", organization="test", ip_addresses=["127.0.0.1"], server=True)
-NONCE = {"Replay-Nonce": "bm9uY2U"}
 HOSTS = ["a.example", "b.example"]
-
-
-def answer(body, status=200, **headers):
-    async def handle(request):
-        return web.json_response(body, status=status, headers={**NONCE, **headers})
-
-    return handle
 
 
 def problem(code, status, headers=None, **fields):
     return answer({"type": f"urn:ietf:params:acme:error:{code}", **fields}, status, **(headers or {}))
-
-
-def raw(body, status=200, **headers):
-    async def handle(request):
-        return web.Response(body=body, status=status, headers=headers)
-
-    return handle
 
 
 async def dripping(request):
@@ -52,37 +30,6 @@ async def dripping(request):
             await response.write(b" ")
             await asyncio.sleep(0.02)
     return response
-
-
-@asynccontextmanager
-async def session_with(folder, *, trust=CA.certificate, seconds=TIMEOUT_SECONDS, **handlers):
-    """Gives a session, and the URL below which the handlers are."""
-
-    async def handle(request):
-        name, base = request.path[1:], f"https://{request.host}"
-        usual = {
-            "directory": answer(
-                {f"new{each}": f"{base}/{each.lower()}" for each in ("Nonce", "Account", "Order")}
-            ),
-            "nonce": raw(b"", **NONCE),
-            "account": answer({"status": "valid"}, 201, Location=f"{base}/me"),
-        }
-        return await (usual | handlers)[name](request)
-
-    (folder / "own.pem").write_bytes(OWN.certificate + OWN.key)
-    tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-    tls.load_cert_chain(folder / "own.pem")
-    runner = web.ServerRunner(web.Server(handle, handler_cancellation=True))
-    await runner.setup()
-    await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls).start()
-    base = f"https://127.0.0.1:{runner.addresses[0][1]}"
-    (folder / "ca.pem").write_bytes(trust)
-    settings = AcmeSettings("ops@example.org", f"{base}/directory", str(folder / "ca.pem"))
-    try:
-        async with connect(settings, SystemClock(), new_key(), seconds=seconds) as session:
-            yield session, base
-    finally:
-        await runner.cleanup()
 
 
 async def test_a_request_leaves_the_shared_threads_to_the_event_loop(tmp_path):

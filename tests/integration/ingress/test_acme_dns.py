@@ -20,10 +20,9 @@ from h9s.ingress.acme.permission import allow_acme
 from h9s.ingress.acme.state import secret_name, state_in
 from tests.integration.apiserver.serving import serving
 from tests.integration.ingress.bind import KEY, Bind, running_bind
+from tests.integration.ingress.ingress_process import NODE, Running, endpoint_slice, ingress, service
 from tests.integration.ingress.pebble import running_pebble
-from tests.integration.ingress.test_acme import secure_answer
-from tests.integration.ingress.test_ingress import NODE, Running, endpoint_slice, ingress, service
-from tests.integration.ingress.upstreams import Upstream
+from tests.integration.ingress.upstreams import Upstream, secure_answer
 from tests.integration.ports import free_ports
 from tests.waiting import until
 

@@ -10,7 +10,7 @@ from h9s.ingress.acme.acme_client import connect
 from h9s.ingress.acme.authority import HTTP_01, READY, VALID, AuthorityError, Window
 from h9s.ingress.acme.tls_secrets import certificate_id, new_key, signing_request
 from tests.integration.ingress.pebble import running_pebble
-from tests.integration.ingress.test_acme_client import answer, raw, session_with
+from tests.integration.ingress.scripted_authority import answer, raw, session_with
 from tests.integration.ports import free_ports
 from tests.kubernetes import tools
 from tests.waiting import until

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 from datetime import datetime
 
 import aiohttp
@@ -13,16 +12,15 @@ import pytest_asyncio
 from cluster.slowness import scaled
 from h9s.ingress.backends import slot_commands
 from h9s.ingress.htpasswd import PasswordSource
-from tests.integration.ingress.annotated import PODS, annotated, site
+from tests.builders.ingress import path
+from tests.integration.ingress.annotated import AUTH, PODS, annotated, chunks, signed_in, site
 from tests.integration.ingress.upstreams import trusting_anybody
 from tests.stream_server import held
 from tests.unit.ingress.hashes import HASHES, PASSWORD
-from tests.unit.ingress.objects import path
 from tests.waiting import until
 
 pytestmark = [pytest.mark.haproxy, pytest.mark.asyncio(loop_scope="module")]
 
-AUTH = {"auth-type": "basic", "auth-secret": "users"}
 ODD = """'"#{}\\ %[src] if ü"""
 REGEX = {"use-regex": "true"}
 
@@ -87,10 +85,6 @@ INGRESSES = [
 async def world(tmp_path_factory):
     async with annotated(tmp_path_factory.mktemp("ingress"), INGRESSES) as running:
         yield running
-
-
-def signed_in(user="apr1", password=PASSWORD):
-    return {"Authorization": "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()}
 
 
 async def test_http_goes_to_https_where_there_is_a_certificate(world):
@@ -227,11 +221,6 @@ async def test_source_ranges(world):
     claimed = {"X-Forwarded-For": "10.0.0.1"}
     statuses = [await world.status(name, headers=claimed) for name in ("allowed", "others", "denied")]
     assert statuses == [200, 403, 403]
-
-
-async def chunks(size):
-    for start in range(0, size, 10_000):
-        yield b"x" * min(10_000, size - start)
 
 
 async def test_bodies_are_limited_with_and_without_a_length(world):

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 import os
-import shutil
 import signal
 import socket
 from typing import TextIO
@@ -14,38 +12,24 @@ from typing import TextIO
 import pytest
 import uvloop
 
-from h9s import pki
-from h9s.api.ingress.routing.rules import Rules, ServiceBackend, match_of
+from h9s.api.ingress.routing.rules import ServiceBackend
 from h9s.clock import SystemClock
 from h9s.concurrency.tasks import cancel_and_wait
-from h9s.ingress.backends import Address, Backend, ServerSlots, slot_commands
+from h9s.ingress.backends import Address, ServerSlots, slot_commands
 from h9s.ingress.haproxy import Haproxy, HaproxyError, parse_workers, running_haproxies
-from h9s.ingress.haproxy_config import MAIN, Contents, ListenOptions, backend_name, render
+from h9s.ingress.haproxy_config import MAIN, ListenOptions, backend_name, render
 from h9s.ingress.haproxy_watch import watch_haproxy
 from h9s.programs.hangs import standstill
 from h9s.programs.hangs.records import HangRecords
 from h9s.programs.processes import record_of
+from tests.integration.ingress.haproxy_process import PROGRAM, certificate, running, wanted
 from tests.integration.ingress.upstreams import Upstream, constant_load, get
 from tests.integration.ports import free_ports
 from tests.waiting import TIMEOUT_SECONDS, until
 
 pytestmark = pytest.mark.haproxy
 
-PROGRAM = shutil.which("haproxy", path=f"{os.environ['PATH']}:/usr/sbin") or "haproxy"
 WEB = ServiceBackend("default", "web", 80)
-
-
-def certificate(name):
-    made = pki.issue(pki.create_ca(name), common_name=name, organization="x", dns_names=[name], server=True)
-    return made.certificate + made.key
-
-
-FALLBACK = certificate("fallback.example")
-
-
-def wanted(routes, backends):
-    rules = Rules({match_of(*key): target for key, target in routes.items()}, (), (), ())
-    return Contents(rules, {target: Backend(tuple(some)) for target, some in backends.items()}, {}, FALLBACK)
 
 
 ONE_ENDPOINT = wanted({("web", "/", "Prefix"): WEB}, {WEB: [Address("127.0.0.1", 1)]})
@@ -60,17 +44,6 @@ def slots_of(of):
 
 def at(*upstreams):
     return [Address(one.host, 8080) for one in upstreams]
-
-
-@contextlib.asynccontextmanager
-async def running(folder, **options):
-    haproxy = Haproxy(folder, program=PROGRAM, drain_seconds=2.0, **options)
-    task = asyncio.create_task(haproxy.run())
-    try:
-        yield haproxy
-    finally:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
 
 
 @pytest.fixture

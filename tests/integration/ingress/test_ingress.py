@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import sys
-from contextlib import asynccontextmanager
 from functools import partial
 
 import pytest
@@ -18,127 +16,15 @@ from h9s.api import conditions
 from h9s.api.ingress.ingress_ports import has_given_up_ports, ingress_ports
 from h9s.api.ingress.ingress_secrets import NGINX_PREFIX
 from h9s.api.manifests import codec
-from h9s.config import ClientConfig
 from h9s.ingress.haproxy import forget_configuration
+from tests.builders.ingress import proxy_service
 from tests.integration.apiserver.serving import CA, serving
+from tests.integration.ingress.ingress_process import NODE, Running, endpoint_slice, ingress, running, service
 from tests.integration.ingress.upstreams import Upstream, constant_load, get, trusting_anybody
-from tests.integration.ports import free_ports
 from tests.stream_server import held
-from tests.unit.ingress.test_port_owner import proxy
 from tests.waiting import until
 
 pytestmark = pytest.mark.haproxy
-
-NODE = """
-apiVersion: v1
-kind: Node
-metadata: { name: n1 }
-"""
-
-
-def service(name):
-    return f"""
-apiVersion: v1
-kind: Service
-metadata: {{ name: {name}, namespace: default }}
-spec: {{ ports: [{{ name: http, port: 80 }}] }}
-"""
-
-
-def endpoint_slice(name, *upstreams, ready=True):
-    addresses = ", ".join(
-        f"{{ addresses: [{one.host}], conditions: {{ ready: {str(ready).lower()} }} }}" for one in upstreams
-    )
-    return f"""
-apiVersion: discovery.k8s.io/v1
-kind: EndpointSlice
-metadata: {{ name: {name}-1, namespace: default, labels: {{ kubernetes.io/service-name: {name} }} }}
-addressType: IPv4
-ports: [{{ name: http, port: 8080 }}]
-endpoints: [{addresses}]
-"""
-
-
-def ingress(name, host, to, *, tls=""):
-    secure = f"tls: [{{ hosts: [{host}], secretName: {tls} }}]" if tls else ""
-    return f"""
-apiVersion: networking.k8s.io/v1
-kind: Ingress
-metadata: {{ name: {name}, namespace: default }}
-spec:
-  {secure}
-  rules:
-    - host: {host}
-      http:
-        paths:
-          - path: /
-            pathType: Prefix
-            backend: {{ service: {{ name: {to}, port: {{ name: http }} }} }}
-"""
-
-
-class Running:
-    """The process, and its cluster."""
-
-    def __init__(self, cluster, client, folder):
-        self.cluster = cluster
-        self.client = client
-        self.folder = folder
-        self.http, self.https, self.metrics = free_ports(3)
-        credential = pki.issue(CA, common_name="n1", organization=pki.ROLE_NODE)
-        ClientConfig(
-            servers=(cluster.address,),
-            ca=CA.certificate,
-            certificate=credential.certificate,
-            key=credential.key,
-        ).save(folder / "client.yaml")
-
-    async def start(self, *options):
-        self.process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-m", "h9s.ingress", "--client-config", str(self.folder / "client.yaml")),
-            *("--node-name", "n1", "--data-dir", str(self.folder / "data"), "--bind", "127.0.0.1"),
-            *("--http-port", str(self.http), "--https-port", str(self.https)),
-            *("--address", "192.0.2.10", "--metrics-address", f"127.0.0.1:{self.metrics}"),
-            *options,
-        )
-
-    async def stop(self):
-        self.process.terminate()
-        assert await self.process.wait() == 0
-
-    async def create(self, *texts):
-        for text in texts:
-            for obj in codec.load_manifests(text):
-                await self.client.create(obj)
-
-    async def until(self, host, expected, path="/"):
-        """Until a request is answered with that status or body."""
-
-        async def answer():
-            try:
-                status, body = await get(self.http, host, path)
-            except (OSError, asyncio.IncompleteReadError):
-                return False
-            return expected in (status, body)
-
-        await until(answer)
-
-    async def events(self, name):
-        listed = await self.client.list(core_pb2.Event, "default")
-        return {one.reason: one.message for one in listed.items if one.involved_object.name == name}
-
-
-@asynccontextmanager
-async def running(folder, **timings):
-    async with serving(**timings) as cluster, cluster.client() as client:
-        world = Running(cluster, client, folder)
-        await world.create(NODE)
-        await world.start()
-        try:
-            yield world
-        finally:
-            if world.process.returncode is None:
-                await world.stop()
 
 
 @pytest.fixture
@@ -344,7 +230,7 @@ async def test_the_ports_stay_with_their_first_owner(tmp_path, web):
 
         await world.create(service("web"), endpoint_slice("web", web), ingress("site", "a.example", "web"))
         await world.until("a.example", "web")
-        rival = await world.client.create(proxy(world.https))
+        rival = await world.client.create(proxy_service(world.https))
         await world.stop()
         await world.create(ingress("later", "b.example", "web"))
         await world.start()

@@ -13,7 +13,7 @@ from h9s.ingress.haproxy import Haproxy, HaproxyError
 from h9s.ingress.haproxy_config import ListenOptions, render
 from h9s.ingress.ports import PortCheck, check_ports
 from tests.integration.ingress.annotated import annotated, site
-from tests.integration.ingress.test_haproxy import running, wanted
+from tests.integration.ingress.haproxy_process import running, wanted
 from tests.integration.ingress.upstreams import get
 from tests.integration.ports import free_ports
 from tests.waiting import until

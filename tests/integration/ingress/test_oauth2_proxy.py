@@ -11,11 +11,11 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer as HttpServer
 from yarl import URL
 
+from tests.builders.ingress import path
 from tests.conda_forge import conda_forge_program
 from tests.integration.ingress.annotated import site
-from tests.integration.ingress.test_ingress import endpoint_slice, running, service
+from tests.integration.ingress.ingress_process import endpoint_slice, running, service
 from tests.integration.ingress.upstreams import Upstream
-from tests.unit.ingress.objects import path
 
 pytestmark = [pytest.mark.haproxy, pytest.mark.slow]
 

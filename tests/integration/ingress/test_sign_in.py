@@ -14,11 +14,10 @@ from cluster.slowness import scaled
 from h9s import pki
 from h9s.ingress.backends import Address, Backend
 from h9s.ingress.outside_hosts import trusted_authorities
-from tests.integration.ingress.annotated import annotated, site
-from tests.integration.ingress.test_annotations import AUTH, chunks, signed_in
+from tests.builders.ingress import path
+from tests.integration.ingress.annotated import AUTH, annotated, chunks, signed_in, site
 from tests.integration.ports import free_ports
 from tests.stream_server import held
-from tests.unit.ingress.objects import path
 from tests.waiting import until
 
 pytestmark = [pytest.mark.haproxy, pytest.mark.asyncio(loop_scope="module")]

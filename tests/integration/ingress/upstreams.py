@@ -134,3 +134,14 @@ def trusting_anybody():
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     return context
+
+
+async def secure_answer(port, host, trust):
+    """The body over HTTPS; None while the certificate is not trusted for the host."""
+    connection = Connection(port, tls=trust, server_name=host)
+    try:
+        return (await connection.get(host))[1]
+    except (ssl.SSLError, OSError, asyncio.IncompleteReadError):
+        return None
+    finally:
+        connection.close()

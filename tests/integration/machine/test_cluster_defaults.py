@@ -19,8 +19,8 @@ from h9s.machine.joining.worker import join_as_worker
 from h9s.machine.own_settings import server_report
 from h9s.machine_parts.layout import HOWBELET
 from h9s.machine_parts.settings import load_settings
+from tests.builders.ingress import proxy_service
 from tests.integration.machine.machines import OUTSIDE, TOKENS, client_of, incarnations, set_up
-from tests.unit.ingress.test_port_owner import proxy
 from tests.waiting import TIMEOUT_SECONDS, until
 
 REQUESTS = IngressSettings(max_header_size="64k")
@@ -76,7 +76,7 @@ async def test_new_machines_leave_the_ports_to_a_proxy(machines, monkeypatch, ca
     await machines.start(layout)
     async with client_of(layout.admin_config) as admin:
         await until(lambda: store_report(admin, server_report(replace(first, ingress=True), layout)))
-        await admin.create(proxy())
+        await admin.create(proxy_service())
     with pytest.raises(RefusedError, match=r"default/traefik.*--no-ingress"):
         await join_as_worker(replace(third, ingress=True), outer, TOKENS.worker, **OUTSIDE)
     with pytest.raises(RefusedError, match=r"default/traefik.*--no-ingress"):

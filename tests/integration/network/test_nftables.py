@@ -14,6 +14,7 @@ from h9s.kubelet.network.peer_routes import ClusterRanges, NodeRange
 from h9s.network.nftables import Nftables, NftablesError
 from h9s.network.table_replacement import replace_table
 from h9s.testing.namespaces import NetworkNamespace
+from tests.integration.network.tables import base_chains
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 
@@ -63,14 +64,6 @@ def nftables(namespace: NetworkNamespace) -> Iterator[Nftables]:
     made = namespace.call(Nftables)
     yield made
     made.close()
-
-
-def base_chains(nftables: Nftables, table: str) -> set[tuple[int, int]]:
-    """The handles of the table and of each base chain. They change if one is deleted and created again."""
-    found, *others = nftables.list_json(f"list table ip {table}")[1:]
-    chains = [each["chain"] for each in others if "hook" in each.get("chain", ())]
-    assert chains
-    return {(found["table"]["handle"], chain["handle"]) for chain in chains}
 
 
 def test_commands_run_in_the_namespace_in_which_the_context_was_created(nftables, namespace):

@@ -31,7 +31,7 @@ from h9s.proxy.service_rules import (
     ServiceRules,
 )
 from h9s.testing.namespaces import NetworkNamespace
-from tests.integration.network.test_nftables import base_chains
+from tests.integration.network.tables import base_chains, content
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 
@@ -152,18 +152,6 @@ def test_hairpin_addresses_are_kept_until_the_next_change(namespace):
     assert have() == "delete element ip leaving hairpin { 1.1.1.1 . 1.1.1.1 }\n"
     have("a")
     assert [have(), have("b"), have("b")] == ["", "", ""]
-
-
-def content(nftables: Nftables, table: str) -> list[str]:
-    """All that is in a table, whatever the order in which it was put there."""
-    blocks = nftables.run(f"list table ip {table}").replace(table, "TABLE").split("\n\n")
-    return sorted(_in_order(block.rstrip("}\n\t ")) for block in blocks)
-
-
-def _in_order(block: str) -> str:
-    """A chain's rules as they are, a set's elements sorted."""
-    head, _, elements = block.partition("elements = {")
-    return head + ",".join(sorted(" ".join(element.split()) for element in elements.split(",")))
 
 
 def many(number: int, endpoints: int) -> ServiceRules:

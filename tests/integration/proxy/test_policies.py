@@ -29,6 +29,7 @@ from h9s.proxy.policy.enforcement import remove_table
 from h9s.proxy.policy.state import PolicyState
 from h9s.proxy.state import ProxyState
 from h9s.testing.namespaces import NetworkNamespace
+from tests.integration.network.tables import content
 from tests.integration.proxy.hosts import (
     OUTSIDE_ADDRESS,
     Machine,
@@ -52,7 +53,6 @@ from tests.integration.proxy.policies import (
     reaches,
     reaches_udp,
 )
-from tests.integration.proxy.test_nftables_table import content
 from tests.unit.proxy.policy.worlds import NODE, World, objects
 from tests.waiting import TIMEOUT_SECONDS, block_until, until
 

@@ -13,7 +13,12 @@ from h9s.errors import H9sError
 from h9s.raft.errors import RemovedError
 from h9s.raft.members.configuration import Configuration
 from tests.integration.ports import free_ports
-from tests.integration.raft.test_replicas import NAMES, commit, put, replicas  # noqa: F401
+from tests.integration.raft.three_replicas import (
+    NAMES,
+    commit,
+    put,
+    replicas,  # noqa: F401
+)
 from tests.waiting import TIMEOUT_SECONDS, until
 
 

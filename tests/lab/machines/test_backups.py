@@ -25,6 +25,7 @@ from tests.kubernetes import tools
 from tests.lab.machines import notes
 from tests.lab.machines.extensions import use_custom_kind_with_a_pods_token
 from tests.lab.machines.support import installed_laboratory, print_journals
+from tests.lab.manifests import FAILING_JOB
 from tests.waiting import TIMEOUT_SECONDS, block_until, expiring
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -101,17 +102,6 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.send_response(204)
         self.end_headers()
 http.server.HTTPServer((sys.argv[1], 8080), Handler).serve_forever()
-"""
-FAILING_JOB = """
-apiVersion: batch/v1
-kind: Job
-metadata: {name: after-reboot}
-spec:
-  backoffLimit: 0
-  template:
-    spec:
-      restartPolicy: Never
-      containers: [{name: a, image: busybox, imagePullPolicy: Never, command: ["false"]}]
 """
 
 

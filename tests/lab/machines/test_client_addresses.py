@@ -6,8 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from cluster.lab.bare.firewalls import Firewall, enable_firewall
+from tests.lab.machines.firewalled_cluster import Cluster, until
 from tests.lab.machines.support import installed_laboratory
-from tests.lab.machines.test_firewalls import Cluster, until
 from tests.waiting import expiring
 
 pytestmark = pytest.mark.slow

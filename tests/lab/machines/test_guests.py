@@ -8,7 +8,6 @@ import re
 import time
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
 
 import pytest
 
@@ -19,6 +18,7 @@ from cluster.lab.settings import GUEST_MEMORY_MIB
 from h9s._pb import core_pb2
 from h9s.client.client import Client
 from tests.e2e.support import await_ready_pods, until
+from tests.lab.machines.objects import create_pod, end_of, howbectl
 from tests.lab.machines.support import installed_laboratory, print_journals
 from tests.lab.machines.traffic import Callers
 
@@ -57,48 +57,6 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[BareLaboratory]:
 async def client(cluster: BareLaboratory) -> AsyncIterator[Client]:
     async with open_client(cluster) as made:
         yield made
-
-
-def howbectl(lab: BareLaboratory, *words: str, text: str = "") -> str:
-    return lab.run("h1", "howbectl", *words, text=text, timeout=TIMEOUT)
-
-
-def create_pod(
-    lab: BareLaboratory,
-    name: str,
-    node: str,
-    script: str,
-    *,
-    limits: dict[str, str] | None = None,
-    nfs: str = "",
-) -> None:
-    """One that runs a script once. `nfs`: a directory of g1, for /files."""
-    container: dict[str, Any] = {"name": "main", "image": "busybox", "imagePullPolicy": "Never"}
-    container |= {"command": ["sh", "-c", script], "resources": {"limits": limits or {}}}
-    spec: dict[str, Any] = {"nodeName": node, "restartPolicy": "Never", "terminationGracePeriodSeconds": 1}
-    if nfs:
-        container["volumeMounts"] = [{"name": "files", "mountPath": "/files"}]
-        spec["volumes"] = [{"name": "files", "nfs": {"server": lab.address("g1"), "path": nfs}}]
-    metadata = {"name": name, "labels": {"app": name}}
-    pod = {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": metadata,
-        "spec": {**spec, "containers": [container]},
-    }
-    howbectl(lab, "apply", "-f", "-", text=json.dumps(pod))
-
-
-async def end_of(client: Client, name: str) -> tuple[int, str]:
-    """Wait until a pod has ended; return the exit code of its container, and the reason."""
-
-    async def missing() -> str:
-        phase = (await client.get(core_pb2.Pod, name, "default")).status.phase
-        return "" if phase in ("Succeeded", "Failed") else f"an end, not {phase}"
-
-    await until(missing, f"the pod {name}", timeout=TIMEOUT, interval=0.5)
-    (status,) = (await client.get(core_pb2.Pod, name, "default")).status.container_statuses
-    return status.state.terminated.exit_code, status.state.terminated.reason
 
 
 async def test_limits_act_and_usage_is_measured_with_control_groups_v2(

@@ -27,7 +27,7 @@ from h9s.client.election import NAMESPACE
 from h9s.machine.supervisor.watchdog import TIMER_SECONDS
 from h9s.programs.processes import record_of
 from tests.lab.machines.support import installed_laboratory, print_journals, require_all_stored
-from tests.lab.machines.test_upgrade import NEW_VERSION, install_release, running_versions
+from tests.lab.machines.upgrades import NEW_VERSION, install_release, running_versions
 from tests.releases import release_of
 from tests.waiting import block_until
 

@@ -12,7 +12,7 @@ from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.lifecycle import temporary_bare_laboratory
 from cluster.lab.machines import MachineError
 from cluster.slowness import scaled
-from tests.lab.machines.test_upgrade import NEW_VERSION, install_release, running_versions
+from tests.lab.machines.upgrades import NEW_VERSION, install_release, running_versions
 from tests.releases import release_of
 from tests.waiting import block_until
 

@@ -17,8 +17,8 @@ from cluster.lab.bare.system import NEWER_SUITE
 from tests.backup_targets import PASSWORD, quick_target
 from tests.lab.events.python import await_repaired, replace_python, shell
 from tests.lab.machines import notes
+from tests.lab.machines.install_page import PAGE_ADDRESS, PAGE_IMAGE, commands_of_page
 from tests.lab.machines.support import print_journals
-from tests.lab.machines.test_three_machines import PAGE_ADDRESS, PAGE_IMAGE, commands_of_page
 from tests.waiting import block_until, expiring
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]

@@ -13,8 +13,7 @@ from cluster.lab.bare.four_machines import join_commands
 from cluster.slowness import scaled
 from tests.lab.events.maintenance import await_shutdown, boot_id
 from tests.lab.machines.support import installed_laboratory
-from tests.web.test_actions import act, confirm
-from tests.web.test_maintenance import section, submit
+from tests.web.locators import act, confirm, section, submit
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 

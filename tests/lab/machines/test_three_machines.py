@@ -27,28 +27,15 @@ from cluster.lab.bare.four_machines import (
 from cluster.lab.bare.laboratory import BareLaboratory
 from h9s.client.client import Client
 from h9s.machine_parts.probes import missing_gateways
-from tests.conftest import ROOT
 from tests.e2e.support import until
 from tests.lab.machines.extensions import use_custom_kind_with_a_pods_token
+from tests.lab.machines.install_page import PAGE_ADDRESS, PAGE_FIRST, PAGE_IMAGE, commands_of_page
 from tests.lab.machines.rest_api import await_rest_api, nodes_seen_on, roots_kubeconfig
 from tests.lab.machines.support import require_all_stored
 from tests.lab.machines.traffic import Callers
 from tests.waiting import TIMEOUT_SECONDS, until_in_thread
 
 FIREWALLS = {"h1": Firewall.UFW, "h2": Firewall.FIREWALLD}
-
-PAGE = ROOT / "docs/install/machines.md"
-#: The example's names, and what stands for them here.
-PAGE_ADDRESS, PAGE_FIRST, PAGE_IMAGE = "192.168.1.240", "192.168.1.11", "nginx:1.29"
-
-
-def commands_of_page() -> list[str]:
-    """The commands that lead from three machines to an application, without the installation."""
-    section = PAGE.read_text().partition("## Create the cluster\n")[2]
-    block = section.partition("```sh\n")[2].partition("```")[0]
-    install, *commands = (line.partition("  #")[0].strip() for line in block.splitlines())
-    assert install == "./scripts/install"
-    return commands
 
 
 def follow_page(lab: BareLaboratory, address: str) -> None:

@@ -18,21 +18,16 @@ from cluster.lab.bare.four_machines import (
     open_client,
     provide_version,
 )
-from cluster.lab.bare.installation import install
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.lifecycle import temporary_bare_laboratory
-from cluster.lab.bare.wheels import provide_wheels
-from cluster.lab.lifecycle import lock_laboratories
 from cluster.lab.machines import MachineError
 from cluster.slowness import scaled
 from h9s.api.kinds import MAINTENANCE_LEVEL, SETTINGS_LEVEL
 from tests.lab.machines.support import print_journals, require_all_stored
 from tests.lab.machines.traffic import Callers
-from tests.releases import RELEASES, Release, release_of, unpack_release
+from tests.lab.machines.upgrades import BROKEN_VERSION, NEW_VERSION, install_release, running_versions
+from tests.releases import RELEASES, Release
 from tests.waiting import TIMEOUT_SECONDS
-
-#: A checkout keeps the number of the last release, so the hosts get it under other numbers.
-NEW_VERSION, BROKEN_VERSION = "99.0", "99.1"
 
 
 @pytest.fixture
@@ -45,28 +40,8 @@ def lab(request: pytest.FixtureRequest) -> Iterator[BareLaboratory]:
             print_journals(lab)
 
 
-def install_release(lab: BareLaboratory, release: Release, scratch: Path) -> None:
-    """Install a release, from the project's history, on all hosts."""
-    unpack_release(release.commit, scratch)
-    if release == release_of("0.2.0"):
-        # It now and then empties the list of servers of one that joins, which ends `--install` before there
-        # is anything to upgrade. It gets the one condition that mends this.
-        updater = scratch / "h9s/machine/controller/admin_config.py"
-        before, after = updater.read_text().split("if status.leader_id:")
-        updater.write_text(f"{before}if status.leader_id and members:{after}")
-    with lock_laboratories():
-        wheel = provide_wheels(lab.layout, source=scratch, folder="released")
-    install(lab, lab.topology.hosts, wheel)
-
-
 def containers(lab: BareLaboratory) -> dict[str, str]:
     return {name: lab.run(name, "docker", "ps", "--quiet", "--no-trunc") for name in lab.topology.hosts}
-
-
-def running_versions(lab: BareLaboratory) -> list[str]:
-    """Those of the supervisors."""
-    script = "import json; print(json.load(open('/run/h9s/supervisor.json'))['version'])"
-    return [lab.run(name, "python3", "-c", script).strip() for name in lab.topology.hosts]
 
 
 def require_no_maintenance(lab: BareLaboratory) -> None:

@@ -9,12 +9,10 @@ import pytest
 from cluster.lab.bare.firewalls import Firewall, enable_firewall
 from cluster.lab.bare.volume_cluster import TIMEOUT
 from tests.e2e.support import until
-from tests.lab.machines.test_guests import create_pod, end_of
+from tests.lab.machines.objects import create_pod, end_of
+from tests.lab.volumes.scenarios import connect_through_wireguard_and_back, cut_the_power_of_postgres
+from tests.lab.volumes.snapshots import MANIFEST, Primary, await_output, install_remote, new_volume
 from tests.lab.volumes.support import WAIT_LIMIT
-from tests.lab.volumes.test_block_snapshots import Primary, install_remote, new_volume
-from tests.lab.volumes.test_operations import connect_through_wireguard_and_back
-from tests.lab.volumes.test_power_cut import cut_the_power_of_postgres
-from tests.lab.volumes.test_snapshots import MANIFEST, await_output
 from tests.waiting import block_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]

@@ -9,8 +9,8 @@ import pytest
 
 from h9s.api.volumes import replication
 from tests.lab.events import kernel
+from tests.lab.volumes.snapshots import new_volume
 from tests.lab.volumes.support import Volume, eventually
-from tests.lab.volumes.test_block_snapshots import new_volume
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -13,7 +13,7 @@ from cluster.lab.bare.volume_cluster import SERVER
 from cluster.lab.machines import MachineError, pipe_through
 from h9s import __version__
 from h9s.api.volumes import replication
-from tests.lab.machines.test_upgrade import NEW_VERSION
+from tests.lab.machines.upgrades import NEW_VERSION
 from tests.lab.volumes.support import FOLDER, Volume, cut_off, eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]

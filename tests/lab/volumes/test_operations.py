@@ -7,6 +7,7 @@ import pytest
 from cluster.lab.bare.volume_cluster import SERVER, VolumeCluster
 from cluster.lab.machines import MachineError
 from h9s.api.volumes import replication
+from tests.lab.volumes.scenarios import connect_through_wireguard_and_back, request
 from tests.lab.volumes.support import FOLDER, WAIT_LIMIT, Volume, cut_off, eventually, is_ready
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
@@ -77,11 +78,6 @@ def in_pod(cluster: VolumeCluster, script: str) -> str:
 
 def mebibytes(cluster, path: str) -> int:
     return int(in_pod(cluster, f"df -m {path}").split()[-5])
-
-
-def request(volume: Volume, size: str) -> None:
-    patch = f'{{"spec": {{"resources": {{"requests": {{"storage": "{size}"}}}}}}}}'
-    volume.cluster.howbectl("patch", "pvc", volume.claim, "-p", patch)
 
 
 def assert_nothing_lost(cluster, volume: Volume, primary: str) -> None:
@@ -225,30 +221,6 @@ def test_a_stale_copy_starts_only_when_a_person_promotes_it(cluster, volume, nod
     finally:
         cluster.lab.mend(first)
     assert volume.await_replicated() == (second, first)
-
-
-def connect_through_wireguard_and_back(cluster: VolumeCluster, volume: Volume) -> None:
-    nodes = volume.await_replicated()
-
-    def choose(transport: str) -> None:
-        before = {each.address for each in volume.record().status.copies}
-        patch = f'{{"spec": {{"transport": "{transport}"}}}}'
-        cluster.howbectl("patch", "clusternetwork", "cluster", "--type", "merge", "-p", patch)
-        changed = volume.await_record(
-            lambda record: before.isdisjoint(one.address for one in record.status.copies)
-        )
-        address, port = changed.status.copies[0].address, changed.spec.port
-        sockets = f"ss -Htn state established '( sport = {port} or dport = {port} )'"
-        eventually(
-            lambda: f"{address}:" in cluster.shell(nodes[0], sockets) and volume.device(nodes[0]).is_level
-        )
-        volume.await_replicated()
-
-    choose("wireguard")
-    peer = replication.peer_of(volume.record(), nodes[0])
-    assert peer is not None
-    assert " dev h9w-" in cluster.shell(nodes[0], f"ip route get {peer.address}")
-    choose("direct")
 
 
 @pytest.mark.usefixtures("nodes")

@@ -22,8 +22,8 @@ from tests.backup_programs import conda_program
 from tests.backup_targets import PASSWORD, quick_target
 from tests.id_tokens import Issuer
 from tests.lab.machines.support import print_journals
-from tests.lab.machines.test_backups import FAILING_JOB
-from tests.lab.machines.test_upgrade import NEW_VERSION
+from tests.lab.machines.upgrades import NEW_VERSION
+from tests.lab.manifests import FAILING_JOB
 from tests.lab.volumes.support import TIMEOUT, WAIT_LIMIT, eventually
 from tests.releases import LAST_RELEASE, unpack_release
 

@@ -10,34 +10,12 @@ from functools import partial
 import pytest
 
 from cluster.lab.bare.volume_cluster import SERVER, VolumeCluster
+from tests.lab.volumes.snapshots import MANIFEST, await_output
 from tests.lab.volumes.support import WAIT_LIMIT, Howbectl
 from tests.waiting import block_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 
-#: The pod notes each start and each stop, so a write that is lost at the last moment shows.
-MANIFEST = """
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata: {name: data, annotations: {volume.kubernetes.io/selected-node: g1}}
-spec: {accessModes: [ReadWriteOnce], storageClassName: %s, resources: {requests: {storage: 32Mi}}}
----
-apiVersion: apps/v1
-kind: StatefulSet
-metadata: {name: db}
-spec:
-  selector: {matchLabels: {app: db}}
-  template:
-    metadata: {labels: {app: db}}
-    spec:
-      volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
-      containers:
-      - name: db
-        image: busybox
-        imagePullPolicy: Never
-        volumeMounts: [{name: data, mountPath: /data}]
-        command: [sh, -c, "trap 'echo stop >>/data/log; exit' TERM; echo start >>/data/log; sleep 1d & wait"]
-"""
 COMPOSE = """
 x-service: &service {image: busybox, pull_policy: never, command: sleep 1d, stop_grace_period: 1s}
 services:
@@ -45,15 +23,6 @@ services:
   other: {<<: *service, volumes: ["shared:/home"]}
 volumes: {shared: }
 """
-
-
-def await_output(cluster: VolumeCluster, script: str, expected: str, pod: str = "db-0") -> None:
-    def is_printed() -> bool:
-        said = cluster.shell(SERVER, f"howbectl -n moves exec {pod} -- sh -c '{script}' 2>&1 || true")
-        print(said)
-        return said.split() == expected.split()
-
-    block_until(is_printed)
 
 
 def nodes_of_pods(howbectl: Howbectl) -> set[str]:

@@ -31,9 +31,16 @@ from h9s.files.state_snapshot import MAGIC, encode_frame
 from h9s.store.model import RevisionRecord
 from tests.sim.restores.machines import COORDINATOR, FILE, Machines
 from tests.sim.restores.writers import Writers
-from tests.sim.test_cluster_invariants import made, workload
+from tests.sim.workloads import made, workload
 
 LOCAL, REPLICATED = "local-path", "replicated"
+#: The fewest routes that pass all phases.
+COVERING = {
+    snapshots.FROM_SNAPSHOT: ("snapshot-in-place", "snapshot-replicated"),
+    snapshots.FROM_CLAIM: ("claim-in-place", "claim-replicated"),
+    snapshots.FROM_BACKUP: ("backup-replicated",),
+    snapshots.MOVE: ("move-to-replicated", "move-primary"),
+}
 
 
 @dataclass(frozen=True)

@@ -6,15 +6,7 @@ import pytest
 
 from h9s.api.volumes import snapshots
 from tests.sim.restores.faults import FAULTS
-from tests.sim.restores.stories import ROUTES, Moment, Story, tell
-
-#: The fewest routes that pass all phases.
-COVERING = {
-    snapshots.FROM_SNAPSHOT: ("snapshot-in-place", "snapshot-replicated"),
-    snapshots.FROM_CLAIM: ("claim-in-place", "claim-replicated"),
-    snapshots.FROM_BACKUP: ("backup-replicated",),
-    snapshots.MOVE: ("move-to-replicated", "move-primary"),
-}
+from tests.sim.restores.stories import COVERING, ROUTES, Moment, Story, tell
 
 
 @pytest.mark.parametrize("mode", snapshots.TRANSITIONS)

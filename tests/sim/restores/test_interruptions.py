@@ -15,8 +15,7 @@ from h9s.api.volumes.snapshots import BINDING, FROM_BACKUP, STOPPING, SUCCEEDED,
 from h9s.backups.restore import Restoration
 from h9s.kubelet.volume_snapshots.jobs import Jobs
 from tests.sim.restores.faults import FAULTS, delete
-from tests.sim.restores.stories import ROUTES, Moment, Story, tell
-from tests.sim.restores.test_every_phase import COVERING
+from tests.sim.restores.stories import COVERING, ROUTES, Moment, Story, tell
 
 
 def strike(route: str, fault: str, moment: Moment) -> Story:

@@ -7,7 +7,7 @@ import pytest
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.volumes import snapshots, storage
 from tests.sim.restores.stories import LOCAL, REPLICATED, Route, tell
-from tests.sim.test_cluster_invariants import made
+from tests.sim.workloads import made
 
 
 @pytest.mark.parametrize("size", ["5Ti", "500Ti"], ids=["beyond-the-disks", "beyond-the-limit"])

@@ -21,8 +21,7 @@ from h9s.controllers.volumes.restores import decide
 from h9s.kubelet.volume_snapshots.jobs import Jobs
 from tests.releases import unpack_release
 from tests.sim.restores.faults import PROGRAMS, crash
-from tests.sim.restores.stories import ROUTES, Moment, Story, tell
-from tests.sim.restores.test_every_phase import COVERING
+from tests.sim.restores.stories import COVERING, ROUTES, Moment, Story, tell
 
 #: Each imports only those before it.
 MODULES = (

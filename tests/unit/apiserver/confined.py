@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from h9s._pb import apps_pb2, batch_pb2
-from tests.unit.apiserver.support import meta, namespace, pod, replica_set
+from tests.builders.metadata import meta, namespace
+from tests.builders.pods import pod
+from tests.builders.workloads import replica_set
 
 CONFINED = {"h9s.io/confined": "true"}
 LIST = "h9s.io/shared-networks"

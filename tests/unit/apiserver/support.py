@@ -10,7 +10,7 @@ from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from h9s._pb import api_pb2, apps_pb2, coordination_pb2, core_pb2, log_pb2, meta_pb2
+from h9s._pb import api_pb2, log_pb2
 from h9s.api.kinds import kind_of
 from h9s.api.objects import decode, from_object, object_key
 from h9s.apiserver.auth.authorizer import Authorizer
@@ -25,6 +25,7 @@ from h9s.store.model import Outcome
 from h9s.store.state_machine import StateMachine
 from h9s.testing.memory_store import MemoryStore
 from h9s.testing.virtual_loop import run_virtual
+from tests.builders.metadata import namespace
 
 ADMIN = Identity("root", ROLE_ADMIN)
 SCHEDULER = Identity("scheduler", ROLE_COMPONENT)
@@ -50,56 +51,6 @@ def virtual(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., Non
         run_virtual(lambda: test(*args, **kwargs))
 
     return run
-
-
-def meta(name: str = "", namespace: str = "", **fields: Any) -> meta_pb2.ObjectMeta:
-    return meta_pb2.ObjectMeta(name=name, namespace=namespace, **fields)
-
-
-def namespace(name: str, **fields: Any) -> core_pb2.Namespace:
-    return core_pb2.Namespace(metadata=meta(name, **fields))
-
-
-def pod(
-    name: str = "web", ns: str = "default", *, node: str = "", grace: int = 30, **fields: Any
-) -> core_pb2.Pod:
-    spec = core_pb2.PodSpec(
-        containers=[core_pb2.Container(name="main", image="busybox:1")],
-        node_name=node,
-        termination_grace_period_seconds=grace,
-    )
-    return core_pb2.Pod(metadata=meta(name, ns, **fields), spec=spec)
-
-
-def lease(name: str = "lock", ns: str = "default", *, holder: str = "") -> coordination_pb2.Lease:
-    return coordination_pb2.Lease(
-        metadata=meta(name, ns), spec=coordination_pb2.LeaseSpec(holder_identity=holder)
-    )
-
-
-def node(name: str = "n1", **fields: Any) -> core_pb2.Node:
-    return core_pb2.Node(metadata=meta(name, **fields))
-
-
-def replica_set(name: str = "web", ns: str = "default", *, replicas: int = 1) -> apps_pb2.ReplicaSet:
-    labels = {"app": name}
-    template = core_pb2.PodTemplateSpec(
-        metadata=meta_pb2.ObjectMeta(labels=labels),
-        spec=core_pb2.PodSpec(containers=[core_pb2.Container(name="main", image="busybox:1")]),
-    )
-    spec = apps_pb2.ReplicaSetSpec(
-        replicas=replicas, selector=meta_pb2.LabelSelector(match_labels=labels), template=template
-    )
-    return apps_pb2.ReplicaSet(metadata=meta(name, ns), spec=spec)
-
-
-def copy_of(message: Any, **metadata: Any) -> Any:
-    """A copy, with these fields of its metadata replaced."""
-    copied = type(message)()
-    copied.CopyFrom(message)
-    for field, value in metadata.items():
-        setattr(copied.metadata, field, value)
-    return copied
 
 
 class World:

@@ -8,40 +8,15 @@ from h9s._pb import core_pb2, network_pb2, services_pb2
 from h9s.apiserver.allocations import ALLOCATION
 from h9s.apiserver.auth.user_info import SYSTEM
 from h9s.apiserver.commit.context import PreparedTransaction, Rejection
-from h9s.apiserver.settings import default_network
 from h9s.client.operations import create, delete, update, update_status
 from h9s.errors import InvalidError
-from tests.unit.apiserver.support import NODE_1, Cluster, World, copy_of, meta, namespace, node, virtual
-
-
-def network(**fields: Any) -> network_pb2.ClusterNetwork:
-    made = default_network()
-    for name, value in fields.items():
-        if isinstance(value, list):
-            getattr(made.spec, name)[:] = value
-        else:
-            setattr(made.spec, name, value)
-    return made
-
-
-def world_with(*namespaces: str, **fields: Any) -> World:
-    world = World(*namespaces)
-    world.commit(create(network(**fields)), caller=SYSTEM)
-    return world
-
+from tests.builders.metadata import copy_of, namespace
+from tests.builders.nodes import node
+from tests.builders.services import cluster_network, service_with_ports
+from tests.unit.apiserver.allocations import POOL, world_with
+from tests.unit.apiserver.support import NODE_1, Cluster, World, virtual
 
 SMALL = {"service_cidr": "10.96.0.0/27", "node_port_range": "30000-30003", "pod_cidr": "10.244.0.0/23"}
-
-POOL = {"load_balancer_addresses": ["192.0.2.0/31", "192.0.2.8-192.0.2.8"]}
-
-
-def service(name: str = "web", ns: str = "default", *ports: int, **spec: Any) -> services_pb2.Service:
-    made = services_pb2.Service(metadata=meta(name, ns))
-    for number in ports or (80,):
-        made.spec.ports.add(name=f"p{number}", port=number)
-    for field, value in spec.items():
-        setattr(made.spec, field, value)
-    return made
 
 
 def allocations(world: World) -> dict[str, str]:
@@ -54,7 +29,7 @@ def allocations(world: World) -> dict[str, str]:
 class TestClusterIP:
     def test_a_service_gets_an_address_of_the_range_and_gives_it_back(self):
         world = world_with()
-        made = world.commit_one(create(service()))
+        made = world.commit_one(create(service_with_ports()))
         assert made.spec.cluster_ip.startswith("10.96.")
         assert list(made.spec.cluster_ips) == [made.spec.cluster_ip]
         assert allocations(world) == {f"service-{made.spec.cluster_ip}": "web"}
@@ -63,13 +38,13 @@ class TestClusterIP:
 
     def test_one_that_is_asked_for_is_given_once(self):
         world = world_with()
-        world.commit(create(service(cluster_ip="10.96.0.7")))
+        world.commit(create(service_with_ports(cluster_ip="10.96.0.7")))
         with pytest.raises(
             InvalidError, match=r'10\.96\.0\.7 is taken by Service "web" in namespace "default"'
         ):
-            world.commit(create(service("other", cluster_ip="10.96.0.7")))
-        world.commit(delete(service()))
-        world.commit(create(service("other", cluster_ip="10.96.0.7")))
+            world.commit(create(service_with_ports("other", cluster_ip="10.96.0.7")))
+        world.commit(delete(service_with_ports()))
+        world.commit(create(service_with_ports("other", cluster_ip="10.96.0.7")))
         assert allocations(world) == {"service-10.96.0.7": "other"}
 
     @pytest.mark.parametrize("address", ["10.97.0.1", "10.96.0.0", "10.96.255.255", "2001:db8::1"])
@@ -78,35 +53,36 @@ class TestClusterIP:
         with pytest.raises(
             InvalidError, match=r"spec\.clusterIP: .* is not in the range of services, 10\.96"
         ):
-            world.commit(create(service(cluster_ip=address)))
+            world.commit(create(service_with_ports(cluster_ip=address)))
 
     def test_the_first_ones_are_given_to_who_asks_only_and_then_the_range_is_exhausted(self):
         world = world_with(**SMALL, dns_address="10.96.0.20")
         for number in range(14):
-            made = world.commit_one(create(service(f"s{number}")))
+            made = world.commit_one(create(service_with_ports(f"s{number}")))
             assert int(made.spec.cluster_ip.rpartition(".")[2]) >= 16
             assert made.spec.cluster_ip != "10.96.0.20"
         with pytest.raises(
             InvalidError, match=r"no free address was found in the range of services, 10\.96\.0\.0/27"
         ):
-            world.commit(create(service("more")))
+            world.commit(create(service_with_ports("more")))
         world.commit(
-            create(service("dns", cluster_ip="10.96.0.20")), create(service("a", cluster_ip="10.96.0.1"))
+            create(service_with_ports("dns", cluster_ip="10.96.0.20")),
+            create(service_with_ports("a", cluster_ip="10.96.0.1")),
         )
-        world.commit(delete(service("s3")), create(service("more")))
+        world.commit(delete(service_with_ports("s3")), create(service_with_ports("more")))
         assert len(allocations(world)) == 16
 
     def test_without_an_address_none_is_given(self):
         world = world_with()
-        world.commit(create(service("headless", cluster_ip="None")))
-        world.commit(create(service("name", type="ExternalName", external_name="example.com")))
+        world.commit(create(service_with_ports("headless", cluster_ip="None")))
+        world.commit(create(service_with_ports("name", type="ExternalName", external_name="example.com")))
         assert allocations(world) == {}
 
     def test_it_stays_through_updates_that_do_not_say_it(self):
         world = world_with()
-        made = world.commit_one(create(service()))
+        made = world.commit_one(create(service_with_ports()))
         for ports in ((80,), (80, 81)):
-            changed = world.commit_one(update(service("web", "default", *ports)))
+            changed = world.commit_one(update(service_with_ports("web", "default", *ports)))
             assert changed.spec.cluster_ip == made.spec.cluster_ip
             assert list(changed.spec.cluster_ips) == [made.spec.cluster_ip]
         assert len(allocations(world)) == 1
@@ -114,22 +90,22 @@ class TestClusterIP:
     @pytest.mark.parametrize("address", ["10.96.0.9", "None"])
     def test_it_cannot_be_changed(self, address):
         world = world_with()
-        world.commit(create(service()))
+        world.commit(create(service_with_ports()))
         with pytest.raises(InvalidError, match=r"spec\.clusterIP: cannot be changed from 10\.96"):
-            world.commit(update(service(cluster_ip=address)))
+            world.commit(update(service_with_ports(cluster_ip=address)))
 
     def test_a_headless_service_stays_headless(self):
         world = world_with()
-        world.commit(create(service(cluster_ip="None")))
-        assert world.commit_one(update(service())).spec.cluster_ip == "None"
+        world.commit(create(service_with_ports(cluster_ip="None")))
+        assert world.commit_one(update(service_with_ports())).spec.cluster_ip == "None"
         with pytest.raises(InvalidError, match="cannot be changed from None"):
-            world.commit(update(service(cluster_ip="10.96.0.9")))
+            world.commit(update(service_with_ports(cluster_ip="10.96.0.9")))
 
     def test_becoming_a_name_for_something_outside_gives_it_back_and_becoming_a_service_again_takes_another(
         self,
     ):
         world = world_with()
-        made = world.commit_one(create(service()))
+        made = world.commit_one(create(service_with_ports()))
         named = copy_of(made)
         named.spec.type, named.spec.external_name = "ExternalName", "example.com"
         now = world.commit_one(update(named))
@@ -142,7 +118,7 @@ class TestClusterIP:
 
     def test_it_is_kept_until_the_service_is_really_gone(self):
         world = world_with()
-        made = world.commit_one(create(copy_of(service())))
+        made = world.commit_one(create(copy_of(service_with_ports())))
         held = copy_of(made)
         held.metadata.finalizers.append("example.com/wait")
         world.commit(update(held))
@@ -163,7 +139,7 @@ def allocations_after(world: World, *ops: Any) -> dict[str, str]:
 class TestNodePorts:
     def test_every_port_gets_one_and_tcp_and_udp_of_a_number_the_same(self):
         world = world_with()
-        made = service(type="NodePort")
+        made = service_with_ports(type="NodePort")
         made.spec.ports.add(name="dns", port=53, protocol="UDP")
         made.spec.ports.add(name="dns-tcp", port=53, protocol="TCP")
         ports = world.commit_one(create(made)).spec.ports
@@ -174,13 +150,13 @@ class TestNodePorts:
     def test_those_asked_for_are_given_before_any_is_picked(self):
         for _ in range(5):
             world = world_with(node_port_range="30000-30001")
-            made = service("web", "default", 80, 81, type="NodePort")
+            made = service_with_ports("web", "default", 80, 81, type="NodePort")
             made.spec.ports[1].node_port = 30000
             assert [port.node_port for port in world.commit_one(create(made)).spec.ports] == [30001, 30000]
 
     def test_one_that_is_taken_or_outside_is_refused(self):
         world = world_with()
-        made = service(type="NodePort")
+        made = service_with_ports(type="NodePort")
         made.spec.ports[0].node_port = 30080
         world.commit(create(made))
         with pytest.raises(
@@ -196,19 +172,19 @@ class TestNodePorts:
 
     def test_when_none_is_left_it_is_said_and_nothing_is_taken(self):
         world = world_with(**SMALL)
-        world.commit(create(service("a", "default", 1, 2, 3, type="NodePort")))
+        world.commit(create(service_with_ports("a", "default", 1, 2, 3, type="NodePort")))
         with pytest.raises(
             InvalidError,
             match=r"\[1\]\.nodePort: no free port was found in the range of node ports, 30000-30003$",
         ):
-            world.commit(create(service("b", "default", 1, 2, 3, type="NodePort")))
+            world.commit(create(service_with_ports("b", "default", 1, 2, 3, type="NodePort")))
         assert set(allocations(world).values()) == {"a"}
 
     def test_an_update_keeps_those_of_ports_that_stay_and_gives_back_the_others(self):
         world = world_with()
-        made = world.commit_one(create(service("web", "default", 80, 81, type="NodePort")))
+        made = world.commit_one(create(service_with_ports("web", "default", 80, 81, type="NodePort")))
         first = made.spec.ports[0].node_port
-        changed = world.commit_one(update(service("web", "default", 80, 82, type="NodePort")))
+        changed = world.commit_one(update(service_with_ports("web", "default", 80, 82, type="NodePort")))
         assert changed.spec.ports[0].node_port == first
         given = {f"node-port-{port.node_port}" for port in changed.spec.ports}
         assert given < set(allocations(world))
@@ -216,9 +192,9 @@ class TestNodePorts:
 
     def test_a_port_keeps_its_own_by_its_name_and_where_it_is_renamed_by_its_number(self):
         world = world_with()
-        made = world.commit_one(create(service("web", "default", 80, 81, type="NodePort")))
+        made = world.commit_one(create(service_with_ports("web", "default", 80, 81, type="NodePort")))
         first, second = (port.node_port for port in made.spec.ports)
-        moved = service("web", "default", 8080, 80, type="NodePort")
+        moved = service_with_ports("web", "default", 8080, 80, type="NodePort")
         moved.spec.ports[0].name = "p80"
         moved.spec.ports[1].name = "p81"
         assert [port.node_port for port in world.commit_one(update(moved)).spec.ports] == [first, second]
@@ -228,8 +204,8 @@ class TestNodePorts:
 
     def test_another_type_gives_them_back(self):
         world = world_with()
-        made = world.commit_one(create(service(type="NodePort")))
-        for changed in (copy_of(made), service()):
+        made = world.commit_one(create(service_with_ports(type="NodePort")))
+        for changed in (copy_of(made), service_with_ports()):
             changed.spec.type = "ClusterIP"
             now = world.commit_one(update(changed))
             assert now.spec.ports[0].node_port == 0
@@ -239,7 +215,7 @@ class TestNodePorts:
     @pytest.mark.parametrize("outside", [[], ["203.0.113.1"]])
     def test_another_type_has_a_policy_for_traffic_from_outside_only_where_some_can_come(self, outside):
         world = world_with()
-        exposed = service(type="NodePort", external_traffic_policy="Local")
+        exposed = service_with_ports(type="NodePort", external_traffic_policy="Local")
         exposed.spec.external_ips.extend(outside)
         made = world.commit_one(create(exposed))
         made.spec.type = "ClusterIP"
@@ -254,7 +230,7 @@ class TestNodePorts:
 
     def test_one_may_be_changed(self):
         world = world_with()
-        made = world.commit_one(create(service(type="NodePort")))
+        made = world.commit_one(create(service_with_ports(type="NodePort")))
         for number in (30001, 30002):
             changed = copy_of(made)
             changed.spec.ports[0].node_port = number
@@ -268,45 +244,52 @@ class TestLoadBalancers:
     def test_the_pools_addresses_are_given_until_none_is_left(self):
         world = world_with(**POOL)
         given = {
-            world.commit_one(create(service(f"s{number}", type="LoadBalancer"))).spec.load_balancer_ip
+            world.commit_one(
+                create(service_with_ports(f"s{number}", type="LoadBalancer"))
+            ).spec.load_balancer_ip
             for number in range(3)
         }
         assert given == {"192.0.2.0", "192.0.2.1", "192.0.2.8"}
         with pytest.raises(InvalidError, match="no free address was found in the load balancers' pools"):
-            world.commit(create(service("more", type="LoadBalancer")))
-        world.commit(delete(service("s1")), create(service("more", type="LoadBalancer")))
+            world.commit(create(service_with_ports("more", type="LoadBalancer")))
+        world.commit(
+            delete(service_with_ports("s1")), create(service_with_ports("more", type="LoadBalancer"))
+        )
 
     def test_one_that_is_asked_for_has_to_be_in_a_pool(self):
         world = world_with(**POOL)
-        world.commit(create(service(type="LoadBalancer", load_balancer_ip="192.0.2.8")))
+        world.commit(create(service_with_ports(type="LoadBalancer", load_balancer_ip="192.0.2.8")))
         with pytest.raises(InvalidError, match=r"192\.0\.2\.8 is taken by Service"):
-            world.commit(create(service("b", type="LoadBalancer", load_balancer_ip="192.0.2.8")))
+            world.commit(create(service_with_ports("b", type="LoadBalancer", load_balancer_ip="192.0.2.8")))
         with pytest.raises(InvalidError, match=r"192\.0\.2\.9 is not in any pool"):
-            world.commit(create(service("b", type="LoadBalancer", load_balancer_ip="192.0.2.9")))
+            world.commit(create(service_with_ports("b", type="LoadBalancer", load_balancer_ip="192.0.2.9")))
 
     def test_it_stays_and_goes_with_the_type(self):
         world = world_with(**POOL)
-        made = world.commit_one(create(service(type="LoadBalancer")))
-        changed = world.commit_one(update(service("web", "default", 80, 81, type="LoadBalancer")))
+        made = world.commit_one(create(service_with_ports(type="LoadBalancer")))
+        changed = world.commit_one(update(service_with_ports("web", "default", 80, 81, type="LoadBalancer")))
         assert changed.spec.load_balancer_ip == made.spec.load_balancer_ip
-        plain = world.commit_one(update(service()))
+        plain = world.commit_one(update(service_with_ports()))
         assert plain.spec.load_balancer_ip == ""
         assert list(allocations(world)) == [f"service-{made.spec.cluster_ip}"]
 
     def test_without_a_pool_or_for_somebody_elses_balancer_none_is_given(self):
-        assert world_with().commit_one(create(service(type="LoadBalancer"))).spec.load_balancer_ip == ""
-        other = service(type="LoadBalancer", load_balancer_class="example.com/lb")
+        assert (
+            world_with().commit_one(create(service_with_ports(type="LoadBalancer"))).spec.load_balancer_ip
+            == ""
+        )
+        other = service_with_ports(type="LoadBalancer", load_balancer_class="example.com/lb")
         assert world_with(**POOL).commit_one(create(other)).spec.load_balancer_ip == ""
 
     def test_node_ports_are_given_unless_they_are_not_wanted(self):
         world = world_with()
-        assert world.commit_one(create(service(type="LoadBalancer"))).spec.ports[0].node_port
-        bare = service("bare", type="LoadBalancer", allocate_load_balancer_node_ports=False)
+        assert world.commit_one(create(service_with_ports(type="LoadBalancer"))).spec.ports[0].node_port
+        bare = service_with_ports("bare", type="LoadBalancer", allocate_load_balancer_node_ports=False)
         assert world.commit_one(create(bare)).spec.ports[0].node_port == 0
 
     def test_who_keeps_traffic_local_gets_a_port_for_health_checks(self):
         world = world_with()
-        local = service(type="LoadBalancer", external_traffic_policy="Local")
+        local = service_with_ports(type="LoadBalancer", external_traffic_policy="Local")
         made = world.commit_one(create(local))
         port = made.spec.health_check_node_port
         assert f"node-port-{port}" in allocations(world)
@@ -368,10 +351,10 @@ class TestBefore:
 
     def test_nothing_is_given_without_a_network_and_the_next_write_gives_it(self):
         world = World()
-        assert world.commit_one(create(service(type="NodePort"))).spec.cluster_ip == ""
+        assert world.commit_one(create(service_with_ports(type="NodePort"))).spec.cluster_ip == ""
         world.commit(create(node("n1")))
-        world.commit(create(network()), caller=SYSTEM)
-        now = world.commit_one(update(service(type="NodePort")))
+        world.commit(create(cluster_network()), caller=SYSTEM)
+        now = world.commit_one(update(service_with_ports(type="NodePort")))
         assert now.spec.cluster_ip
         assert now.spec.ports[0].node_port
         assert world.commit_one(update(node("n1"))).spec.pod_cidr
@@ -380,8 +363,8 @@ class TestBefore:
     def test_an_address_that_it_never_had_is_replaced_where_it_cannot_have_it(self):
         world = World()
         for name, address in (("a", "10.96.0.5"), ("b", "10.96.0.5"), ("c", "172.16.0.1")):
-            world.commit(create(service(name, cluster_ip=address)))
-        world.commit(create(network()), caller=SYSTEM)
+            world.commit(create(service_with_ports(name, cluster_ip=address)))
+        world.commit(create(cluster_network()), caller=SYSTEM)
         given = [
             world.commit_one(update(world.get(services_pb2.Service, name))).spec.cluster_ip for name in "abc"
         ]
@@ -393,7 +376,7 @@ class TestBefore:
 
 def test_two_decisions_on_the_same_state_cannot_both_take_an_address():
     world = world_with(**SMALL)
-    wanted = [create(service(name, cluster_ip="10.96.0.5")) for name in "ab"]
+    wanted = [create(service_with_ports(name, cluster_ip="10.96.0.5")) for name in "ab"]
     decisions = [world.decide(op) for op in wanted]
     outcomes = [world.apply(each.transaction) for each in decisions if isinstance(each, PreparedTransaction)]
     assert outcomes[0].failure is None
@@ -404,16 +387,16 @@ def test_two_decisions_on_the_same_state_cannot_both_take_an_address():
 
 def test_one_commit_may_hand_an_address_on():
     world = world_with()
-    world.commit(create(service("a", cluster_ip="10.96.0.5")))
-    world.commit(delete(service("a")), create(service("b", cluster_ip="10.96.0.5")))
+    world.commit(create(service_with_ports("a", cluster_ip="10.96.0.5")))
+    world.commit(delete(service_with_ports("a")), create(service_with_ports("b", cluster_ip="10.96.0.5")))
     assert allocations(world) == {"service-10.96.0.5": "b"}
 
 
 @virtual
 async def test_a_dry_run_takes_nothing():
     cluster = Cluster()
-    await cluster.commit(create(network()), create(namespace("default")), caller=SYSTEM)
+    await cluster.commit(create(cluster_network()), create(namespace("default")), caller=SYSTEM)
     revision = cluster.store.revision
-    shown = await cluster.send(cluster.request(create(service()), dry_run=True))
+    shown = await cluster.send(cluster.request(create(service_with_ports()), dry_run=True))
     assert services_pb2.Service.FromString(shown.objects[0].value.value).spec.cluster_ip.startswith("10.96.")
     assert cluster.store.revision == revision

@@ -21,17 +21,8 @@ from h9s.apiserver.system_objects.bootstrap import (
 from h9s.client.operations import create, delete, update, update_status
 from h9s.errors import ForbiddenError, InvalidError, RefusedError
 from h9s.store.protocol import Leadership
-from tests.unit.apiserver.support import (
-    ADMIN,
-    NODE_1,
-    OPERATOR,
-    REPLICA,
-    Cluster,
-    World,
-    copy_of,
-    meta,
-    virtual,
-)
+from tests.builders.metadata import copy_of, meta
+from tests.unit.apiserver.support import ADMIN, NODE_1, OPERATOR, REPLICA, Cluster, World, virtual
 
 SECRET, CONFIG_MAP = kind_of(config_pb2.Secret), kind_of(config_pb2.ConfigMap)
 

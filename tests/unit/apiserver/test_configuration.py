@@ -7,7 +7,8 @@ import pytest
 from h9s._pb import config_pb2
 from h9s.client.operations import create, update
 from h9s.errors import InvalidError
-from tests.unit.apiserver.support import World, meta
+from tests.builders.metadata import meta
+from tests.unit.apiserver.support import World
 
 
 def config_map(*, immutable: bool | None = None, **data: str) -> config_pb2.ConfigMap:

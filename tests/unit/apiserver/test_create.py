@@ -9,18 +9,12 @@ from h9s.api.objects import to_any
 from h9s.apiserver.commit.context import Rejection
 from h9s.client.operations import create, delete, update
 from h9s.errors import AlreadyExistsError, ForbiddenError, InvalidError, NotFoundError, UnavailableError
-from tests.unit.apiserver.support import (
-    NODE_1,
-    NOW,
-    World,
-    copy_of,
-    lease,
-    meta,
-    namespace,
-    node,
-    pod,
-    replica_set,
-)
+from tests.builders.leases import lease
+from tests.builders.metadata import copy_of, meta, namespace
+from tests.builders.nodes import node
+from tests.builders.pods import pod
+from tests.builders.workloads import replica_set
+from tests.unit.apiserver.support import NODE_1, NOW, World
 
 
 def test_the_server_gives_identity_and_time():
@@ -118,30 +112,30 @@ def test_a_selector_must_match_its_template():
 class TestNamespaces:
     def test_a_missing_one_is_an_error(self):
         with pytest.raises(NotFoundError, match='namespace "nowhere" not found'):
-            World().commit(create(pod(ns="nowhere")))
+            World().commit(create(pod(namespace="nowhere")))
 
     def test_those_of_the_system_are_only_not_there_yet(self):
         with pytest.raises(UnavailableError, match="not created yet"):
-            World("other").commit(create(pod(ns="default")))
+            World("other").commit(create(pod(namespace="default")))
 
     def test_one_being_deleted_takes_nothing_new(self):
         world = World("default", "going")
         world.commit(delete(core_pb2.Namespace, "going"))
         with pytest.raises(ForbiddenError, match="being deleted"):
-            world.commit(create(pod(ns="going")))
+            world.commit(create(pod(namespace="going")))
 
     def test_one_may_be_created_together_with_what_lives_in_it(self):
         world = World()
-        world.commit(create(namespace("team")), create(pod(ns="team")))
-        assert world.get(pod(ns="team")).metadata.resource_version == str(world.revision)
+        world.commit(create(namespace("team")), create(pod(namespace="team")))
+        assert world.get(pod(namespace="team")).metadata.resource_version == str(world.revision)
 
     def test_order_within_a_commit_matters(self):
         with pytest.raises(NotFoundError):
-            World().commit(create(pod(ns="team")), create(namespace("team")))
+            World().commit(create(pod(namespace="team")), create(namespace("team")))
 
     def test_a_namespaced_kind_needs_one(self):
         with pytest.raises(InvalidError, match="namespace"):
-            World().commit(create(pod(ns="")))
+            World().commit(create(pod(namespace="")))
 
     def test_a_cluster_scoped_kind_has_none(self):
         with pytest.raises(InvalidError, match="cluster-scoped"):

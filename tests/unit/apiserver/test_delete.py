@@ -5,7 +5,10 @@ import pytest
 from h9s._pb import api_pb2, core_pb2
 from h9s.client.operations import check, create, delete, update, update_status
 from h9s.errors import ConflictError, ForbiddenError, InvalidError, NotFoundError
-from tests.unit.apiserver.support import NODE_1, World, copy_of, lease, namespace, pod
+from tests.builders.leases import lease
+from tests.builders.metadata import copy_of, namespace
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import NODE_1, World
 
 
 @pytest.fixture

@@ -10,7 +10,10 @@ from h9s.apiserver.commit.transactions import MAX_OPERATIONS
 from h9s.apiserver.errors import error_of_failure
 from h9s.client.operations import check, create, delete, update
 from h9s.errors import AlreadyExistsError, ConflictError, InvalidError, NotFoundError, TooLargeError
-from tests.unit.apiserver.support import World, copy_of, lease, pod
+from tests.builders.leases import lease
+from tests.builders.metadata import copy_of
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import World
 
 
 def guards_of(decision):

@@ -6,7 +6,9 @@ import pytest
 
 from h9s.client import operations
 from h9s.errors import InvalidError
-from tests.unit.apiserver.support import World, pod, replica_set
+from tests.builders.pods import pod
+from tests.builders.workloads import replica_set
+from tests.unit.apiserver.support import World
 
 LONGEST = "a" * 4096
 

@@ -19,7 +19,9 @@ from h9s.concurrency.tasks import cancel_and_wait
 from h9s.config import ClientConfig
 from h9s.errors import ConflictError, ForbiddenError, NotFoundError, UnavailableError
 from h9s.store.state_machine import RENEWALS_LEVEL
-from tests.unit.apiserver.support import ADMIN, NODE_1, SCHEDULER, Cluster, lease, namespace, virtual
+from tests.builders.leases import lease
+from tests.builders.metadata import namespace
+from tests.unit.apiserver.support import ADMIN, NODE_1, SCHEDULER, Cluster, virtual
 
 
 class Leader(Cluster):

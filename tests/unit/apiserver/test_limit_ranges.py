@@ -11,7 +11,9 @@ from h9s.api.defaults import set_defaults
 from h9s.apiserver.admission import limit_ranges
 from h9s.client.operations import create, update, update_status
 from h9s.errors import ForbiddenError, InvalidError
-from tests.unit.apiserver.support import World, copy_of, meta, pod
+from tests.builders.metadata import copy_of, meta
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import World
 
 
 def limit_range(name: str = "limits", **fields) -> config_pb2.LimitRange:
@@ -72,7 +74,7 @@ class TestDefaults:
     def test_limits_of_a_namespace_say_nothing_in_another(self):
         world = World("default", "other")
         world.commit(create(limit_range(default={"cpu": "1"})))
-        assert resources_of(world.commit_one(create(pod(ns="other")))) == ({}, {})
+        assert resources_of(world.commit_one(create(pod(namespace="other")))) == ({}, {})
 
     def test_pods_that_exist_are_left_alone(self):
         world = World()

@@ -10,7 +10,8 @@ from h9s.api.patch.undo import new_from_old
 from h9s.api.workloads import pods
 from h9s.client.operations import create, update, update_status
 from h9s.errors import InvalidError
-from tests.unit.apiserver.support import World, pod
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import World
 
 
 def with_controller(made):

@@ -9,21 +9,11 @@ from h9s.api.validation import validate_create, validate_update
 from h9s.apiserver.commit.context import Context, PreparedTransaction, Rejection
 from h9s.apiserver.commit.transactions import build_transaction
 from h9s.client.operations import create
-from tests.unit.api.sample_objects import complete
+from tests.unit.apiserver.network_shares import CRON_JOB, NFS, POD, made
 from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, SEED, World
 
-NFS = "nfs: {server: files, path: /srv}"
-META = "metadata: {name: a, namespace: default}"
-SPEC = "spec: {restartPolicy: Never, containers: [{name: c, image: i}], volumes: [{name: v, SOURCE}]}"
-POD = f"{{kind: Pod, {META}, {SPEC}}}"
-JOB = f"{{spec: {{template: {{{SPEC}}}}}}}"
-CRON_JOB = f"{{kind: CronJob, {META}, spec: {{schedule: '@daily', jobTemplate: {JOB}}}}}"
 VOLUME = """{kind: PersistentVolume, metadata: {name: a},
   spec: {accessModes: [ReadWriteMany], capacity: {storage: 1Gi}, mountOptions: [hard], SOURCE}}"""
-
-
-def made(text, source=NFS):
-    return complete(text.replace("SOURCE", source))
 
 
 @pytest.mark.parametrize("text", [POD, CRON_JOB, VOLUME])

@@ -8,17 +8,11 @@ import pytest
 from h9s._pb import config_pb2, core_pb2, services_pb2, volumes_pb2
 from h9s.client.operations import create, delete, update, update_status
 from h9s.errors import ForbiddenError
-from tests.unit.apiserver.support import (
-    NODE_1,
-    Cluster,
-    World,
-    copy_of,
-    lease,
-    meta,
-    pod,
-    replica_set,
-    virtual,
-)
+from tests.builders.leases import lease
+from tests.builders.metadata import copy_of, meta
+from tests.builders.pods import pod
+from tests.builders.workloads import replica_set
+from tests.unit.apiserver.support import NODE_1, Cluster, World, virtual
 
 
 def quota(name: str = "quota", *, scopes=(), ns: str = "default", **hard: str) -> config_pb2.ResourceQuota:
@@ -140,7 +134,7 @@ class TestCounting:
     def test_other_namespaces_have_nothing_to_do_with_it(self):
         world = World("default", "other")
         world.commit(create(quota(pods="0")))
-        world.commit(create(pod(ns="other")))
+        world.commit(create(pod(namespace="other")))
 
     def test_what_it_does_not_limit_is_free(self):
         world = world_with(quota(pods="0"))

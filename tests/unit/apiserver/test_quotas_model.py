@@ -12,7 +12,9 @@ from h9s._pb import config_pb2, core_pb2
 from h9s.apiserver.commit.context import PreparedTransaction
 from h9s.client.operations import create, delete, update, update_status
 from h9s.syntax import quantity
-from tests.unit.apiserver.support import World, meta, pod
+from tests.builders.metadata import meta
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import World
 
 NAMES = ("a", "b", "c", "d")
 QUOTAS = ("q", "r")

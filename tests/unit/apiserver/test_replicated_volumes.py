@@ -2,13 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
-from google.protobuf.timestamp_pb2 import Timestamp
 
-from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s._pb.volumes_pb2 import PersistentVolumeClaim, PersistentVolumeClaimSpec
 from h9s.api.kinds import REPLICATION_LEVEL
 from h9s.api.manifests.unsupported_fields import ignored_fields
 from h9s.api.volumes import replication_records as records
@@ -21,42 +16,14 @@ from h9s.controllers.replication.decide import decide
 from h9s.controllers.replication.observed import ObservedVolume
 from h9s.controllers.volumes.changes import without_finalizer
 from h9s.controllers.volumes.classes import replicated_class
-from h9s.controllers.volumes.new_replicated_volumes import new_record, new_volume
 from h9s.errors import ConflictError, ForbiddenError, RefusedError
 from h9s.pki import ROLE_NODE, Identity
 from h9s.raft.snapshots.inspection import inspect
 from h9s.raft.snapshots.new_log import create_log
 from h9s.store.state_snapshot import with_revision_gap
-from tests.unit.apiserver.support import SEED, World, meta, node
-
-NOW = Timestamp(seconds=1)
-
-
-def claim(mode="ReadWriteOnce", **spec):
-    spec |= {"access_modes": [mode], "resources": {"requests": {"storage": "1Gi"}}}
-    return PersistentVolumeClaim(metadata=meta("db", "default"), spec=PersistentVolumeClaimSpec(**spec))
-
-
-def level_record(**status):
-    """Current on n1 and n2; n3 has a retired copy."""
-    record = new_record("pv", claim(), replicated_class(), "")
-    fields: Any = {"epoch": 5, "primary": "n1", "link": "Open", "formatted": True} | status
-    record.MergeFrom(ReplicatedVolume(status=fields))
-    for number in (1, 2):
-        added = record.status.copies.add(node_name=f"n{number}", id=f"a{number}", state="Current")
-        added.attachment = added.report.attachment = "first"
-    record.status.retired.add(node_name="n3", id="a3", state="Stale", public_key="key")
-    return record
-
-
-def ready_node(name):
-    made = node(name)
-    made.status.conditions.add(type="Ready", status="True")
-    return made
-
-
-RECORD = level_record(successor="n2")
-VOLUME = new_volume("pv", claim(), replicated_class(), node())
+from tests.builders.nodes import node, ready_node
+from tests.builders.replicated_volumes import NOW, RECORD, VOLUME, database_claim, level_record
+from tests.unit.apiserver.support import SEED, World
 
 
 @pytest.fixture
@@ -182,9 +149,11 @@ def test_a_claim_that_will_get_no_volume_is_warned(world):
     default = replicated_class()
     default.metadata.annotations[storage.IS_DEFAULT_CLASS] = "true"
     world.commit(create(default))
-    (warning,) = world.decide(create(claim("ReadWriteMany"))).warnings
+    (warning,) = world.decide(create(database_claim("ReadWriteMany"))).warnings
     assert "not ReadWriteMany" in warning.message
-    for fine in (claim(), claim("ReadWriteMany", storage_class_name="nfs")):
+    for fine in (database_claim(), database_claim("ReadWriteMany", storage_class_name="nfs")):
         assert not world.decide(create(fine)).warnings
     assert not ignored_fields(replicated_class())
-    assert "every server" in claim_warning(claim(), ReadWriteSet(world.machine.view()), REPLICATION_LEVEL - 1)
+    assert "every server" in claim_warning(
+        database_claim(), ReadWriteSet(world.machine.view()), REPLICATION_LEVEL - 1
+    )

@@ -11,7 +11,7 @@ from h9s.apiserver.commands import restore
 from h9s.files.state_snapshot import MAGIC, encode_frame, encode_keys
 from h9s.store.state_machine import StateMachine
 from h9s.store.state_snapshot import encode
-from tests.unit.apiserver.test_settings import changed
+from tests.builders.machines import apiserver_settings
 
 
 def run_restore(folder, *, cluster_id="c2", begin=b""):
@@ -19,7 +19,7 @@ def run_restore(folder, *, cluster_id="c2", begin=b""):
     header = backup_pb2.BackupHeader(format_version=1, cluster_id="c1")
     file, config = folder / "b.h9s", folder / "apiserver.yaml"
     file.write_bytes(begin + MAGIC + b"".join(map(encode_frame, encode(StateMachine().capture(), header))))
-    config.write_text(yaml.safe_dump(changed(clusterId=cluster_id)))
+    config.write_text(yaml.safe_dump(apiserver_settings(clusterId=cluster_id)))
     result = CliRunner().invoke(restore.restore, [str(file), "--config", str(config)])
     assert result.exit_code == 0, result.output
     return result.output

@@ -18,7 +18,9 @@ from h9s.client.operations import check, create, delete, update
 from h9s.clock import SystemClock
 from h9s.errors import ForbiddenError, InternalError, RefusedError, UnavailableError, UsageError
 from h9s.store.model import KeyValue
-from tests.unit.apiserver.support import ADMIN, NODE_1, OPERATOR, Cluster, lease, meta, namespace, virtual
+from tests.builders.leases import lease
+from tests.builders.metadata import meta, namespace
+from tests.unit.apiserver.support import ADMIN, NODE_1, OPERATOR, Cluster, virtual
 
 OLD, NEW = SecretKey("old", b"o" * 32), SecretKey("new", b"n" * 32)
 KEY = "/core/Secret/default/password"

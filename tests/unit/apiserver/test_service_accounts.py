@@ -5,7 +5,9 @@ import pytest
 from h9s._pb import config_pb2, core_pb2, meta_pb2
 from h9s.client.operations import create, delete, update, update_status
 from h9s.errors import ForbiddenError, NotFoundError
-from tests.unit.apiserver.support import World, copy_of, meta, namespace, pod
+from tests.builders.metadata import copy_of, meta, namespace
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import World
 
 
 def account(name: str, *pull_secrets: str) -> config_pb2.ServiceAccount:

@@ -1,8 +1,6 @@
 """The configuration file and the data folder's identity."""
 
-import copy
 from pathlib import Path
-from typing import Any
 
 import pytest
 import yaml
@@ -11,26 +9,7 @@ from h9s.apiserver.data import data_dir
 from h9s.apiserver.settings import AuditSettings, Settings, Timings
 from h9s.errors import UsageError
 from h9s.raft.settings import HistorySettings
-
-GOOD: dict[str, Any] = {
-    "clusterId": "c1",
-    "replicaId": "r1",
-    "dataDir": "data",
-    "apiAddress": "127.0.0.1:7400",
-    "peerAddress": "127.0.0.1:7401",
-    "metricsAddress": "127.0.0.1:7402",
-    "joinAddress": "127.0.0.1:7403",
-    "replicas": [
-        {"id": "r1", "apiAddress": "127.0.0.1:7400", "peerAddress": "127.0.0.1:7401"},
-        {
-            "id": "r2",
-            "apiAddress": "127.0.0.1:7410",
-            "peerAddress": "127.0.0.1:7411",
-            "joinAddress": "127.0.0.1:7413",
-        },
-    ],
-    "pki": {"ca": "ca.crt", "caKey": "ca.key", "certificate": "/etc/r1.crt", "key": "r1.key"},
-}
+from tests.builders.machines import GOOD, apiserver_settings
 
 
 def load(tmp_path, document):
@@ -39,12 +18,10 @@ def load(tmp_path, document):
     return Settings.load(path)
 
 
-def changed(**fields):
-    return {**copy.deepcopy(GOOD), **fields}
-
-
 def test_a_whole_file_is_understood(tmp_path):
-    settings = load(tmp_path, changed(timings={"electionTimeoutMs": [200, 400], "nodeGracePeriodMs": 9000}))
+    settings = load(
+        tmp_path, apiserver_settings(timings={"electionTimeoutMs": [200, 400], "nodeGracePeriodMs": 9000})
+    )
     assert (settings.cluster_id, settings.replica_id) == ("c1", "r1")
     assert settings.data_dir == tmp_path / "data"
     assert settings.pki.certificate == Path("/etc/r1.crt")
@@ -54,11 +31,11 @@ def test_a_whole_file_is_understood(tmp_path):
 
 def test_the_audit_log_is_beside_the_data_unless_it_is_moved_or_turned_off(tmp_path):
     assert load(tmp_path, GOOD).audit == AuditSettings(tmp_path / "data" / "audit" / "audit.log")
-    moved = changed(audit={"enabled": True, "path": "a.log", "maxBytes": 1000, "maxFiles": 2})
+    moved = apiserver_settings(audit={"enabled": True, "path": "a.log", "maxBytes": 1000, "maxFiles": 2})
     assert load(tmp_path, moved).audit == AuditSettings(tmp_path / "a.log", 1000, 2)
-    assert load(tmp_path, changed(audit={"enabled": False})).audit is None
+    assert load(tmp_path, apiserver_settings(audit={"enabled": False})).audit is None
     with pytest.raises(UsageError, match=r"audit\.maxFiles: expected a positive number"):
-        load(tmp_path, changed(audit={"maxFiles": 0}))
+        load(tmp_path, apiserver_settings(audit={"maxFiles": 0}))
 
 
 def test_what_is_optional_may_be_missing(tmp_path):
@@ -76,12 +53,12 @@ def test_what_is_optional_may_be_missing(tmp_path):
     ],
 )
 def test_an_apiserver_may_listen_at_other_addresses_than_its_own(tmp_path, bind_address, listening_at):
-    settings = load(tmp_path, changed(**bind_address))
+    settings = load(tmp_path, apiserver_settings(**bind_address))
     assert settings.listening_at(settings.api_address) == listening_at
 
 
 def test_how_much_history_is_kept_can_be_chosen(tmp_path):
-    history = load(tmp_path, changed(historyMaxBytes=1000, historyMaxAgeSeconds=60)).history
+    history = load(tmp_path, apiserver_settings(historyMaxBytes=1000, historyMaxAgeSeconds=60)).history
     assert (history.max_bytes, history.max_age) == (1000, 60.0)
     assert load(tmp_path, GOOD).history == HistorySettings()
 
@@ -89,38 +66,47 @@ def test_how_much_history_is_kept_can_be_chosen(tmp_path):
 @pytest.mark.parametrize(
     ("document", "message"),
     [
-        (changed(clusterId=None), "clusterId: is missing"),
-        (changed(clusterId=7), "clusterId: expected a string, got the number 7"),
-        (changed(clusterId=""), "clusterId: is missing"),
-        (changed(secretKeys=""), "secretKeys: is empty"),
-        (changed(bindAddress="eth0"), "bindAddress: 'eth0' is not an IP address"),
+        (apiserver_settings(clusterId=None), "clusterId: is missing"),
+        (apiserver_settings(clusterId=7), "clusterId: expected a string, got the number 7"),
+        (apiserver_settings(clusterId=""), "clusterId: is missing"),
+        (apiserver_settings(secretKeys=""), "secretKeys: is empty"),
+        (apiserver_settings(bindAddress="eth0"), "bindAddress: 'eth0' is not an IP address"),
         (
-            changed(replicas=[{**GOOD["replicas"][0], "joinAddress": ""}]),
+            apiserver_settings(replicas=[{**GOOD["replicas"][0], "joinAddress": ""}]),
             r"replicas\[0\]\.joinAddress: is empty",
         ),
-        (changed(apiAddress="localhost"), "apiAddress: 'localhost' is not of the form host:port"),
-        (changed(apiAdress="x:1"), r"apiAdress: unknown field, did you mean 'apiAddress'\?"),
-        (changed(replicas=[]), "replicaId: 'r1' is not among replicas: none"),
-        (changed(replicas={}), "replicas: expected a list, got an object"),
-        (changed(replicas=["r1"]), r"replicas\[0\]: expected an object, got the string 'r1'"),
-        (changed(replicas=[*GOOD["replicas"], GOOD["replicas"][0]]), "an id is given twice"),
-        (changed(replicaId="r9"), "replicaId: 'r9' is not among replicas: r1, r2"),
-        (changed(pki={"ca": "x"}), r"pki\.caKey: is missing"),
-        (changed(historyMaxAgeSeconds=0), "historyMaxAgeSeconds: expected a positive number, found 0"),
-        (changed(historyMaxBytes="1G"), "historyMaxBytes: expected an integer, got the string '1G'"),
-        (changed(historyMaxBytes=-1), "historyMaxBytes: expected 0 or more, found -1"),
-        (changed(timings={"heartbeatMs": 0}), r"timings\.heartbeatMs: expected a positive number"),
+        (apiserver_settings(apiAddress="localhost"), "apiAddress: 'localhost' is not of the form host:port"),
+        (apiserver_settings(apiAdress="x:1"), r"apiAdress: unknown field, did you mean 'apiAddress'\?"),
+        (apiserver_settings(replicas=[]), "replicaId: 'r1' is not among replicas: none"),
+        (apiserver_settings(replicas={}), "replicas: expected a list, got an object"),
+        (apiserver_settings(replicas=["r1"]), r"replicas\[0\]: expected an object, got the string 'r1'"),
+        (apiserver_settings(replicas=[*GOOD["replicas"], GOOD["replicas"][0]]), "an id is given twice"),
+        (apiserver_settings(replicaId="r9"), "replicaId: 'r9' is not among replicas: r1, r2"),
+        (apiserver_settings(pki={"ca": "x"}), r"pki\.caKey: is missing"),
         (
-            changed(timings={"heartbeatMs": True}),
+            apiserver_settings(historyMaxAgeSeconds=0),
+            "historyMaxAgeSeconds: expected a positive number, found 0",
+        ),
+        (
+            apiserver_settings(historyMaxBytes="1G"),
+            "historyMaxBytes: expected an integer, got the string '1G'",
+        ),
+        (apiserver_settings(historyMaxBytes=-1), "historyMaxBytes: expected 0 or more, found -1"),
+        (apiserver_settings(timings={"heartbeatMs": 0}), r"timings\.heartbeatMs: expected a positive number"),
+        (
+            apiserver_settings(timings={"heartbeatMs": True}),
             r"heartbeatMs: expected an integer, got the boolean",
         ),
         (
-            changed(timings={"electionTimeoutMs": [300, 150]}),
+            apiserver_settings(timings={"electionTimeoutMs": [300, 150]}),
             r"\[shortest, longest\], found \[300, 150\]",
         ),
-        (changed(timings={"electionTimeoutMs": 300}), "expected a list, got the number 300"),
-        (changed(timings={"electionTimeoutMs": [300]}), r"expected \[shortest, longest\], found \[300\]"),
-        (changed(timings={"hearbeatMs": 40}), "did you mean 'heartbeatMs'"),
+        (apiserver_settings(timings={"electionTimeoutMs": 300}), "expected a list, got the number 300"),
+        (
+            apiserver_settings(timings={"electionTimeoutMs": [300]}),
+            r"expected \[shortest, longest\], found \[300\]",
+        ),
+        (apiserver_settings(timings={"hearbeatMs": 40}), "did you mean 'heartbeatMs'"),
         ("just text", "expected a mapping, found str"),
         ("a: [", "is not YAML"),
     ],
@@ -133,7 +119,7 @@ def test_a_problem_is_named_with_its_place(tmp_path, document, message):
 
 def test_all_problems_are_named_at_once(tmp_path):
     with pytest.raises(UsageError, match="clusterId: is missing; apiAddress: 'x' is not"):
-        load(tmp_path, changed(clusterId=None, apiAddress="x"))
+        load(tmp_path, apiserver_settings(clusterId=None, apiAddress="x"))
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
@@ -193,7 +179,7 @@ def test_the_network_of_a_new_cluster_is_written_as_in_a_manifest(tmp_path):
         "serviceCIDR": "10.8.0.0/20",
         "loadBalancerAddresses": ["192.0.2.0/24"],
     }
-    spec = load(tmp_path, changed(network=given)).network.spec
+    spec = load(tmp_path, apiserver_settings(network=given)).network.spec
     assert (spec.pod_cidr, spec.service_cidr, spec.dns_address) == ("10.9.0.0/16", "10.8.0.0/20", "10.8.0.10")
     assert list(spec.load_balancer_addresses) == ["192.0.2.0/24"]
 
@@ -209,4 +195,4 @@ def test_the_network_of_a_new_cluster_is_written_as_in_a_manifest(tmp_path):
 )
 def test_a_network_that_cannot_be_is_named(tmp_path, network, message):
     with pytest.raises(UsageError, match=message):
-        load(tmp_path, changed(network=network))
+        load(tmp_path, apiserver_settings(network=network))

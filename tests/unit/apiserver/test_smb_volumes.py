@@ -17,8 +17,8 @@ from h9s.kubelet.volumes.smb import smb_export
 from h9s.placement.filters import STATIC_FILTERS
 from h9s.placement.node import observed_node
 from h9s.placement.pod_requirements import requirements_of
+from tests.unit.apiserver.network_shares import CRON_JOB, POD, made
 from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, SEED, World
-from tests.unit.apiserver.test_nfs_volumes import CRON_JOB, POD, made
 
 SHARE = "csi: {driver: smb.csi.k8s.io, volumeAttributes: {source: //nas/a, secretName: login}}"
 

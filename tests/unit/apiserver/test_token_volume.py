@@ -15,7 +15,10 @@ from h9s.apiserver.commit.context import Context, PreparedTransaction
 from h9s.apiserver.commit.transactions import build_transaction
 from h9s.client.operations import create, update, update_status
 from h9s.errors import InvalidError
-from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, SEED, World, copy_of, meta, node, pod
+from tests.builders.metadata import copy_of, meta
+from tests.builders.nodes import node
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, SEED, World
 
 
 def mounts(found: core_pb2.Pod) -> list[list[str]]:

@@ -13,7 +13,9 @@ from hypothesis import strategies as st
 from h9s.apiserver.commit.context import PreparedTransaction
 from h9s.client.operations import check, create, delete, update, update_status
 from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError
-from tests.unit.apiserver.support import World, copy_of, replica_set
+from tests.builders.metadata import copy_of
+from tests.builders.workloads import replica_set
+from tests.unit.apiserver.support import World
 
 NAMES = ("a", "b", "c")
 

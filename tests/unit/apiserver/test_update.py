@@ -6,19 +6,13 @@ from h9s._pb import api_pb2, core_pb2
 from h9s.client.operations import create, delete, update, update_status
 from h9s.errors import ConflictError, InvalidError, NotFoundError
 from h9s.syntax.cron_schedules import SCHEDULE_CHANGE_ANNOTATION, schedule_changed_at
+from tests.builders.leases import lease
+from tests.builders.metadata import copy_of, meta
+from tests.builders.nodes import node
+from tests.builders.pods import pod
+from tests.builders.workloads import replica_set
 from tests.unit.api.sample_objects import load
-from tests.unit.apiserver.support import (
-    ADMIN,
-    NODE_1,
-    OPERATOR,
-    World,
-    copy_of,
-    lease,
-    meta,
-    node,
-    pod,
-    replica_set,
-)
+from tests.unit.apiserver.support import ADMIN, NODE_1, OPERATOR, World
 
 CRON_JOB = """
 kind: CronJob

@@ -28,7 +28,8 @@ from h9s.cli.commands.backup import restore as command
 from h9s.cli.root import howbectl
 from h9s.controllers.volumes.classes import local_path_class
 from h9s.errors import RefusedError
-from tests.unit.backups.test_inventory import State, claim, node, pod
+from tests.builders.backups import backup_node, claim_with_volume, pod_with_claims
+from tests.unit.backups.cluster_state import State
 
 API = Endpoints()
 API.subsets.add(addresses=[{"ip": "192.0.2.1"}], ports=[{"port": 6443}])
@@ -55,7 +56,7 @@ def policy(name: str, *rules: str):
 
 
 def enforcing(name: str):
-    made = node(name)
+    made = backup_node(name)
     made.status.declared_features.append(RUNTIME_READY)
     made.status.conditions.add(type=SERVICE_PROXY_READY, status="True")
     made.status.conditions.add(type="NetworkUnavailable", status="False")
@@ -166,13 +167,13 @@ def test_the_ways_around_the_policy_are_named():
         "volumeMounts: [{name: a, mountPath: /a, readOnly: true}]",
         "volumes: [{name: a, hostPath: {path: /srv}}]",
     )
-    copy = Copy(reader, nodes=[node("n2")], policies=[policy("old", "{}")])
+    copy = Copy(reader, nodes=[backup_node("n2")], policies=[policy("old", "{}")])
     endings = ["cannot enforce network policies: n2", "more: old", "the original's files in /srv"]
     assert [each.endswith(end) for each, end in zip(copy.warnings, endings, strict=True)] == [True] * 3
 
 
 def test_other_pods_of_the_namespace_are_not_cut_off():
-    stranger, own = pod("mail"), pod("app")
+    stranger, own = pod_with_claims("mail"), pod_with_claims("app")
     stranger.metadata.namespace = own.metadata.namespace = "copy"
     with pytest.raises(RefusedError, match=r"other pods of namespace copy \(mail\)"):
         Copy(app(), pods=[stranger, own])
@@ -193,18 +194,22 @@ def test_what_a_copy_may_reach_is_checked(spec, path):
     ("only", "kept"), [("data", "claim wal, host path /uploads"), ("", "claim later, host path /uploads")]
 )
 def test_a_plan_names_the_data_that_stays(only, kept):
-    db = pod("db", "data", "wal", volumes=[{"name": "uploads", "host_path": {"path": "/uploads"}}])
+    db = pod_with_claims(
+        "db", "data", "wal", volumes=[{"name": "uploads", "host_path": {"path": "/uploads"}}]
+    )
     for each in db.spec.volumes:
         db.spec.containers[0].volume_mounts.add(name=each.name, mount_path=f"/{each.name}")
-    state = State(*claim("data"), *claim("wal"), db)
+    state = State(*claim_with_volume("data"), *claim_with_volume("wal"), db)
     backup = ClusterBackup(status={"parts": Inventory(state).parts})
     for part in backup.status.parts:
         part.snapshot = "abc"
-    volumes = {each.metadata.name: each for each in (*state.of(PersistentVolume), claim("later")[1])}
+    volumes = {
+        each.metadata.name: each for each in (*state.of(PersistentVolume), claim_with_volume("later")[1])
+    }
     for volume in volumes.values():
         volume.status.phase = "Bound"
-    claims = {name: claim(name)[0] for name in ("data", "wal") if only in ("", name)}
-    present = Present(claims, {"n1": node("n1")}, {"local-path": local_path_class()}, volumes, (), {})
+    claims = {name: claim_with_volume(name)[0] for name in ("data", "wal") if only in ("", name)}
+    present = Present(claims, {"n1": backup_node("n1")}, {"local-path": local_path_class()}, volumes, (), {})
     restore = BackupRestore(spec={"namespace": "shop", "claim_name": only, "existing": backups.REPLACE})
     plan = RestorePlan(restore, backup, state, list(claims.values()), present)
     assert plan.steps[-1].text.endswith(f"may not match the restored data: {kept}")
@@ -212,7 +217,9 @@ def test_a_plan_names_the_data_that_stays(only, kept):
 
 def test_a_folder_inside_a_restored_one_does_not_stay():
     paths = {"a": "/srv/app/logs", "b": "/srv/application"}
-    web = pod("web", volumes=[{"name": name, "host_path": {"path": path}} for name, path in paths.items()])
+    web = pod_with_claims(
+        "web", volumes=[{"name": name, "host_path": {"path": path}} for name, path in paths.items()]
+    )
     for name in paths:
         web.spec.containers[0].volume_mounts.add(name=name)
     part = BackupPart(name="folder", source={"host_path": {"path": "/srv/app"}})

@@ -12,17 +12,18 @@ from h9s.api.volumes import host_folders, storage
 from h9s.backups.inventory import Inventory, is_awaited, uses
 from h9s.backups.present import Present
 from h9s.backups.restore_plan import RestorePlan
-from tests.unit.backups.test_inventory import State, claim, node, pod
+from tests.builders.backups import backup_node, claim_with_volume, pod_with_claims
+from tests.unit.backups.cluster_state import State
 
 
 def stack(wish=None):
     """Its pod is older than the tie, and lacks the claim."""
-    tie, volume = claim("host-srv-a", wish=wish, labels={STACK_LABEL: "shop"})
+    tie, volume = claim_with_volume("host-srv-a", wish=wish, labels={STACK_LABEL: "shop"})
     tie.metadata.annotations.update({host_folders.FOLDER: "/srv/a", storage.SELECTED_NODE: "n1"})
     volume.spec.ClearField("local")
     volume.spec.host_path.path = volume.metadata.annotations[host_folders.FOLDER] = "/srv/a"
     volume.status.phase = "Bound"
-    user = pod("app", volumes=[{"name": "v", "host_path": {"path": "/srv/a/part"}}])
+    user = pod_with_claims("app", volumes=[{"name": "v", "host_path": {"path": "/srv/a/part"}}])
     user.metadata.labels.update({STACK_LABEL: "shop", SERVICE_LABEL: "app"})
     user.spec.containers.add(name="app").volume_mounts.add(name="v", mount_path="/v")
     return tie, volume, user
@@ -50,7 +51,7 @@ def test_a_new_cluster_holds_the_pod_back_and_moves_the_tie_but_an_old_one_waits
         backup = ClusterBackup(status={"phase": backups.COMPLETE, "parts": [part]})
         return RestorePlan(BackupRestore(), backup, state, [tie], present)
 
-    ((delivery,),) = plan(node("new")).groups
+    ((delivery,),) = plan(backup_node("new")).groups
     assert (delivery.node, delivery.fills(tie)) == ("new", True)
-    (missing,) = plan(node("new"), node("n1", ready="Unknown")).missing
+    (missing,) = plan(backup_node("new"), backup_node("n1", ready="Unknown")).missing
     assert "the folder is on node n1; --node chooses another" in missing

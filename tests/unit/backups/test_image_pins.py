@@ -9,7 +9,7 @@ from h9s._pb.image_pins_pb2 import ImagePin
 from h9s.backups import objects
 from h9s.backups.present import Present
 from h9s.backups.restore_plan import RestorePlan
-from tests.unit.backups.test_inventory import State
+from tests.unit.backups.cluster_state import State
 
 
 def pin(digest: str, standby: str) -> ImagePin:

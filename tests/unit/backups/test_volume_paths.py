@@ -9,7 +9,8 @@ import pytest
 from h9s.api.backups import backups
 from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.backups.inventory import Inventory
-from tests.unit.backups.test_inventory import State, claim, pod
+from tests.builders.backups import claim_with_volume, pod_with_claims
+from tests.unit.backups.cluster_state import State
 
 
 def inventory(*objects):
@@ -18,7 +19,7 @@ def inventory(*objects):
 
 def notes(wish: str, *mounts: str, key: str = backups.INCLUDED_VOLUMES[0]):
     """As a Compose file has it. A source that is no path is a claim, and none an emptyDir."""
-    made = pod("notes", annotations={key: wish})
+    made = pod_with_claims("notes", annotations={key: wish})
     made.metadata.labels[STACK_LABEL] = "shop"
     for index, (source, target) in enumerate(each.split(":") for each in mounts):
         volume = made.spec.volumes.add(name=f"volume-{index}")
@@ -55,5 +56,7 @@ def test_a_position_still_acts_and_gets_a_warning():
 
 
 def test_a_claim_is_included_and_excluded_by_its_path():
-    assert inventory(*claim("nas", nfs=True), notes("/data", "nas:/data")).parts
-    assert not inventory(*claim("a"), notes("/data", "a:/data", key=backups.EXCLUDED_VOLUMES)).parts
+    assert inventory(*claim_with_volume("nas", nfs=True), notes("/data", "nas:/data")).parts
+    assert not inventory(
+        *claim_with_volume("a"), notes("/data", "a:/data", key=backups.EXCLUDED_VOLUMES)
+    ).parts

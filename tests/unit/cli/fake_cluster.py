@@ -28,8 +28,9 @@ from h9s.clock import Clock
 from h9s.config import ClientConfig
 from h9s.errors import H9sError, InvalidError, NotFoundError, UnsupportedError
 from h9s.testing.fake_api import FakeApi
+from tests.builders.metadata import START
+from tests.waiting import TIMEOUT_SECONDS
 
-START = 1_700_000_000
 #: Between two steps of what happens while a watch is on: seconds, then turns of the event loop.
 _PAUSE, _TURNS = 0.004, 20
 _MEMBER_METHODS = frozenset({"AddReplica", "PromoteReplica", "RemoveReplica", "TransferLeadership"})
@@ -281,3 +282,14 @@ class FakeExec:
 
     def cancel(self) -> None:
         self.cancelled = True
+
+
+def with_client(cluster: FakeCluster, work: Any) -> Any:
+    async def run() -> Any:
+        config = ClientConfig(servers=cluster.servers, ca=b"", certificate=b"", key=b"")
+        async with cluster.open(
+            config, clock=FixedClock(), rng=random.Random(1), deadline=TIMEOUT_SECONDS
+        ) as client:
+            return await work(client)
+
+    return asyncio.run(run())

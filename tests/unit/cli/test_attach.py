@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from h9s._pb import api_pb2, core_pb2, services_pb2
+from tests.builders.pods import reported_pod
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster, FakeExec
-from tests.unit.cli.objects import pod
 
 Response = api_pb2.ExecResponse
 
 
 def test_output_and_exit_code_are_passed_on(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     cluster.exec_call = FakeExec(Response(stdout=b"out\n"), Response(stderr=b"err\n"), Response(exit_code=3))
     result = howbectl("attach web")
     assert (result.exit_code, result.stdout) == (3, "out\n")
@@ -23,7 +23,7 @@ def test_output_and_exit_code_are_passed_on(cluster: FakeCluster, howbectl: Howb
 
 
 def test_attach_without_stdin_if_the_container_has_none(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     cluster.exec_call = FakeExec(Response(exit_code=0))
     result = howbectl("attach -it web")
     assert result.exit_code == 0

@@ -10,7 +10,7 @@ from h9s.client.client import Client
 from h9s.config import ClientConfig
 from h9s.errors import ForbiddenError, InvalidError, UnavailableError
 from h9s.notifier.observer import Observer
-from tests.unit.cli.test_cluster_commands import _status
+from tests.builders.machines import server_status
 from tests.waiting import TIMEOUT_SECONDS
 
 TOO_OLD = InvalidError("unknown kind 'BackupTarget.h9s.io'")
@@ -18,7 +18,7 @@ TOO_OLD = InvalidError("unknown kind 'BackupTarget.h9s.io'")
 
 @pytest.fixture(autouse=True)
 def _leader(cluster):
-    cluster.statuses = {"a:1": _status("r1"), "b:1": _status("r2"), "c:1": _status("r3")}
+    cluster.statuses = {"a:1": server_status("r1"), "b:1": server_status("r2"), "c:1": server_status("r3")}
 
 
 @pytest.fixture

@@ -10,9 +10,9 @@ from h9s import pki
 from h9s.cli.connection_errors import explain
 from h9s.client.connection.transport import RefusedCertificateError
 from h9s.errors import InvalidError
+from tests.builders.pods import reported_pod
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import pod
 
 DEPLOYMENT = """apiVersion: apps/v1
 kind: Deployment
@@ -134,7 +134,7 @@ def test_an_unreadable_file_is_an_error(
 
 
 def test_creating_an_existing_object_is_an_error(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a"))
+    cluster.put(reported_pod("a"))
     before = cluster.objects.revision
     result = howbectl("run a --image=x")
     assert result.exit_code == 1
@@ -267,7 +267,7 @@ def test_an_apiserver_without_a_built_in_kind_is_called_too_old(
 def test_the_text_of_an_object_cannot_control_the_terminal(
     cluster: FakeCluster, howbectl: Howbectl, line: str
 ) -> None:
-    odd, text = pod(), "a\x1b]0;title\x07"
+    odd, text = reported_pod(), "a\x1b]0;title\x07"
     odd.metadata.annotations["note"] = text
     odd.spec.containers[0].env.add(name="NOTE", value=text)
     cluster.put(odd)

@@ -14,9 +14,11 @@ from h9s._pb import apps_pb2, core_pb2
 from h9s._pb.certificates_pb2 import CertificateSigningRequest
 from h9s.cli.resources.labels import is_change, parse_changes
 from h9s.errors import UsageError
+from tests.builders.nodes import reported_node
+from tests.builders.pods import reported_pod
+from tests.builders.workloads import deployment
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import deployment, node, pod
 
 
 def _edit(cluster: FakeCluster, cls: type[Any], name: str, **labels: str) -> None:
@@ -63,7 +65,7 @@ def test_nothing_is_scaled_if_one_object_is_missing(cluster: FakeCluster, howbec
 
 
 def test_labels_are_set_and_removed(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a", labels={"old": "1"}))
+    cluster.put(reported_pod("a", labels={"old": "1"}))
     assert howbectl("label pod a new=2 old-").stdout == "pod/a labeled\n"
     assert dict(cluster.stored(core_pb2.Pod, "a").metadata.labels) == {"new": "2"}
     assert howbectl("label pod a new=2").stdout == "pod/a not labeled\n"
@@ -71,8 +73,8 @@ def test_labels_are_set_and_removed(cluster: FakeCluster, howbectl: Howbectl) ->
 
 
 def test_a_value_is_replaced_only_with_overwrite(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a"))
-    cluster.put(pod("b", labels={"app": "x"}))
+    cluster.put(reported_pod("a"))
+    cluster.put(reported_pod("b", labels={"app": "x"}))
     result = howbectl("label pods --all app=y")
     assert result.exit_code == 1
     assert (
@@ -83,13 +85,13 @@ def test_a_value_is_replaced_only_with_overwrite(cluster: FakeCluster, howbectl:
 
 
 def test_annotations(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a"))
+    cluster.put(reported_pod("a"))
     assert howbectl("annotate po/a 'note=two words = fine'").stdout == "pod/a annotated\n"
     assert dict(cluster.stored(core_pb2.Pod, "a").metadata.annotations) == {"note": "two words = fine"}
 
 
 def test_an_invalid_label_is_refused(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a"))
+    cluster.put(reported_pod("a"))
     result = howbectl("label pod a 'app=not valid!'")
     assert result.exit_code == 1
     assert "is not a valid label value" in result.stderr
@@ -108,8 +110,8 @@ def test_deciding_about_certificates(cluster: FakeCluster, howbectl: Howbectl) -
 
 
 def test_cordoning(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(node("n1"))
-    cluster.put(node("n2"))
+    cluster.put(reported_node("n1"))
+    cluster.put(reported_node("n2"))
     assert howbectl("cordon n1 node/n2").lines == ["node/n1 cordoned", "node/n2 cordoned"]
     assert cluster.stored(core_pb2.Node, "n1").spec.unschedulable
     assert howbectl("cordon n1").lines == ["node/n1 already cordoned"]

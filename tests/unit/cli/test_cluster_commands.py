@@ -14,31 +14,17 @@ from h9s.cli.cluster_status import ClusterView
 from h9s.cli.commands import cluster as cluster_commands
 from h9s.client.connection import transport as methods
 from h9s.errors import UnavailableError
+from tests.builders.events import event
+from tests.builders.machines import server_status
+from tests.builders.nodes import reported_node
+from tests.builders.pods import reported_pod
+from tests.builders.workloads import deployment
 from tests.unit.cli.conftest import Howbectl, remember_members
 from tests.unit.cli.fake_cluster import FakeCluster, interrupt
-from tests.unit.cli.objects import deployment, event, node, pod
-
-
-def _status(name: str, *, leader: str = "r1", term: int = 4) -> cluster_pb2.ClusterStatusResponse:
-    status = cluster_pb2.ClusterStatusResponse(
-        replica_id=name,
-        role="leader" if name == leader else "follower",
-        leader_id=leader,
-        term=term,
-        commit_index=120,
-        applied_index=119,
-        revision=77,
-        version="0.1.0",
-    )
-    for number, address in enumerate(("a:1", "b:1", "c:1"), start=1):
-        replica = status.replicas.add(id=f"r{number}", api_address=address)
-        if name == leader and number > 1:
-            replica.lag_entries = number
-    return status
 
 
 def test_status_lists_all_replicas(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.statuses = {"a:1": _status("r1"), "b:1": _status("r2"), "c:1": _status("r3")}
+    cluster.statuses = {"a:1": server_status("r1"), "b:1": server_status("r2"), "c:1": server_status("r3")}
     result = howbectl("cluster status")
     assert result.exit_code == 0
     assert [line.split() for line in result.lines] == [
@@ -54,7 +40,7 @@ def test_status_lists_all_replicas(cluster: FakeCluster, howbectl: Howbectl) -> 
 
 
 def test_a_dead_replica_is_shown_as_unreachable(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.statuses = {"a:1": _status("r1"), "b:1": _status("r2")}
+    cluster.statuses = {"a:1": server_status("r1"), "b:1": server_status("r2")}
     cluster.kill("c:1")
     result = howbectl("cluster status")
     assert result.exit_code == 0
@@ -63,13 +49,13 @@ def test_a_dead_replica_is_shown_as_unreachable(cluster: FakeCluster, howbectl: 
 
 
 def test_a_hanging_replica_is_unreachable_after_a_second(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.statuses = {"a:1": _status("r1"), "b:1": _status("r2")}
+    cluster.statuses = {"a:1": server_status("r1"), "b:1": server_status("r2")}
     cluster.hang("c:1")
     assert "unreachable" in howbectl("cluster status").lines[3]
 
 
 def test_members_missing_in_the_configuration_are_listed(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.statuses = {"a:1": _status("r1"), "b:1": _status("r2"), "c:1": _status("r3")}
+    cluster.statuses = {"a:1": server_status("r1"), "b:1": server_status("r2"), "c:1": server_status("r3")}
     assert len(howbectl("cluster status --server b:1").lines) == 4
 
 
@@ -89,7 +75,7 @@ def test_replicas_are_found_after_all_configured_ones_were_replaced(
 
 
 def test_status_fails_without_a_leader(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.statuses = {"a:1": _status("r1", leader=""), "b:1": _status("r2", leader="")}
+    cluster.statuses = {"a:1": server_status("r1", leader=""), "b:1": server_status("r2", leader="")}
     cluster.kill("c:1")
     result = howbectl("cluster status")
     assert result.exit_code == 1
@@ -98,7 +84,7 @@ def test_status_fails_without_a_leader(cluster: FakeCluster, howbectl: Howbectl)
 
 
 def test_status_fails_without_a_majority(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.statuses = {"a:1": _status("r1")}
+    cluster.statuses = {"a:1": server_status("r1")}
     cluster.kill("b:1")
     cluster.kill("c:1")
     result = howbectl("cluster status")
@@ -115,7 +101,7 @@ def test_status_lists_replicas_that_have_no_objects_yet(
             raise UnavailableError(f"{server} is still getting the cluster's state")
 
     monkeypatch.setattr(cluster_commands, "_COMPONENTS_TIMEOUT", 0.1)
-    cluster.statuses = {"a:1": _status("r1", leader="")}
+    cluster.statuses = {"a:1": server_status("r1", leader="")}
     cluster.intercept = still_getting_them
     result = howbectl("cluster status")
     assert (result.exit_code, len(result.lines)) == (1, 4)
@@ -131,14 +117,16 @@ def test_status_fails_if_no_replica_answers(cluster: FakeCluster, howbectl: Howb
 
 
 def test_of_two_leaders_the_one_with_the_later_term_counts() -> None:
-    view = ClusterView({"a:1": _status("r1"), "b:1": _status("r2", leader="r2", term=5), "c:1": None})
+    view = ClusterView(
+        {"a:1": server_status("r1"), "b:1": server_status("r2", leader="r2", term=5), "c:1": None}
+    )
     assert view.leader is not None
     assert view.leader.replica_id == "r2"
 
 
 def _moved(name: str, address: str) -> cluster_pb2.ClusterStatusResponse:
     """All know that r3 is reached at `address` now."""
-    status = _status(name)
+    status = server_status(name)
     status.replicas[2].api_address = address
     return status
 
@@ -150,7 +138,8 @@ def test_the_old_address_of_a_moved_replica_is_not_listed(
     """Also where some have not heard yet that it moved."""
     here = {"r1": "a:1", "r2": "b:1", "r3": "d:1"}
     cluster.statuses = {
-        here[name]: _moved(name, "d:1") if name in told else _status(name) for name in ("r1", "r2", "r3")
+        here[name]: _moved(name, "d:1") if name in told else server_status(name)
+        for name in ("r1", "r2", "r3")
     }
     cluster.kill("c:1")
     result = howbectl("cluster status")
@@ -171,7 +160,9 @@ def test_an_address_of_a_possibly_missing_replica_is_listed() -> None:
 
 
 def test_a_replica_with_two_addresses_is_listed_once() -> None:
-    view = ClusterView({"localhost:1": _status("r1"), "b:1": None, "c:1": None, "a:1": _status("r1")})
+    view = ClusterView(
+        {"localhost:1": server_status("r1"), "b:1": None, "c:1": None, "a:1": server_status("r1")}
+    )
     assert list(view.without_duplicates().answers) == ["a:1", "b:1", "c:1"]
     assert not view.without_duplicates().is_healthy
 
@@ -182,12 +173,12 @@ def test_all_addresses_are_listed_if_no_replica_answers() -> None:
 
 
 def test_workers_are_listed_with_their_requests(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(node("n1"))
-    cluster.put(node("n2", ready="Unknown"))
-    busy = pod("busy", node="n1")
+    cluster.put(reported_node("n1"))
+    cluster.put(reported_node("n2", ready="Unknown"))
+    busy = reported_pod("busy", node="n1")
     busy.spec.containers[0].resources.requests.update({"cpu": "500m", "memory": "1Gi"})
     cluster.put(busy)
-    cluster.put(pod("done", phase="Succeeded", node="n1"))
+    cluster.put(reported_pod("done", phase="Succeeded", node="n1"))
     result = howbectl("worker")
     assert [line.split()[:6] for line in result.lines] == [
         ["NAME", "STATUS", "PODS", "CPU", "MEMORY", "RUNTIME"],
@@ -239,8 +230,10 @@ def test_events_are_watched(cluster: FakeCluster, howbectl: Howbectl) -> None:
 
 
 def test_waiting_for_a_condition(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web", ready=False))
-    cluster.while_watched(lambda: cluster.put(pod("web", ready=False)), lambda: cluster.put(pod("web")))
+    cluster.put(reported_pod("web", ready=False))
+    cluster.while_watched(
+        lambda: cluster.put(reported_pod("web", ready=False)), lambda: cluster.put(reported_pod("web"))
+    )
     result = howbectl("wait --for=condition=ready pod/web")
     assert (result.exit_code, result.stdout) == (0, "pod/web condition met\n")
     assert howbectl("wait --for=condition=Ready=False pod/web --timeout=20ms").stderr == (
@@ -261,8 +254,8 @@ def test_a_condition_of_an_older_spec_does_not_count(cluster: FakeCluster, howbe
 
 
 def test_waiting_for_selected_objects(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a", labels={"app": "x"}))
-    cluster.put(pod("b", labels={"app": "x"}))
+    cluster.put(reported_pod("a", labels={"app": "x"}))
+    cluster.put(reported_pod("b", labels={"app": "x"}))
     assert howbectl("wait --for=condition=Ready pods -l app=x").lines == [
         "pod/a condition met",
         "pod/b condition met",
@@ -271,7 +264,7 @@ def test_waiting_for_selected_objects(cluster: FakeCluster, howbectl: Howbectl) 
 
 
 def test_waiting_for_a_deletion(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     cluster.while_watched(lambda: cluster.remove(cluster.stored(core_pb2.Pod, "web")))
     assert howbectl("wait --for=delete pod/web").stdout == "pod/web condition met\n"
     assert howbectl("wait --for=delete pod/web").stdout == "pod/web condition met\n"
@@ -280,7 +273,7 @@ def test_waiting_for_a_deletion(cluster: FakeCluster, howbectl: Howbectl) -> Non
 def test_a_deletion_while_waiting_for_a_condition_is_an_error(
     cluster: FakeCluster, howbectl: Howbectl
 ) -> None:
-    cluster.put(pod("web", ready=False))
+    cluster.put(reported_pod("web", ready=False))
     cluster.while_watched(lambda: cluster.remove(cluster.stored(core_pb2.Pod, "web")))
     result = howbectl("wait --for=condition=Ready pod/web")
     assert result.exit_code == 1
@@ -289,7 +282,7 @@ def test_a_deletion_while_waiting_for_a_condition_is_an_error(
 
 def test_versions(cluster: FakeCluster, howbectl: Howbectl) -> None:
     for server in cluster.servers:
-        cluster.statuses[server] = _status("r1")
+        cluster.statuses[server] = server_status("r1")
     assert howbectl("version").lines[1] == "Server Version: 0.1.0"
     assert len(howbectl("version --client").lines) == 1
 
@@ -341,7 +334,7 @@ def test_config_view_hides_the_private_key(howbectl: Howbectl, option: str) -> N
 
 
 def _with_usage(name: str) -> cluster_pb2.ClusterStatusResponse:
-    status = _status(name)
+    status = server_status(name)
     status.objects, status.watchers, status.compact_revision = 12, 3, 40
     status.usage.journal_bytes, status.usage.snapshot_bytes = 3 << 20, 1536
     status.usage.remembered_requests, status.usage.disk_free_bytes = 7, 300 << 20

@@ -8,9 +8,10 @@ from h9s._pb import cluster_pb2, coordination_pb2, core_pb2
 from h9s.cli.cluster_status import ClusterView, component_rows, components_of
 from h9s.diagnosis.alerts import problem_of
 from h9s.diagnosis.snapshot import Snapshot
+from tests.builders.metadata import START
+from tests.builders.nodes import reported_node
 from tests.unit.cli.conftest import Howbectl
-from tests.unit.cli.fake_cluster import START, FakeCluster
-from tests.unit.cli.objects import node
+from tests.unit.cli.fake_cluster import FakeCluster
 
 SILENT = "no report from howbe-proxy for 10 s: names do not work"
 
@@ -27,7 +28,7 @@ def _lease(name: str, holder: str, *, age: int = 0, component: str = "") -> coor
 
 
 def _machine(name: str, *, proxy: str = "True", ingress: str = "", ready: str = "True") -> core_pb2.Node:
-    result = node(name, ready=ready)
+    result = reported_node(name, ready=ready)
     if proxy:
         message = "" if proxy == "True" else SILENT
         result.status.conditions.add(type="ServiceProxyReady", status=proxy, message=message)

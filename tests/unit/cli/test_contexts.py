@@ -9,9 +9,9 @@ import pytest
 
 from h9s import pki
 from h9s.config import ClientConfig
+from tests.builders.pods import reported_pod
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import pod
 
 
 def _config() -> ClientConfig:
@@ -27,7 +27,7 @@ def test_a_file_without_contexts_has_a_default_context(howbectl: Howbectl) -> No
 
 
 def test_set_context_changes_the_namespace(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web", namespace="team"))
+    cluster.put(reported_pod("web", namespace="team"))
     done = howbectl("config set-context --current --namespace=team")
     assert done.stdout == 'Context "default" modified.\n'
     assert howbectl("get pods -o name").stdout == "pod/web\n"
@@ -37,8 +37,8 @@ def test_set_context_changes_the_namespace(cluster: FakeCluster, howbectl: Howbe
 def test_contexts_are_created_renamed_and_deleted(
     cluster: FakeCluster, howbectl: Howbectl, tmp_path: Path
 ) -> None:
-    cluster.put(pod("web", namespace="team"))
-    cluster.put(pod("shop", namespace="shop"))
+    cluster.put(reported_pod("web", namespace="team"))
+    cluster.put(reported_pod("shop", namespace="shop"))
     other = tmp_path / "prod.yaml"
     ClientConfig(servers=cluster.servers, ca=b"", certificate=b"", key=b"", namespace="shop").save(other)
     assert howbectl("config set-context team -n team").stdout == 'Context "team" created.\n'

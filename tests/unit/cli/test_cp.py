@@ -17,9 +17,9 @@ from h9s._pb import api_pb2
 from h9s.cli.archives import _extract, _SkippedError, _wait_for_both
 from h9s.cli.commands.cp import FileSpec, parse_file_spec
 from h9s.errors import UnavailableError, UsageError
+from tests.builders.pods import reported_pod
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import pod
 
 
 @pytest.mark.parametrize(
@@ -104,7 +104,7 @@ class Shells(FakeCluster):
 @pytest.fixture
 def cluster() -> FakeCluster:
     found = Shells()
-    found.put(pod("web"))
+    found.put(reported_pod("web"))
     return found
 
 

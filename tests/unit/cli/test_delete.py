@@ -8,9 +8,10 @@ import pytest
 from h9s._pb import api_pb2, core_pb2
 from h9s.client.connection import transport as methods
 from h9s.errors import TooLargeError
+from tests.builders.pods import reported_pod
+from tests.builders.workloads import deployment
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import deployment, pod
 
 
 class _Recorder:
@@ -33,8 +34,8 @@ def sent(cluster: FakeCluster) -> _Recorder:
 
 
 def test_by_name_and_kind(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a"))
-    cluster.put(pod("b"))
+    cluster.put(reported_pod("a"))
+    cluster.put(reported_pod("b"))
     cluster.put(deployment("a"))
     result = howbectl("delete pod/a deploy/a pod/b")
     assert result.lines == ['pod "a" deleted', 'deployment.apps "a" deleted', 'pod "b" deleted']
@@ -44,8 +45,8 @@ def test_by_name_and_kind(cluster: FakeCluster, howbectl: Howbectl) -> None:
 def test_existing_objects_are_deleted_and_missing_ones_reported(
     cluster: FakeCluster, howbectl: Howbectl
 ) -> None:
-    cluster.put(pod("a"))
-    cluster.put(pod("b"))
+    cluster.put(reported_pod("a"))
+    cluster.put(reported_pod("b"))
     result = howbectl("delete pods a x b y")
     assert (result.exit_code, result.lines) == (1, ['pod "a" deleted', 'pod "b" deleted'])
     assert result.stderr.splitlines() == [
@@ -54,7 +55,7 @@ def test_existing_objects_are_deleted_and_missing_ones_reported(
     ]
     assert cluster.stored(core_pb2.Pod, "a") is None
     assert [name for _, name in cluster.requests].count(methods.COMMIT.name) == 1
-    cluster.put(pod("a"))
+    cluster.put(reported_pod("a"))
     assert howbectl("delete pods a x --ignore-not-found").lines == ['pod "a" deleted']
 
 
@@ -62,7 +63,7 @@ def test_many_objects_are_deleted_in_several_transactions(
     cluster: FakeCluster, howbectl: Howbectl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for number in range(7):
-        cluster.put(pod(f"p{number}"))
+        cluster.put(reported_pod(f"p{number}"))
     inner = cluster.commit
 
     def commit(server: str, request: api_pb2.CommitRequest) -> api_pb2.CommitResponse:
@@ -77,7 +78,7 @@ def test_many_objects_are_deleted_in_several_transactions(
 
 
 def test_delete_by_manifest_if_one_object_is_gone(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a"))
+    cluster.put(reported_pod("a"))
     document = "kind: Pod\nmetadata: {name: %s}\nspec: {containers: [{name: c, image: x}]}\n---\n"
     result = howbectl("delete -f -", stdin=document % "a" + document % "b")
     assert (result.exit_code, result.lines) == (1, ['pod "a" deleted'])
@@ -86,7 +87,7 @@ def test_delete_by_manifest_if_one_object_is_gone(cluster: FakeCluster, howbectl
 
 def test_by_selector_and_all(cluster: FakeCluster, howbectl: Howbectl) -> None:
     for name, app in (("a", "x"), ("b", "y"), ("c", "y")):
-        cluster.put(pod(name, labels={"app": app}))
+        cluster.put(reported_pod(name, labels={"app": app}))
     assert howbectl("delete pods -l app=x").lines == ['pod "a" deleted']
     assert howbectl("delete pods --all").lines == ['pod "b" deleted', 'pod "c" deleted']
     again = howbectl("delete pods --all")
@@ -94,7 +95,7 @@ def test_by_selector_and_all(cluster: FakeCluster, howbectl: Howbectl) -> None:
 
 
 def test_by_manifest(cluster: FakeCluster, howbectl: Howbectl, tmp_path: Path) -> None:
-    cluster.put(pod("a"))
+    cluster.put(reported_pod("a"))
     (tmp_path / "a.yaml").write_text(
         "kind: Pod\nmetadata: {name: a}\nspec: {containers: [{name: c, image: x}]}"
     )
@@ -104,7 +105,7 @@ def test_by_manifest(cluster: FakeCluster, howbectl: Howbectl, tmp_path: Path) -
 
 
 def test_delete_waits(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a"))
+    cluster.put(reported_pod("a"))
     cluster.deletes_at_once = False
     gone: list[bool] = []
 
@@ -112,20 +113,20 @@ def test_delete_waits(cluster: FakeCluster, howbectl: Howbectl) -> None:
         cluster.remove(cluster.stored(core_pb2.Pod, "a"))
         gone.append(True)
 
-    cluster.while_watched(lambda: cluster.put(pod("b")), finish)
+    cluster.while_watched(lambda: cluster.put(reported_pod("b")), finish)
     assert howbectl("delete pod a").exit_code == 0
     assert gone
 
 
 def test_delete_without_waiting(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a"))
+    cluster.put(reported_pod("a"))
     cluster.deletes_at_once = False
     assert howbectl("delete pod a --wait=false").exit_code == 0
     assert not [name for _, name in cluster.requests if name == methods.WATCH.name]
 
 
 def test_waiting_for_the_deletion_times_out(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a"))
+    cluster.put(reported_pod("a"))
     cluster.deletes_at_once = False
     result = howbectl("delete pod a --timeout=20ms")
     assert result.exit_code == 1
@@ -135,12 +136,12 @@ def test_waiting_for_the_deletion_times_out(cluster: FakeCluster, howbectl: Howb
 def test_delete_does_not_wait_for_a_new_object_of_the_same_name(
     cluster: FakeCluster, howbectl: Howbectl
 ) -> None:
-    cluster.put(pod("a"))
+    cluster.put(reported_pod("a"))
     cluster.deletes_at_once = False
 
     def replace() -> None:
         cluster.remove(cluster.stored(core_pb2.Pod, "a"))
-        successor = pod("a")
+        successor = reported_pod("a")
         successor.metadata.uid = "another"
         cluster.put(successor)
 
@@ -151,11 +152,11 @@ def test_delete_does_not_wait_for_a_new_object_of_the_same_name(
 def test_a_replaced_object_is_read_again_before_it_is_deleted(
     cluster: FakeCluster, howbectl: Howbectl, sent: _Recorder
 ) -> None:
-    cluster.put(pod("a"))
+    cluster.put(reported_pod("a"))
 
     def replace() -> None:
         cluster.remove(cluster.stored(core_pb2.Pod, "a"))
-        successor = pod("a")
+        successor = reported_pod("a")
         successor.metadata.uid = "another"
         cluster.put(successor)
 
@@ -180,7 +181,7 @@ def test_a_replaced_object_is_read_again_before_it_is_deleted(
 def test_delete_options_are_sent(
     cluster: FakeCluster, howbectl: Howbectl, sent: _Recorder, options: str, grace: Any, policy: str
 ) -> None:
-    cluster.put(pod("a"))
+    cluster.put(reported_pod("a"))
     assert howbectl(f"delete pod a {options}").exit_code == 0
     (operation,) = sent.operations
     assert (operation.grace_period_seconds if operation.HasField("grace_period_seconds") else None) == grace
@@ -188,13 +189,13 @@ def test_delete_options_are_sent(
 
 
 def test_force_warns(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a"))
+    cluster.put(reported_pod("a"))
     result = howbectl("delete pod a --force")
     assert result.stdout == 'pod "a" force deleted\n'
     assert result.stderr.startswith("Warning: ")
 
 
 def test_a_dry_run_deletes_nothing(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a"))
+    cluster.put(reported_pod("a"))
     assert howbectl("delete pod a --dry-run=server").stdout == 'pod "a" deleted (server dry run)\n'
     assert cluster.stored(core_pb2.Pod, "a") is not None

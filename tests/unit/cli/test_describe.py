@@ -5,9 +5,13 @@ import re
 from h9s._pb import apps_pb2, coordination_pb2, core_pb2, meta_pb2
 from h9s.cli.describe.description import Section
 from h9s.syntax.names import LAST_APPLIED
+from tests.builders.events import event
+from tests.builders.metadata import START
+from tests.builders.nodes import reported_node
+from tests.builders.pods import reported_pod
+from tests.builders.workloads import deployment, replica_set_of
 from tests.unit.cli.conftest import Howbectl
-from tests.unit.cli.fake_cluster import START, FakeCluster
-from tests.unit.cli.objects import deployment, event, node, pod, replica_set
+from tests.unit.cli.fake_cluster import FakeCluster
 
 
 def _squeezed(text: str) -> list[str]:
@@ -40,7 +44,7 @@ def test_each_section_is_aligned_separately() -> None:
 
 
 def test_a_failing_pod_with_its_events(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    web = pod("web", labels={"app": "web"})
+    web = reported_pod("web", labels={"app": "web"})
     web.metadata.annotations.update({"note": "two\nlines", LAST_APPLIED: "{}"})
     container = web.spec.containers[0]
     container.command.extend(["sh", "-c", "exit 3"])
@@ -86,7 +90,7 @@ def test_a_failing_pod_with_its_events(cluster: FakeCluster, howbectl: Howbectl)
 
 
 def test_a_terminating_pod(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    leaving = pod("web")
+    leaving = reported_pod("web")
     leaving.metadata.deletion_timestamp.seconds = START + 20
     leaving.metadata.deletion_grace_period_seconds = 30
     cluster.put(leaving)
@@ -97,8 +101,8 @@ def test_a_deployment_with_its_replica_sets(cluster: FakeCluster, howbectl: Howb
     web = deployment("web")
     web.status.conditions.add(type="Available", status="True", reason="MinimumReplicasAvailable")
     cluster.put(web)
-    cluster.put(replica_set(web, revision=1, replicas=1))
-    cluster.put(replica_set(web, revision=2, replicas=3))
+    cluster.put(replica_set_of(web, revision=1, replicas=1))
+    cluster.put(replica_set_of(web, revision=2, replicas=3))
     lines = _squeezed(howbectl("describe deploy/web").stdout)
     for line in (
         "Selector:  app=web",
@@ -112,11 +116,11 @@ def test_a_deployment_with_its_replica_sets(cluster: FakeCluster, howbectl: Howb
 
 
 def test_a_replica_set_counts_its_own_pods(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    mine = replica_set(deployment("web"), revision=1, replicas=2)
+    mine = replica_set_of(deployment("web"), revision=1, replicas=2)
     cluster.put(mine)
     labels = dict(mine.spec.selector.match_labels)
     for name, phase in (("a", "Running"), ("b", "Pending"), ("stranger", "Running")):
-        each = pod(name, phase=phase, labels=labels)
+        each = reported_pod(name, phase=phase, labels=labels)
         if name != "stranger":
             each.metadata.owner_references.add(kind="ReplicaSet", uid=mine.metadata.uid, controller=True)
         cluster.put(each)
@@ -126,12 +130,12 @@ def test_a_replica_set_counts_its_own_pods(cluster: FakeCluster, howbectl: Howbe
 
 
 def test_a_node_with_its_pods(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(node("n1"))
-    busy = pod("busy")
+    cluster.put(reported_node("n1"))
+    busy = reported_pod("busy")
     busy.spec.containers[0].resources.requests.update({"cpu": "500m", "memory": "1Gi"})
     cluster.put(busy)
-    cluster.put(pod("done", phase="Succeeded"))
-    cluster.put(pod("elsewhere", node="n2"))
+    cluster.put(reported_pod("done", phase="Succeeded"))
+    cluster.put(reported_pod("elsewhere", node="n2"))
     stdout = howbectl("describe node n1").stdout
     lines = _squeezed(stdout)
     assert "Pods (1):" in lines
@@ -151,8 +155,8 @@ def test_a_kind_without_a_describer_shows_all_fields(cluster: FakeCluster, howbe
 
 
 def test_several_objects_are_separated(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a", labels={"app": "x"}))
-    cluster.put(pod("b", labels={"app": "x"}))
+    cluster.put(reported_pod("a", labels={"app": "x"}))
+    cluster.put(reported_pod("b", labels={"app": "x"}))
     stdout = howbectl("describe pods -l app=x").stdout
     assert stdout.count("\n\n\nName:") == 1
     nothing = howbectl("describe deploy")
@@ -174,7 +178,7 @@ def test_empty_objects_of_every_kind_can_be_described(cluster: FakeCluster, howb
 
 def test_describe_by_name_prefix(cluster: FakeCluster, howbectl: Howbectl) -> None:
     for name in ("web-zl1", "web-zl2", "web-x"):
-        cluster.put(pod(name))
+        cluster.put(reported_pod(name))
     names = [line.split()[1] for line in howbectl("describe pod web-zl").lines if line.startswith("Name:")]
     assert names == ["web-zl1", "web-zl2"]
     assert howbectl("describe pod db").stderr == 'Error from server (NotFound): pods "db" not found\n'
@@ -187,7 +191,7 @@ def test_a_stateful_set_and_its_pod_say_what_a_lost_node_holds(
         metadata=meta_pb2.ObjectMeta(name="db", namespace="default", uid="db")
     )
     stateful_set.spec.selector.match_labels["app"] = "db"
-    lost = pod("db-0")
+    lost = reported_pod("db-0")
     lost.metadata.labels["app"] = "db"
     lost.metadata.owner_references.add(kind="StatefulSet", name="db", uid="db", controller=True)
     lost.metadata.deletion_timestamp.seconds = START

@@ -5,9 +5,9 @@ import pytest
 from h9s._pb import probes_pb2
 from h9s.cli.describe.containers import probe_text
 from h9s.diagnosis.readiness import action_text
+from tests.builders.pods import reported_pod
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import pod
 
 
 def http(**fields: object) -> probes_pb2.HTTPGetAction:
@@ -48,7 +48,7 @@ def test_a_hook_may_sleep() -> None:
 
 
 def test_a_pod_shows_its_probes_and_init_containers(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    described = pod("web")
+    described = reported_pod("web")
     container = described.spec.containers[0]
     container.readiness_probe.tcp_socket.CopyFrom(tcp())
     container.lifecycle.pre_stop.exec.command.extend(["nginx", "-s", "quit"])

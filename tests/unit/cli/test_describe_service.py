@@ -10,9 +10,12 @@ from h9s._pb import core_pb2, network_pb2, services_pb2
 from h9s.api.details import PREFIX, Check, Details
 from h9s.diagnosis.readiness import no_match_hint, why_not_ready
 from h9s.syntax import int_or_string
+from tests.builders.events import event
+from tests.builders.metadata import START
+from tests.builders.nodes import reported_node
+from tests.builders.pods import reported_pod
 from tests.unit.cli.conftest import Howbectl
-from tests.unit.cli.fake_cluster import START, FakeCluster
-from tests.unit.cli.objects import event, node, pod
+from tests.unit.cli.fake_cluster import FakeCluster
 
 
 def _service(**selector: str) -> services_pb2.Service:
@@ -42,7 +45,7 @@ def _slice(*named: core_pb2.Pod, ports: bool = True) -> services_pb2.EndpointSli
 
 
 def _pod(name: str, address: str = "10.1.0.1", **options: object) -> core_pb2.Pod:
-    result = pod(name, labels={"app": "web"}, **options)  # type: ignore[arg-type]
+    result = reported_pod(name, labels={"app": "web"}, **options)  # type: ignore[arg-type]
     result.status.pod_ip = address
     result.spec.containers[0].ports.add(name="http", container_port=8080)
     return result
@@ -179,13 +182,13 @@ def test_services_without_a_selector(cluster: FakeCluster, howbectl: Howbectl) -
 def test_a_selector_without_matches_suggests_similar_labels(
     selector: dict[str, str], labels: list[dict[str, str]], hint: str
 ) -> None:
-    pods = [pod(f"p{number}", labels=each) for number, each in enumerate(labels)]
+    pods = [reported_pod(f"p{number}", labels=each) for number, each in enumerate(labels)]
     assert no_match_hint(_service(**selector), pods).startswith(hint)
 
 
 def test_matching_pods_of_other_namespaces_are_mentioned(cluster: FakeCluster, howbectl: Howbectl) -> None:
     cluster.put(_service(app="web"))
-    cluster.put(pod("web-1", namespace="prod", labels={"app": "web"}))
+    cluster.put(reported_pod("web-1", namespace="prod", labels={"app": "web"}))
     assert (
         "the selector matches no pod; matching pods exist in another namespace: prod"
         in howbectl("describe service web").stdout
@@ -237,17 +240,17 @@ def _lost(each: core_pb2.Pod) -> None:
     ],
 )
 def test_reasons_for_not_being_ready(make: Callable[[core_pb2.Pod], None], reason: str) -> None:
-    found = pod("web", ready=False)
+    found = reported_pod("web", ready=False)
     make(found)
     assert why_not_ready(found) == reason
 
 
 def test_a_pod_that_is_ready_has_no_reason() -> None:
-    assert why_not_ready(pod("web")) == ""
+    assert why_not_ready(reported_pod("web")) == ""
 
 
 def test_pod_cidrs_of_a_node(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    found = node("n1")
+    found = reported_node("n1")
     found.spec.pod_cidr = "10.244.3.0/24"
     found.spec.pod_cidrs.append("10.244.3.0/24")
     cluster.put(found)
@@ -258,7 +261,7 @@ def test_pod_cidrs_of_a_node(cluster: FakeCluster, howbectl: Howbectl) -> None:
 
 def test_nodes_with_a_silent_proxy(cluster: FakeCluster, howbectl: Howbectl) -> None:
     cluster.put(_service(app="web"))
-    machine = node("n1")
+    machine = reported_node("n1")
     machine.status.conditions.add(type="ServiceProxyReady", status="Unknown", message="names do not work")
     cluster.put(machine)
     assert ["n1", "names", "do", "not", "work"] in [

@@ -2,10 +2,10 @@ from __future__ import annotations
 
 from h9s._pb import apps_pb2
 from h9s.api.objects import new_controller_ref
+from tests.builders.pods import reported_pod
+from tests.builders.workloads import daemon_set, stateful_set
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import pod
-from tests.unit.cli.workload_objects import daemon_set, stateful_set
 
 
 def values(text: str) -> dict[str, str]:
@@ -22,10 +22,10 @@ def test_a_stateful_set_shows_its_revisions_pods_and_claims(cluster: FakeCluster
     claim.spec.resources.requests["storage"] = "1Gi"
     db.spec.persistent_volume_claim_retention_policy.when_scaled = "Delete"
     cluster.put(db)
-    member = pod("db-0", labels={"app": "db"})
+    member = reported_pod("db-0", labels={"app": "db"})
     member.metadata.owner_references.append(new_controller_ref(db))
     cluster.put(member)
-    cluster.put(pod("stranger", labels={"app": "db"}))
+    cluster.put(reported_pod("stranger", labels={"app": "db"}))
     shown = values(howbectl("describe sts db").stdout)
     assert shown["Replicas"] == "3 desired | 3 total"
     assert shown["Current Revision"] == "db-r1 (3 pods)"
@@ -52,7 +52,7 @@ def test_a_replication_controller_shows_its_pods(cluster: FakeCluster, howbectl:
     web.spec.replicas = web.status.replicas = 1
     web.spec.selector["app"] = "web"
     cluster.put(web)
-    member = pod("web-1", labels={"app": "web"})
+    member = reported_pod("web-1", labels={"app": "web"})
     member.metadata.owner_references.append(new_controller_ref(web))
     cluster.put(member)
     shown = values(howbectl("describe rc web").stdout)

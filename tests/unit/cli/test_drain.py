@@ -8,14 +8,15 @@ from google.protobuf.message import Message
 from h9s._pb import api_pb2, core_pb2
 from h9s.client.nodes.drain_selection import DrainOptions, select_pods
 from h9s.errors import ForbiddenError, TooManyDisruptionsError
-from tests.unit.apiserver.test_replicated_volumes import level_record, ready_node
+from tests.builders.nodes import ready_node, reported_node
+from tests.builders.pods import reported_pod
+from tests.builders.replicated_volumes import level_record
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import node, pod
 
 
 def owned(name: str, kind: str = "ReplicaSet", *, on: str = "n1") -> core_pb2.Pod:
-    made = pod(name)
+    made = reported_pod(name)
     made.spec.node_name = on
     if kind:
         made.metadata.owner_references.add(kind=kind, name="owner", uid="uid-owner", controller=True)
@@ -29,7 +30,7 @@ def is_cordoned(cluster: FakeCluster) -> bool:
 def test_the_pods_of_a_node_are_evicted_and_those_of_others_stay(
     cluster: FakeCluster, howbectl: Howbectl
 ) -> None:
-    cluster.put(node("n1"))
+    cluster.put(reported_node("n1"))
     cluster.put(owned("a"))
     cluster.put(owned("b", on="n2"))
     assert howbectl("drain n1").lines == ["node/n1 cordoned", "pod/a evicted", "node/n1 drained"]
@@ -39,12 +40,12 @@ def test_the_pods_of_a_node_are_evicted_and_those_of_others_stay(
 
 
 def test_draining_a_cordoned_node(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(node("n1", unschedulable=True))
+    cluster.put(reported_node("n1", unschedulable=True))
     assert howbectl("drain n1").lines == ["node/n1 already cordoned", "node/n1 drained"]
 
 
 def test_pods_without_a_controller_need_force(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(node("n1"))
+    cluster.put(reported_node("n1"))
     cluster.put(owned("a", kind=""))
     result = howbectl("drain n1")
     assert result.exit_code == 1
@@ -56,7 +57,7 @@ def test_pods_without_a_controller_need_force(cluster: FakeCluster, howbectl: Ho
 
 
 def test_pods_of_daemon_sets_stay(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(node("n1"))
+    cluster.put(reported_node("n1"))
     cluster.put(owned("agent", kind="DaemonSet"))
     assert "DaemonSet-managed pods" in howbectl("drain n1").stderr
     assert howbectl("drain n1 --ignore-daemonsets").lines == ["node/n1 already cordoned", "node/n1 drained"]
@@ -76,7 +77,7 @@ def test_an_eviction_refused_by_a_budget_is_retried(
     cluster: FakeCluster, howbectl: Howbectl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("h9s.cli.commands.drain.DrainOptions", partial(DrainOptions, retry_seconds=0.01))
-    cluster.put(node("n1"))
+    cluster.put(reported_node("n1"))
     cluster.put(owned("a"))
 
     def refuse() -> None:
@@ -92,7 +93,7 @@ def test_drain_times_out_if_a_budget_always_refuses(
     cluster: FakeCluster, howbectl: Howbectl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("h9s.cli.commands.drain.DrainOptions", partial(DrainOptions, retry_seconds=0.01))
-    cluster.put(node("n1"))
+    cluster.put(reported_node("n1"))
     cluster.put(owned("a"))
 
     def refuse() -> None:
@@ -105,7 +106,7 @@ def test_drain_times_out_if_a_budget_always_refuses(
 
 
 def test_a_dry_run_changes_nothing(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(node("n1"))
+    cluster.put(reported_node("n1"))
     cluster.put(owned("a"))
     result = howbectl("drain n1 --dry-run=server")
     assert result.lines == [
@@ -120,12 +121,12 @@ def test_a_dry_run_changes_nothing(cluster: FakeCluster, howbectl: Howbectl) -> 
 def test_nodes_are_named_or_selected(cluster: FakeCluster, howbectl: Howbectl) -> None:
     assert howbectl("drain").exit_code == 2
     assert howbectl("drain n9").exit_code == 1
-    cluster.put(node("n1"))
+    cluster.put(reported_node("n1"))
     assert "no node matches" in howbectl("drain -l disk=ssd").stderr
 
 
 def test_one_refused_eviction_does_not_stop_the_others(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(node("n1"))
+    cluster.put(reported_node("n1"))
     for name in ("a", "b", "c"):
         cluster.put(owned(name))
     carry_out = cluster.intercept
@@ -182,7 +183,7 @@ def test_trouble_in_the_plan_is_a_warning_and_for_a_person_a_question(
     cluster, howbectl, monkeypatch, is_person, more, answer, drains
 ):
     monkeypatch.setattr("h9s.programs.command_line._is_at_terminal", lambda: is_person)
-    cluster.put(node("n1"))
+    cluster.put(reported_node("n1"))
     cluster.plan.change.findings.add(severity="Outage", message="web stops")
     result = howbectl(f"drain n1 {more}", stdin=f"{answer}\n")
     assert "after the drain, web stops" in result.stderr
@@ -190,7 +191,7 @@ def test_trouble_in_the_plan_is_a_warning_and_for_a_person_a_question(
 
 
 def test_a_cluster_without_plans_is_drained_with_a_warning(cluster, howbectl):
-    cluster.put(node("n1"))
+    cluster.put(reported_node("n1"))
     cluster.plan = None
     assert "too old for plans" in howbectl("drain n1").stderr
     assert is_cordoned(cluster)

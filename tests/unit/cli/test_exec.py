@@ -12,15 +12,16 @@ import pytest
 from h9s._pb import api_pb2
 from h9s.cli.terminal import raw_mode
 from h9s.errors import UnavailableError
+from tests.builders.pods import reported_pod
+from tests.builders.workloads import deployment
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster, FakeExec
-from tests.unit.cli.objects import deployment, pod
 
 Response = api_pb2.ExecResponse
 
 
 def test_output_and_exit_code_are_passed_on(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     cluster.exec_call = FakeExec(Response(stdout=b"out\n"), Response(stderr=b"err\n"), Response(exit_code=3))
     result = howbectl("exec web -- sh -c 'exit 3'")
     assert result.exit_code == 3
@@ -36,14 +37,14 @@ def test_output_and_exit_code_are_passed_on(cluster: FakeCluster, howbectl: Howb
 
 def test_success_prints_nothing_else(cluster: FakeCluster, howbectl: Howbectl) -> None:
     cluster.put(deployment("web"))
-    cluster.put(pod("web-1", labels={"app": "web"}, containers=("app", "side")))
+    cluster.put(reported_pod("web-1", labels={"app": "web"}, containers=("app", "side")))
     cluster.exec_call = FakeExec(Response(exit_code=0))
     result = howbectl("exec deploy/web -c side -- true")
     assert (result.exit_code, result.stdout, result.stderr) == (0, "", "")
 
 
 def test_a_broken_call_is_an_error(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     cluster.exec_call = FakeExec(Response(stdout=b"out\n"))
     result = howbectl("exec web -- ls")
     assert result.exit_code == 1
@@ -53,7 +54,7 @@ def test_a_broken_call_is_an_error(cluster: FakeCluster, howbectl: Howbectl) -> 
 def test_an_unreachable_howbelet_is_one_clear_message(
     cluster: FakeCluster, howbectl: Howbectl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     cluster.exec_call = FakeExec()
 
     async def unreachable() -> None:
@@ -85,7 +86,7 @@ class _System:
 
 
 def test_input_is_passed_on_until_its_end(cluster: FakeCluster, howbectl: Howbectl, piped_input: int) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     cluster.exec_call = FakeExec(Response(exit_code=0), after_eof=True)
     os.write(piped_input, b"one\ntwo\n")
     os.close(piped_input)
@@ -96,7 +97,7 @@ def test_input_is_passed_on_until_its_end(cluster: FakeCluster, howbectl: Howbec
 
 
 def test_exec_works_without_a_terminal(cluster: FakeCluster, howbectl: Howbectl, piped_input: int) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     cluster.exec_call = FakeExec(Response(exit_code=0), after_eof=True)
     os.close(piped_input)
     result = howbectl("exec -it web -- sh")
@@ -109,7 +110,7 @@ def test_exec_works_without_a_terminal(cluster: FakeCluster, howbectl: Howbectl,
 def test_the_terminal_is_raw_during_the_command_only(
     cluster: FakeCluster, howbectl: Howbectl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     master, slave = pty.openpty()
     before = termios.tcgetattr(slave)
     during: list[list[object]] = []

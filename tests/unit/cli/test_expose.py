@@ -8,9 +8,10 @@ from h9s._pb import core_pb2, networking_pb2, services_pb2
 from h9s.api.manifests.codec import to_dict
 from h9s.cli.commands.create.services import add_rule
 from h9s.errors import UsageError
+from tests.builders.pods import reported_pod
+from tests.builders.workloads import deployment
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import deployment, pod
 
 
 def _ports(service: services_pb2.Service) -> list[tuple[str, int, str, object]]:
@@ -40,7 +41,7 @@ def test_a_deployment_is_exposed_by_its_selector(cluster: FakeCluster, howbectl:
 
 
 def test_ports_default_to_those_of_the_pods(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    web = pod("web", labels={"app": "x"})
+    web = reported_pod("web", labels={"app": "x"})
     web.spec.containers[0].ports.add(container_port=80)
     web.spec.containers[0].ports.add(container_port=53, protocol="UDP")
     cluster.put(web)
@@ -101,7 +102,7 @@ def test_a_dry_run_creates_nothing(cluster: FakeCluster, howbectl: Howbectl) -> 
 )
 def test_expose_errors(cluster: FakeCluster, howbectl: Howbectl, line: str, message: str) -> None:
     cluster.put(deployment("web"))
-    cluster.put(pod("bare"))
+    cluster.put(reported_pod("bare"))
     assert howbectl(line).stderr.startswith(message)
 
 

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from h9s._pb import apps_pb2, core_pb2
 from h9s.presentation.field_changes import _changes, field_changes
-from tests.unit.cli.objects import deployment
+from tests.builders.workloads import deployment
 
 
 def lines(before, after):

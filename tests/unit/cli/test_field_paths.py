@@ -8,9 +8,9 @@ from cluster.slowness import scaled
 from h9s._pb import volumes_pb2
 from h9s.cli.commands.wait import JsonPathField
 from h9s.errors import UsageError
+from tests.builders.pods import reported_pod
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import pod
 
 
 @pytest.mark.parametrize(
@@ -28,7 +28,7 @@ from tests.unit.cli.objects import pod
     ],
 )
 def test_a_path_has_a_value_or_none(path: str, value: str | None) -> None:
-    assert JsonPathField.parse(path).find(pod(labels={"app.kubernetes.io/name": "web"})) == value
+    assert JsonPathField.parse(path).find(reported_pod(labels={"app.kubernetes.io/name": "web"})) == value
 
 
 @pytest.mark.parametrize("path", ["{.status...phase}", "{.a[}", "{range .x}"])

@@ -11,13 +11,13 @@ from h9s.cli.commands.port_forward.forwarder import ForwardedPort, parse_ports
 from h9s.cli.errors import CommandError
 from h9s.errors import UsageError
 from h9s.syntax import int_or_string
-from tests.unit.cli.objects import pod
+from tests.builders.pods import reported_pod
 
 PORTS = st.integers(1, 65535)
 
 
 def _pod() -> core_pb2.Pod:
-    result = pod("web")
+    result = reported_pod("web")
     result.spec.containers[0].ports.add(name="http", container_port=8080)
     result.spec.containers[0].ports.add(name="dns", container_port=53, protocol="UDP")
     return result

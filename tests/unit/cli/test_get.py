@@ -5,14 +5,18 @@ import json
 import pytest
 import yaml
 
+from tests.builders.events import event
+from tests.builders.metadata import START
+from tests.builders.nodes import reported_node
+from tests.builders.pods import reported_pod
+from tests.builders.workloads import deployment, replica_set_of
 from tests.unit.cli.conftest import Howbectl
-from tests.unit.cli.fake_cluster import START, FakeCluster, interrupt
-from tests.unit.cli.objects import deployment, event, node, pod, replica_set
+from tests.unit.cli.fake_cluster import FakeCluster, interrupt
 
 
 def test_pods_are_listed_in_kubectls_columns(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
-    cluster.put(pod("a-longer-name", phase="Pending", ready=False, node=""))
+    cluster.put(reported_pod("web"))
+    cluster.put(reported_pod("a-longer-name", phase="Pending", ready=False, node=""))
     result = howbectl("get pods")
     assert result.exit_code == 0
     assert result.lines == [
@@ -23,7 +27,7 @@ def test_pods_are_listed_in_kubectls_columns(cluster: FakeCluster, howbectl: How
 
 
 def test_wide_adds_address_and_node(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     header, row = howbectl("get po -o wide").lines
     assert header.split() == ["NAME", "READY", "STATUS", "RESTARTS", "AGE", "IP", "NODE"]
     assert row.split() == ["web", "1/1", "Running", "0", "3m12s", "127.1.0.2", "n1"]
@@ -32,8 +36,8 @@ def test_wide_adds_address_and_node(cluster: FakeCluster, howbectl: Howbectl) ->
 def test_each_kind_has_kubectls_columns(cluster: FakeCluster, howbectl: Howbectl) -> None:
     web = deployment()
     cluster.put(web)
-    cluster.put(replica_set(web, revision=1, replicas=3))
-    cluster.put(node("n1", unschedulable=True))
+    cluster.put(replica_set_of(web, revision=1, replicas=3))
+    cluster.put(reported_node("n1", unschedulable=True))
     assert [line.split() for line in howbectl("get deploy").lines] == [
         ["NAME", "READY", "UP-TO-DATE", "AVAILABLE", "AGE"],
         ["web", "3/3", "3", "3", "3m12s"],
@@ -54,7 +58,7 @@ def test_each_kind_has_kubectls_columns(cluster: FakeCluster, howbectl: Howbectl
 
 def test_get_by_manifest(cluster: FakeCluster, howbectl: Howbectl) -> None:
     for name in ("a", "b", "c"):
-        cluster.put(pod(name))
+        cluster.put(reported_pod(name))
     document = "kind: Pod\nmetadata: {name: %s}\nspec: {containers: [{name: c, image: x}]}\n---\n"
     result = howbectl("get -f - -o name", stdin=document % "a" + document % "nope" + document % "c")
     assert (result.exit_code, result.lines) == (1, ["pod/a", "pod/c"])
@@ -74,7 +78,7 @@ def test_several_kinds_are_separate_tables_with_qualified_names(
     cluster: FakeCluster, howbectl: Howbectl
 ) -> None:
     cluster.put(deployment())
-    cluster.put(pod())
+    cluster.put(reported_pod())
     lines = howbectl("get deploy,pods").lines
     assert lines[1].startswith("deployment.apps/web ")
     assert lines[2] == ""
@@ -83,7 +87,7 @@ def test_several_kinds_are_separate_tables_with_qualified_names(
 
 def test_get_all(cluster: FakeCluster, howbectl: Howbectl) -> None:
     web = deployment()
-    for each in (web, replica_set(web, revision=1), pod(), node()):
+    for each in (web, replica_set_of(web, revision=1), reported_pod(), reported_node()):
         cluster.put(each)
     stdout = howbectl("get all").stdout
     assert [line.split()[0] for line in stdout.splitlines() if "/" in line.split(" ")[0]] == [
@@ -96,8 +100,8 @@ def test_get_all(cluster: FakeCluster, howbectl: Howbectl) -> None:
 def test_one_object_as_yaml_is_the_object_and_several_are_a_list(
     cluster: FakeCluster, howbectl: Howbectl
 ) -> None:
-    cluster.put(pod("a"))
-    cluster.put(pod("b"))
+    cluster.put(reported_pod("a"))
+    cluster.put(reported_pod("b"))
     one = yaml.safe_load(howbectl("get pod a -o yaml").stdout)
     assert (one["kind"], one["metadata"]["name"]) == ("Pod", "a")
     both = json.loads(howbectl("get pods -o=json").stdout)
@@ -106,15 +110,15 @@ def test_one_object_as_yaml_is_the_object_and_several_are_a_list(
 
 
 def test_output_name(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a"))
+    cluster.put(reported_pod("a"))
     cluster.put(deployment("b"))
     assert howbectl("get pods,deployments -o name").lines == ["pod/a", "deployment.apps/b"]
 
 
 def test_selectors_namespaces_and_labels(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a", labels={"app": "x", "tier": "front"}))
-    cluster.put(pod("b", labels={"app": "y"}, node="n2"))
-    cluster.put(pod("c", namespace="other"))
+    cluster.put(reported_pod("a", labels={"app": "x", "tier": "front"}))
+    cluster.put(reported_pod("b", labels={"app": "y"}, node="n2"))
+    cluster.put(reported_pod("c", namespace="other"))
     assert howbectl("get pods -l app=x -o name").lines == ["pod/a"]
     assert howbectl("get pods --field-selector spec.nodeName=n2 -o name").lines == ["pod/b"]
     assert howbectl("get pods -n other -o name").lines == ["pod/c"]
@@ -130,7 +134,7 @@ def test_selectors_namespaces_and_labels(cluster: FakeCluster, howbectl: Howbect
 
 
 def test_sorting_by_a_field(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    young, old = pod("young"), pod("a-old")
+    young, old = reported_pod("young"), reported_pod("a-old")
     young.metadata.creation_timestamp.seconds = START - 500
     old.metadata.creation_timestamp.seconds = START - 5
     cluster.put(young)
@@ -151,7 +155,7 @@ def test_no_resources_is_a_message_on_stderr(howbectl: Howbectl) -> None:
 
 
 def test_missing_objects_are_errors_and_others_are_printed(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a"))
+    cluster.put(reported_pod("a"))
     result = howbectl("get pod a nope")
     assert result.exit_code == 1
     assert result.lines[1].startswith("a ")
@@ -160,9 +164,11 @@ def test_missing_objects_are_errors_and_others_are_printed(cluster: FakeCluster,
 
 
 def test_watching_prints_each_change_in_the_same_columns(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web", phase="Pending", ready=False))
+    cluster.put(reported_pod("web", phase="Pending", ready=False))
     cluster.while_watched(
-        lambda: cluster.put(pod("web")), lambda: cluster.put(pod("web-2-with-a-long-name")), interrupt
+        lambda: cluster.put(reported_pod("web")),
+        lambda: cluster.put(reported_pod("web-2-with-a-long-name")),
+        interrupt,
     )
     result = howbectl("get pods -w")
     assert result.exit_code == 130
@@ -176,10 +182,10 @@ def test_watching_prints_each_change_in_the_same_columns(cluster: FakeCluster, h
 
 
 def test_watching_one_object(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     cluster.while_watched(
-        lambda: cluster.put(pod("other")),
-        lambda: cluster.remove(cluster.stored(type(pod()), "web")),
+        lambda: cluster.put(reported_pod("other")),
+        lambda: cluster.remove(cluster.stored(type(reported_pod()), "web")),
         interrupt,
     )
     result = howbectl("get pod web -w -o name")
@@ -196,19 +202,21 @@ def test_watching_one_object(cluster: FakeCluster, howbectl: Howbectl) -> None:
     ],
 )
 def test_watch_events(cluster: FakeCluster, howbectl: Howbectl, output: str, starts: list[str]) -> None:
-    cluster.put(pod("web", phase="Pending"))
+    cluster.put(reported_pod("web", phase="Pending"))
     cluster.while_watched(
-        lambda: cluster.put(pod("web")), lambda: cluster.remove(cluster.stored(type(pod()), "web")), interrupt
+        lambda: cluster.put(reported_pod("web")),
+        lambda: cluster.remove(cluster.stored(type(reported_pod()), "web")),
+        interrupt,
     )
     lines = howbectl("get pods -w --output-watch-events -o", output).lines
     assert [line[: len(start)] for line, start in zip(lines, starts, strict=False)] == starts
 
 
 def test_a_watch_lists_again_after_compaction(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
 
     def compact() -> None:
-        cluster.put(pod("late"))
+        cluster.put(reported_pod("late"))
         cluster.objects.compact()
         cluster.break_connections("a:1")
         cluster.break_connections("b:1")
@@ -219,10 +227,10 @@ def test_a_watch_lists_again_after_compaction(cluster: FakeCluster, howbectl: Ho
 
 
 def test_a_watch_tells_the_deletions_that_it_has_missed(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
 
     def compact() -> None:
-        cluster.remove(cluster.stored(type(pod()), "web"))
+        cluster.remove(cluster.stored(type(reported_pod()), "web"))
         cluster.objects.compact()
         for server in ("a:1", "b:1", "c:1"):
             cluster.break_connections(server)

@@ -1,9 +1,10 @@
 from __future__ import annotations
 
 from h9s._pb import apps_pb2
+from tests.builders.metadata import START
+from tests.builders.workloads import controller_revision, daemon_set, stateful_set
 from tests.unit.cli.conftest import Howbectl
-from tests.unit.cli.fake_cluster import START, FakeCluster
-from tests.unit.cli.workload_objects import controller_revision, daemon_set, stateful_set
+from tests.unit.cli.fake_cluster import FakeCluster
 
 
 def test_workloads_have_kubectls_columns(cluster: FakeCluster, howbectl: Howbectl) -> None:

@@ -5,9 +5,10 @@ import pytest
 from h9s._pb import autoscaling_pb2, batch_pb2, policy_pb2
 from h9s._pb.pod_classes_pb2 import PriorityClass
 from h9s.syntax import int_or_string
+from tests.builders.metadata import START
+from tests.builders.workloads import deployment
 from tests.unit.cli.conftest import Howbectl
-from tests.unit.cli.fake_cluster import START, FakeCluster
-from tests.unit.cli.objects import deployment
+from tests.unit.cli.fake_cluster import FakeCluster
 
 
 def job(

@@ -13,9 +13,9 @@ from h9s.cli.printers.formats import parse_format
 from h9s.cli.printers.templates import CustomColumns
 from h9s.errors import UsageError
 from h9s.presentation.jsonpath import Path, Template
+from tests.builders.pods import reported_pod
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import pod
 
 DOCUMENT = {
     "kind": "List",
@@ -149,8 +149,8 @@ def test_any_text_is_a_template_or_a_usage_error(text: str, document: object) ->
 
 
 def test_get_prints_a_template_of_one_object_or_of_the_list(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a"))
-    cluster.put(pod("b"))
+    cluster.put(reported_pod("a"))
+    cluster.put(reported_pod("b"))
     assert howbectl("get pod a -o", "jsonpath={.metadata.name}").stdout == "a"
     assert howbectl("get pods", "-o=jsonpath={.items[*].metadata.name}").stdout == "a b"
     File("names").write_text('{range .items[*]}{.metadata.name}{"\\n"}{end}\n')
@@ -158,7 +158,7 @@ def test_get_prints_a_template_of_one_object_or_of_the_list(cluster: FakeCluster
 
 
 def test_get_prints_custom_columns(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     columns = "custom-columns=NAME:.metadata.name,ON:{.spec.nodeName},X:.spec.x,C:.spec.containers[*].name"
     first, second = howbectl("get pods -o", columns).lines
     assert first.split() == ["NAME", "ON", "X", "C"]

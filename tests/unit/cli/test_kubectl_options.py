@@ -7,9 +7,10 @@ import json
 import pytest
 
 from h9s._pb import apps_pb2, config_pb2, core_pb2
+from tests.builders.pods import reported_pod
+from tests.builders.workloads import deployment
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import deployment, pod
 
 
 def _deployments(cluster: FakeCluster) -> dict[str, int]:
@@ -30,8 +31,8 @@ def test_scale_all_and_by_label(cluster: FakeCluster, howbectl: Howbectl) -> Non
 
 
 def test_label_list(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("a", labels={"b": "2", "a": "1"}))
-    cluster.put(pod("b"))
+    cluster.put(reported_pod("a", labels={"b": "2", "a": "1"}))
+    cluster.put(reported_pod("b"))
     before = cluster.objects.revision
     assert howbectl("label pod a --list").lines == ["a=1", "b=2"]
     assert cluster.objects.revision == before
@@ -62,7 +63,7 @@ def test_replace_force_creates_the_object_again(cluster: FakeCluster, howbectl: 
 
 
 def test_wait_for_creation(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.while_watched(lambda: cluster.put(pod("web")))
+    cluster.while_watched(lambda: cluster.put(reported_pod("web")))
     assert howbectl("wait --for=create pod/web").stdout == "pod/web condition met\n"
     late = howbectl("wait --for=create cm/a --timeout=50ms")
     assert (late.exit_code, late.stderr) == (1, "error: timed out waiting for configmap/a to be created\n")

@@ -7,9 +7,11 @@ from hypothesis import strategies as st
 from h9s._pb.saved_logs_pb2 import SavedLog
 from h9s.cli.commands.logs import LogLines
 from h9s.errors import NotFoundError, UnavailableError
+from tests.builders.metadata import START
+from tests.builders.pods import reported_pod
+from tests.builders.workloads import deployment
 from tests.unit.cli.conftest import Howbectl
-from tests.unit.cli.fake_cluster import START, FakeCluster
-from tests.unit.cli.objects import deployment, pod
+from tests.unit.cli.fake_cluster import FakeCluster
 
 
 def _line(second: int, text: str) -> bytes:
@@ -17,7 +19,7 @@ def _line(second: int, text: str) -> bytes:
 
 
 def test_a_log_is_printed_unchanged(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     cluster.logs["web", "app"] = [[b"one\ntw", b"o\nno line end"]]
     assert howbectl("logs web").stdout == "one\ntwo\nno line end"
     (request,) = cluster.log_requests
@@ -25,7 +27,7 @@ def test_a_log_is_printed_unchanged(cluster: FakeCluster, howbectl: Howbectl) ->
 
 
 def test_options_reach_the_howbelet(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web", containers=("app", "sidecar")))
+    cluster.put(reported_pod("web", containers=("app", "sidecar")))
     cluster.logs["web", "sidecar"] = [[], []]
     howbectl("logs web -c sidecar -p --tail=5 --since=2m --timestamps")
     howbectl("logs pod/web sidecar")
@@ -35,7 +37,7 @@ def test_options_reach_the_howbelet(cluster: FakeCluster, howbectl: Howbectl) ->
 
 
 def test_the_first_container_is_the_default(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web", containers=("app", "sidecar")))
+    cluster.put(reported_pod("web", containers=("app", "sidecar")))
     cluster.logs["web", "app"] = [[b"x\n"]]
     result = howbectl("logs web")
     assert result.stdout == "x\n"
@@ -44,7 +46,7 @@ def test_the_first_container_is_the_default(cluster: FakeCluster, howbectl: Howb
 
 
 def test_all_containers_with_their_names(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web", containers=("app", "sidecar")))
+    cluster.put(reported_pod("web", containers=("app", "sidecar")))
     cluster.logs = {("web", "app"): [[b"x\ny\n"]], ("web", "sidecar"): [[b"z\n"]]}
     assert howbectl("logs web --all-containers --prefix").lines == [
         "[pod/web/app] x",
@@ -54,7 +56,7 @@ def test_all_containers_with_their_names(cluster: FakeCluster, howbectl: Howbect
 
 
 def test_init_containers_have_logs_too(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    prepared = pod("web")
+    prepared = reported_pod("web")
     prepared.spec.init_containers.add(name="setup", image="busybox:1")
     cluster.put(prepared)
     cluster.logs = {("web", "setup"): [[b"s\n"], [b"s\n"]], ("web", "app"): [[b"x\n"], [b"x\n"]]}
@@ -66,9 +68,9 @@ def test_init_containers_have_logs_too(cluster: FakeCluster, howbectl: Howbectl)
 def test_logs_of_a_deployment(cluster: FakeCluster, howbectl: Howbectl) -> None:
     cluster.put(deployment("web"))
     for name in ("web-1", "web-2"):
-        cluster.put(pod(name, labels={"app": "web"}))
+        cluster.put(reported_pod(name, labels={"app": "web"}))
         cluster.logs[name, "app"] = [[b"hello\n"] for _ in range(3)]
-    leaving = pod("web-0", labels={"app": "web"})
+    leaving = reported_pod("web-0", labels={"app": "web"})
     leaving.metadata.deletion_timestamp.seconds = START
     cluster.put(leaving)
     one = howbectl("logs deploy/web")
@@ -79,7 +81,7 @@ def test_logs_of_a_deployment(cluster: FakeCluster, howbectl: Howbectl) -> None:
 
 
 def test_logs_by_selector_have_ten_lines_each(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web", labels={"app": "web"}))
+    cluster.put(reported_pod("web", labels={"app": "web"}))
     cluster.logs["web", "app"] = [[b"x\n"]]
     assert howbectl("logs -l app=web").stdout == "x\n"
     assert cluster.log_requests[0].tail_lines == 10
@@ -87,7 +89,7 @@ def test_logs_by_selector_have_ten_lines_each(cluster: FakeCluster, howbectl: Ho
 
 
 def test_following_resumes_after_a_broken_connection(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     cluster.logs["web", "app"] = [
         [
             _line(1, "one"),
@@ -103,7 +105,7 @@ def test_following_resumes_after_a_broken_connection(cluster: FakeCluster, howbe
 
 
 def test_following_with_timestamps(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     cluster.logs["web", "app"] = [[_line(1, "one")]]
     assert howbectl("logs -f web --timestamps").stdout.encode() == _line(1, "one")
 
@@ -113,7 +115,7 @@ def test_an_unreachable_howbelet_is_one_message(
     cluster: FakeCluster, howbectl: Howbectl, follow: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("h9s.cli.commands.logs._RETRY_SECONDS", 0.01)
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     gone = UnavailableError("the howbelet of node 'n1' does not answer")
     cluster.logs["web", "app"] = [[gone] for _ in range(99)]
     result = howbectl(f"logs web {follow}")
@@ -124,7 +126,7 @@ def test_an_unreachable_howbelet_is_one_message(
 
 
 def test_a_server_error_ends_following(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     cluster.logs["web", "app"] = [[b"x\n", NotFoundError("gone")]]
     result = howbectl("logs web -f")
     assert (result.exit_code, result.stderr) == (1, "Error from server (NotFound): gone\n")
@@ -154,7 +156,7 @@ def test_resumed_streams_neither_lose_nor_repeat_lines(
 
 
 def test_since_time(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     lines = [_line(second, f"at {second}") for second in (8, 9, 10)]
     cluster.logs["web", "app"] = [[*lines], [*lines], [*lines]]
     since = "--since-time=2023-11-14T22:13:09Z"
@@ -166,7 +168,7 @@ def test_since_time(cluster: FakeCluster, howbectl: Howbectl) -> None:
 
 
 def test_since_time_ahead_of_the_local_clock(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     cluster.logs["web", "app"] = [[_line(30, "at 30"), _line(31, "at 31")], [_line(30, "at 30")]]
     since = "--since-time=2023-11-14T22:13:31Z"
     assert howbectl(f"logs web {since}").stdout == "at 31\n"
@@ -216,7 +218,7 @@ def test_since_adds_the_earlier_runs_of_a_workload(cluster: FakeCluster, howbect
     _save(cluster, "db-0", b"of another\n", ago=60, owners=["StatefulSet/db"])
     assert "add --since=1h" in howbectl("logs deploy/web").stderr
     assert howbectl("logs deploy/web --since=1h").stdout == "replaced\n"
-    restarted = pod("web-1", labels={"app": "web"})
+    restarted = reported_pod("web-1", labels={"app": "web"})
     del restarted.status.container_statuses[:]
     status = restarted.status.container_statuses.add(name="app", restart_count=1, state={"running": {}})
     status.last_state.terminated.finished_at.seconds = int(START) - 30

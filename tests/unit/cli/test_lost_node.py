@@ -20,8 +20,10 @@ from h9s.controllers.replication.observed import ObservedVolume
 from h9s.controllers.replication.summary import summary
 from h9s.diagnosis.reading import Reader
 from h9s.notifier.observer import _waiting_volumes
-from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.test_volume_copies import EARLIER, apart, named, resyncing, stale, store, with_client
+from tests.builders.metadata import named
+from tests.builders.replicated_volumes import EARLIER, apart, resyncing, stale
+from tests.unit.cli.fake_cluster import FakeCluster, with_client
+from tests.unit.cli.stored_volumes import store
 
 COMMAND = "volume promote --lost-node n1"
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from h9s._pb import network_pb2
 from h9s.api.defaults import set_defaults
 from h9s.api.manifests.codec import load_manifests
+from tests.builders.pods import reported_pod
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import pod
 
 MANIFESTS = """
 kind: Service
@@ -157,7 +157,7 @@ def test_a_network_policy(cluster: FakeCluster, howbectl: Howbectl) -> None:
     assert "namespaces team=a and pods app=web; 10.0.0.0/8 but 10.1.0.0/16" in described
     assert "<none> (the selected pods are isolated)" in described
     assert ["Selected", "Pods:", "<none>"] in [line.split() for line in described.splitlines()]
-    cluster.put(pod("db-1", labels={"app": "db"}))
+    cluster.put(reported_pod("db-1", labels={"app": "db"}))
     assert ["Selected", "Pods:", "db-1"] in [line.split() for line in howbectl("describe netpol guard").lines]
 
 

@@ -12,9 +12,10 @@ from h9s.cli.commands.port_forward import forwarder as port_forwarding
 from h9s.cli.commands.port_forward.forwarder import ForwardedPort, describe_listener, listen
 from h9s.cli.errors import CommandError
 from h9s.errors import UsageError
+from tests.builders.pods import reported_pod
+from tests.builders.workloads import deployment
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import deployment, pod
 
 
 def _service(**selector: str) -> services_pb2.Service:
@@ -27,13 +28,13 @@ def _service(**selector: str) -> services_pb2.Service:
 
 def _ends(cluster: FakeCluster, phase: str = "Succeeded") -> Callable[[], None]:
     def end() -> None:
-        cluster.put(pod("web", phase=phase, labels={"app": "web"}))
+        cluster.put(reported_pod("web", phase=phase, labels={"app": "web"}))
 
     return end
 
 
 def test_forwarding_ends_with_the_pod(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     cluster.while_watched(_ends(cluster))
     result = howbectl("port-forward web :80 --address 127.0.0.1")
     (line,) = result.lines
@@ -44,7 +45,7 @@ def test_forwarding_ends_with_the_pod(cluster: FakeCluster, howbectl: Howbectl) 
 
 
 def test_forwarding_ends_when_the_pod_is_deleted(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    running = pod("web")
+    running = reported_pod("web")
     cluster.put(running)
     cluster.while_watched(lambda: cluster.remove(running))
     assert howbectl("port-forward pod/web :80").stderr == (
@@ -53,8 +54,8 @@ def test_forwarding_ends_when_the_pod_is_deleted(cluster: FakeCluster, howbectl:
 
 
 def test_port_forward_waits_for_a_running_pod(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web", phase="Pending"))
-    cluster.while_watched(lambda: cluster.put(pod("web")), _ends(cluster))
+    cluster.put(reported_pod("web", phase="Pending"))
+    cluster.while_watched(lambda: cluster.put(reported_pod("web")), _ends(cluster))
     result = howbectl("port-forward web :80")
     assert result.stdout.startswith("Forwarding from ")
 
@@ -63,9 +64,9 @@ def test_port_forward_waits_for_a_running_pod(cluster: FakeCluster, howbectl: Ho
 def test_one_of_the_selected_pods_is_used(cluster: FakeCluster, howbectl: Howbectl, target: str) -> None:
     cluster.put(deployment("web"))
     cluster.put(_service(app="web"))
-    cluster.put(pod("a-waits", labels={"app": "web"}, phase="Pending"))
-    cluster.put(pod("b-not-ready", labels={"app": "web"}, ready=False))
-    cluster.put(pod("web", labels={"app": "web"}))
+    cluster.put(reported_pod("a-waits", labels={"app": "web"}, phase="Pending"))
+    cluster.put(reported_pod("b-not-ready", labels={"app": "web"}, ready=False))
+    cluster.put(reported_pod("web", labels={"app": "web"}))
     cluster.while_watched(_ends(cluster, "Failed"))
     result = howbectl(f"port-forward {target} :80")
     assert 'pod "web" has ended (Failed)' in result.stderr
@@ -86,9 +87,9 @@ def test_one_of_the_selected_pods_is_used(cluster: FakeCluster, howbectl: Howbec
     ],
 )
 def test_what_cannot_be_is_said(cluster: FakeCluster, howbectl: Howbectl, line: str, message: str) -> None:
-    cluster.put(pod("web"))
-    cluster.put(pod("done", phase="Succeeded"))
-    cluster.put(pod("late", phase="Pending"))
+    cluster.put(reported_pod("web"))
+    cluster.put(reported_pod("done", phase="Succeeded"))
+    cluster.put(reported_pod("late", phase="Pending"))
     alone = _service()
     alone.metadata.name = "alone"
     cluster.put(alone)
@@ -150,6 +151,6 @@ def test_an_empty_address_is_refused() -> None:
 
 def test_exec_and_logs_accept_services(cluster: FakeCluster, howbectl: Howbectl) -> None:
     cluster.put(_service(app="web"))
-    cluster.put(pod("web-1", labels={"app": "web"}))
+    cluster.put(reported_pod("web-1", labels={"app": "web"}))
     cluster.logs["web-1", "app"] = [[b"hello\n"]]
     assert howbectl("logs svc/web").stdout == "hello\n"

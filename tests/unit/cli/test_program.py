@@ -21,9 +21,9 @@ from h9s.cli.root import howbectl as root
 from h9s.cli.session import Session
 from h9s.config import ClientConfig
 from h9s.errors import UnavailableError
+from tests.builders.pods import reported_pod
 from tests.unit.cli.conftest import Howbectl, remember_members
 from tests.unit.cli.fake_cluster import FakeCluster, FixedClock
-from tests.unit.cli.objects import pod
 
 
 def test_every_command_in_the_help_exists() -> None:
@@ -55,7 +55,7 @@ def test_help_lists_all_commands(howbectl: Howbectl) -> None:
 
 
 def test_global_options_may_be_anywhere(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web", namespace="team"))
+    cluster.put(reported_pod("web", namespace="team"))
     for line in ("-n team get pods -o name", "get -n team pods -o name", "get pods -o=name -n=team"):
         assert howbectl(line).stdout == "pod/web\n"
     assert howbectl("-n nowhere get pods -n team -o name").stdout == "pod/web\n"
@@ -99,7 +99,7 @@ def test_the_search_order_of_the_configuration(
 
 
 def test_dead_replicas_are_skipped_silently(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     for dead in (["a:1"], ["b:1"], ["b:1", "c:1"]):
         for server in cluster.servers:
             cluster.restart(server)
@@ -294,9 +294,9 @@ def test_shell_completion(
 ) -> None:
     from click.shell_completion import ShellComplete
 
-    cluster.put(pod("web-1"))
-    cluster.put(pod("web-2"))
-    cluster.put(pod("other", namespace="team"))
+    cluster.put(reported_pod("web-1"))
+    cluster.put(reported_pod("web-2"))
+    cluster.put(reported_pod("other", namespace="team"))
     session = Session(clock=FixedClock(), rng=random.Random(1), open_client=cluster.open)
     completion = ShellComplete(root, {"obj": session}, "howbectl", "_HOWBECTL_COMPLETE")
     assert [item.value for item in completion.get_completions(words, incomplete)] == expected

@@ -5,9 +5,10 @@ import pytest
 from h9s._pb import apps_pb2
 from h9s.diagnosis.rollouts import Progress, progress
 from h9s.errors import RefusedError
+from tests.builders.metadata import START
+from tests.builders.workloads import deployment, replica_set_of
 from tests.unit.cli.conftest import Howbectl
-from tests.unit.cli.fake_cluster import START, FakeCluster
-from tests.unit.cli.objects import deployment, replica_set
+from tests.unit.cli.fake_cluster import FakeCluster
 
 
 def _rolling(*, updated: int, total: int, available: int) -> apps_pb2.Deployment:
@@ -96,13 +97,13 @@ def three_revisions(cluster: FakeCluster) -> apps_pb2.Deployment:
     web = deployment(image="web:3")
     cluster.put(web)
     for revision in (1, 2, 3):
-        each = replica_set(
+        each = replica_set_of(
             web, revision=revision, image=f"web:{revision}", replicas=3 if revision == 3 else 0
         )
         if revision == 2:
             each.metadata.annotations["kubernetes.io/change-cause"] = "the second try"
         cluster.put(each)
-    stranger = replica_set(deployment("other"), revision=9)
+    stranger = replica_set_of(deployment("other"), revision=9)
     stranger.metadata.labels["app"] = "web"
     cluster.put(stranger)
     return web
@@ -196,7 +197,7 @@ spec:
     web = cluster.stored(apps_pb2.Deployment, "web")
     for revision, manifest in enumerate((first, second), start=1):
         howbectl("apply -f -", stdin=manifest)
-        kept = replica_set(web, revision=revision)
+        kept = replica_set_of(web, revision=revision)
         kept.spec.template.CopyFrom(cluster.stored(apps_pb2.Deployment, "web").spec.template)
         cluster.put(kept)
     before = cluster.stored(apps_pb2.Deployment, "web").spec.template

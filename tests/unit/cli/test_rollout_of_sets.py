@@ -7,9 +7,9 @@ import pytest
 from h9s._pb import apps_pb2
 from h9s.diagnosis.rollouts import Progress, progress
 from h9s.errors import RefusedError
+from tests.builders.workloads import controller_revision, daemon_set, stateful_set
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.workload_objects import controller_revision, daemon_set, stateful_set
 
 
 def test_stateful_set_progress() -> None:

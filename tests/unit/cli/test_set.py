@@ -5,10 +5,9 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb import apps_pb2
+from tests.builders.workloads import deployment, stateful_set
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import deployment
-from tests.unit.cli.workload_objects import stateful_set
 
 
 def images(cluster: FakeCluster, name: str = "web") -> list[str]:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb import api_pb2, apps_pb2, config_pb2, core_pb2
+from tests.builders.workloads import deployment
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import deployment
 
 
 @pytest.fixture(autouse=True)

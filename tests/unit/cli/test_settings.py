@@ -5,7 +5,7 @@ import pytest
 from h9s._pb.cluster_pb2 import ClusterStatusResponse, Replica
 from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.core_pb2 import Node
-from tests.unit.cli.test_volume_copies import named
+from tests.builders.metadata import named
 
 
 @pytest.mark.parametrize(("vip", "owner"), [("192.0.2.1", "m1"), ("192.0.2.2", "n1"), ("192.0.2.3", "")])

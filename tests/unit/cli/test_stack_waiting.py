@@ -24,9 +24,9 @@ from h9s.cli.stacks import waiting
 from h9s.client.client import Client
 from h9s.errors import ForbiddenError, TimeoutExpiredError
 from h9s.stacks.members import Stack, read_members
+from tests.builders.pods import reported_pod
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import pod
 
 WEB = "services: {web: {image: 'web:1'}}"
 JOB = "services: {web: {image: 'web:1', restart: 'no'}}"
@@ -58,7 +58,7 @@ def set_level(cluster: FakeCluster, level: int) -> None:
 
 def web_pod() -> core_pb2.Pod:
     labels = {"h9s.io/stack": "shop", "h9s.io/service": "web"}
-    return pod("web-1", namespace="shop", ready=False, labels=labels, containers=("web",))
+    return reported_pod("web-1", namespace="shop", ready=False, labels=labels, containers=("web",))
 
 
 def set_ready(cluster: FakeCluster, count: int) -> None:
@@ -132,7 +132,7 @@ def test_the_last_lines_of_a_crash_are_shown_while_the_deploy_still_waits(howbec
         else:
             set_ready(cluster, 1)
             labels = dict(found.metadata.labels)
-            cluster.put(pod("web-1", namespace="shop", labels=labels, containers=("web",)))
+            cluster.put(reported_pod("web-1", namespace="shop", labels=labels, containers=("web",)))
         return await next_step(*arguments)
 
     monkeypatch.setattr(waiting, "_next_step", crash_again_and_recover)

@@ -6,9 +6,10 @@ import pytest
 
 from h9s._pb import volumes_pb2
 from h9s.api.volumes import storage
+from tests.builders.metadata import START
+from tests.builders.pods import reported_pod
 from tests.unit.cli.conftest import Howbectl
-from tests.unit.cli.fake_cluster import START, FakeCluster
-from tests.unit.cli.objects import pod
+from tests.unit.cli.fake_cluster import FakeCluster
 
 
 def claim() -> volumes_pb2.PersistentVolumeClaim:
@@ -82,10 +83,10 @@ def test_classes_are_listed_and_the_default_is_marked(howbectl: Howbectl) -> Non
 
 
 def test_a_claim_is_described_with_the_pods_that_use_it(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    user = pod("db-0")
+    user = reported_pod("db-0")
     user.spec.volumes.add(name="data").persistent_volume_claim.claim_name = "data"
     cluster.put(user)
-    cluster.put(pod("web"))
+    cluster.put(reported_pod("web"))
     text = " ".join(howbectl("describe pvc data").stdout.split())
     assert "Used By: db-0 " in text
     assert "web" not in text

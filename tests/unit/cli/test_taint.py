@@ -6,9 +6,9 @@ import pytest
 
 from h9s._pb import core_pb2
 from h9s.placement import taints
+from tests.builders.nodes import reported_node
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import node
 
 
 def taints_of(cluster: FakeCluster, name: str = "n1") -> list[str]:
@@ -16,7 +16,7 @@ def taints_of(cluster: FakeCluster, name: str = "n1") -> list[str]:
 
 
 def test_taints_are_set_and_removed(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(node("n1"))
+    cluster.put(reported_node("n1"))
     assert howbectl("taint node n1 gpu=yes:NoSchedule broken:NoExecute").lines == ["node/n1 tainted"]
     assert taints_of(cluster) == ["gpu=yes:NoSchedule", "broken:NoExecute"]
     assert howbectl("taint nodes n1 gpu=yes:NoSchedule").lines == ["node/n1 not tainted"]
@@ -26,7 +26,7 @@ def test_taints_are_set_and_removed(cluster: FakeCluster, howbectl: Howbectl) ->
 
 
 def test_a_key_alone_removes_all_its_effects(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(node("n1"))
+    cluster.put(reported_node("n1"))
     howbectl("taint node n1 a:NoSchedule a:NoExecute b:NoSchedule")
     howbectl("taint node n1 a:NoSchedule-")
     assert taints_of(cluster) == ["a:NoExecute", "b:NoSchedule"]
@@ -35,8 +35,8 @@ def test_a_key_alone_removes_all_its_effects(cluster: FakeCluster, howbectl: How
 
 
 def test_a_value_is_replaced_only_with_overwrite(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(node("n1"))
-    cluster.put(node("n2"))
+    cluster.put(reported_node("n1"))
+    cluster.put(reported_node("n2"))
     howbectl("taint node n2 gpu=old:NoSchedule")
     result = howbectl("taint node --all gpu=new:NoSchedule")
     assert result.exit_code == 1
@@ -49,9 +49,9 @@ def test_a_value_is_replaced_only_with_overwrite(cluster: FakeCluster, howbectl:
 
 
 def test_nodes_are_chosen_by_labels(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    ssd = node("n2")
+    ssd = reported_node("n2")
     ssd.metadata.labels["disk"] = "ssd"
-    cluster.put(node("n1"))
+    cluster.put(reported_node("n1"))
     cluster.put(ssd)
     assert howbectl("taint node -l disk=ssd fast:NoSchedule").lines == ["node/n2 tainted"]
 
@@ -73,20 +73,20 @@ def test_nodes_are_chosen_by_labels(cluster: FakeCluster, howbectl: Howbectl) ->
 def test_invalid_taints_are_refused(
     cluster: FakeCluster, howbectl: Howbectl, line: str, message: str
 ) -> None:
-    cluster.put(node("n1"))
+    cluster.put(reported_node("n1"))
     result = howbectl(line)
     assert result.exit_code != 0
     assert message in result.stderr
 
 
 def test_removing_a_missing_taint_is_an_error(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    cluster.put(node("n1"))
+    cluster.put(reported_node("n1"))
     result = howbectl("taint node n1 gpu:NoSchedule-")
     assert (result.exit_code, result.stderr) == (1, "error: node \"n1\": taint 'gpu:NoSchedule' not found\n")
 
 
 def test_a_nodes_taints_are_described(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    tainted = node("n1")
+    tainted = reported_node("n1")
     tainted.spec.taints.add(key="gpu", value="yes", effect="NoSchedule")
     cluster.put(tainted)
     assert "gpu=yes:NoSchedule" in howbectl("describe node n1").stdout

@@ -3,9 +3,10 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb import api_pb2
+from tests.builders.nodes import reported_node
+from tests.builders.pods import reported_pod
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.unit.cli.objects import node, pod
 
 MEBIBYTE = 2**20
 
@@ -24,11 +25,11 @@ def busy(cluster: FakeCluster) -> FakeCluster:
         used.containers.add(name="app", cpu_millis=cpu, memory_bytes=memory * MEBIBYTE - 100)
     usage.pods[0].containers.add(name="side", cpu_millis=2, memory_bytes=MEBIBYTE)
     for name in ("n1", "n2"):
-        made = node(name)
+        made = reported_node(name)
         made.status.allocatable.update({"cpu": "2", "memory": "1Gi"})
         cluster.put(made)
-    cluster.put(pod("a", labels={"app": "web"}))
-    cluster.put(pod("b", labels={"app": "db"}))
+    cluster.put(reported_pod("a", labels={"app": "web"}))
+    cluster.put(reported_pod("b", labels={"app": "db"}))
     return cluster
 
 

@@ -2,33 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
 from h9s._pb.snapshots_pb2 import ClaimRestoreSpec
-from h9s.api.objects import from_object
 from h9s.errors import ForbiddenError
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-
-
-def stored(cluster: FakeCluster, kind: str) -> list[Any]:
-    return [from_object(each) for key, each in cluster.objects.objects.items() if key[1] == kind]
-
-
-def ends(cluster: FakeCluster, kind: str, **status: Any) -> list[Any]:
-    """The one object of the kind gets this status while it is watched. Its spec is added to the result."""
-    specs: list[Any] = []
-
-    def end() -> None:
-        (order,) = stored(cluster, kind)
-        specs.append(order.spec)
-        order.status.CopyFrom(type(order.status)(**status))
-        cluster.put(order)
-
-    cluster.while_watched(end)
-    return specs
+from tests.unit.cli.stored_volumes import ends, stored
 
 
 def take(cluster: FakeCluster, howbectl: Howbectl) -> list[str]:

@@ -2,78 +2,29 @@
 
 from __future__ import annotations
 
-import asyncio
-import random
 from typing import Any
 
 import click
 import pytest
-from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.core_pb2 import Node
 from h9s._pb.replication_pb2 import CopyReport, ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimSnapshot
-from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
+from h9s._pb.volumes_pb2 import PersistentVolume, StorageClass
 from h9s.api.volumes import replication
 from h9s.api.volumes import replication_records as records
 from h9s.api.volumes.replication import Offer
-from h9s.config import ClientConfig
-from h9s.controllers.replication.observed import ObservedVolume
-from h9s.controllers.replication.summary import summary
 from h9s.controllers.state_metrics.storage import add_replicated_volume
-from h9s.controllers.volumes import local_path
 from h9s.errors import ForbiddenError, InvalidError
 from h9s.machine.checks.cluster_objects import object_checks
 from h9s.monitoring.exposition import Exposition
 from h9s.notifier.observer import Observer
+from tests.builders.metadata import START, named
+from tests.builders.replicated_volumes import EARLIER, apart, level, resyncing, stale
+from tests.builders.volumes import bound_claim
 from tests.scrapes import Scrape
-from tests.unit.cli.fake_cluster import START, FakeCluster, FixedClock
-from tests.waiting import TIMEOUT_SECONDS
-
-EARLIER = Timestamp(seconds=START - 300)
-
-
-def named(cls: type[Any], name: str, namespace: str = "", **fields: Any) -> Any:
-    return cls(metadata={"name": name, "namespace": namespace}, **fields)
-
-
-def claim(name: str, storage_class: str) -> Any:
-    spec = {"storage_class_name": storage_class, "volume_name": f"pv-{name}"}
-    status = {"phase": "Bound", "capacity": {"storage": "1Gi"}}
-    return named(PersistentVolumeClaim, name, "default", spec=spec, status=status)
-
-
-def level(differing: int = 0) -> ReplicatedVolume:
-    spec = {"claim_namespace": "default", "claim_name": "db", "size_bytes": 2**30, "port": 17400}
-    status = {"epoch": 5, "primary": "n1", "link": "Open", "formatted": True}
-    record: ReplicatedVolume = named(ReplicatedVolume, "pv-db", spec=spec, status=status)
-    for name in ("n1", "n2"):
-        report = CopyReport(attachment=name, connection="Connected", disk="UpToDate", mounted=name == "n1")
-        record.status.copies.add(node_name=name, id=name, state="Current", attachment=name, report=report)
-    record.status.comparison.differing_bytes = differing
-    return record
-
-
-def apart(successor: str = "", attachment: str = "n2") -> ReplicatedVolume:
-    record = level()
-    record.status.successor, record.status.copies[1].report.attachment = successor, attachment
-    for each in record.status.copies:
-        each.report.connection = "Unconnected"
-    return record
-
-
-def stale() -> ReplicatedVolume:
-    return records.fenced(apart(), EARLIER)
-
-
-def resyncing() -> ReplicatedVolume:
-    record = stale()
-    source, target = (each.report for each in record.status.copies)
-    source.connection = "SyncSource"
-    target.MergeFrom(
-        CopyReport(connection="SyncTarget", disk="Inconsistent", percent_done=40, seconds_left=90)
-    )
-    return record
+from tests.unit.cli.fake_cluster import FakeCluster, with_client
+from tests.unit.cli.stored_volumes import store
 
 
 def restored(*reporters: str) -> ReplicatedVolume:
@@ -81,31 +32,6 @@ def restored(*reporters: str) -> ReplicatedVolume:
     for name in reporters:
         record.status.remembered[name].CopyFrom(records.memory_of(level(), 2**31))
     return record
-
-
-def store(cluster: FakeCluster, record: ReplicatedVolume, ready: str = "n1 n2", *, ago: int = 3600) -> None:
-    """With the controller's phase, its claim `db`, and the local claim `notes` on n2. The nodes last
-    changed `ago` seconds ago."""
-    now = Timestamp(seconds=int(FixedClock().wall()))
-    nodes = {name: named(Node, name) for name in ("n1", "n2")}
-    for name, node in nodes.items():
-        node.status.conditions.add(type="Ready", status="True" if name in ready else "Unknown")
-        node.metadata.annotations[replication.NODE_OFFER] = Offer(free_bytes=2**33).annotation()
-        node.metadata.labels["kubernetes.io/hostname"] = name
-        node.status.conditions[0].last_transition_time.seconds = now.seconds - ago
-    phase, message = record.status.phase, record.status.message = summary(
-        ObservedVolume(record, nodes, now=now)
-    )
-    db, notes = claim("db", "replicated"), claim("notes", "local-path")
-    db.status.conditions.add(
-        type="Replicated", status=str(phase == "Replicated"), reason=phase, message=message
-    )
-    volume = local_path.new_volume(
-        "pv-notes", notes, StorageClass(provisioner="rancher.io/local-path"), nodes["n2"], "/volumes"
-    )
-    volume.status.phase = "Bound"
-    for each in (*nodes.values(), record, db, notes, volume):
-        cluster.put(each)
 
 
 def stored(cluster: FakeCluster) -> Any:
@@ -118,17 +44,6 @@ def refuse(cluster: FakeCluster, error: Exception, *kinds: type[Any]) -> None:
             raise error
 
     cluster.intercept = intercept
-
-
-def with_client(cluster: FakeCluster, work: Any) -> Any:
-    async def run() -> Any:
-        config = ClientConfig(servers=cluster.servers, ca=b"", certificate=b"", key=b"")
-        async with cluster.open(
-            config, clock=FixedClock(), rng=random.Random(1), deadline=TIMEOUT_SECONDS
-        ) as client:
-            return await work(client)
-
-    return asyncio.run(run())
 
 
 def doctor(cluster: FakeCluster, *names: str) -> Any:
@@ -340,5 +255,5 @@ def test_the_offer_of_a_node_in_describe_and_doctor(cluster, howbectl, offer, wo
     assert words in " ".join(howbectl("describe node n1").stdout.split())
     cluster.put(named(StorageClass, "replicated", provisioner=replication.PROVISIONER))
     unused = doctor(cluster, "n1")
-    cluster.put(claim("db", "replicated"))
+    cluster.put(bound_claim("db", "replicated"))
     assert [len(unused), len(doctor(cluster, "n1"))] == counts

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster, interrupt
-from tests.unit.cli.test_volume import ends, stored
+from tests.unit.cli.stored_volumes import ends, stored
 
 
 def test_it_needs_a_goal_and_passes_on_a_warning(cluster: FakeCluster, howbectl: Howbectl):

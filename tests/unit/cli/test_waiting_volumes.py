@@ -6,8 +6,10 @@ import pytest
 
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.replication_pb2 import CopyReport
-from tests.unit.cli.fake_cluster import START
-from tests.unit.cli.test_volume_copies import claim, level, named, resyncing, store
+from tests.builders.metadata import START, named
+from tests.builders.replicated_volumes import level, resyncing
+from tests.builders.volumes import bound_claim
+from tests.unit.cli.stored_volumes import store
 
 
 def test_a_resync_that_waits(cluster, howbectl):
@@ -33,7 +35,7 @@ def test_a_comparison_that_waits_is_no_trouble(cluster, howbectl):
     ("age", "words"), [(5, "not everything is ready yet"), (200, "not created its volume")]
 )
 def test_a_volume_that_is_not_made_yet(cluster, howbectl, age, words):
-    new = claim("db", "replicated")
+    new = bound_claim("db", "replicated")
     creating = new.status.conditions.add(type="Replicated", status="False", reason="Creating")
     creating.last_transition_time.seconds = START - age
     cluster.put(new)

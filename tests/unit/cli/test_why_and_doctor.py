@@ -21,8 +21,11 @@ from h9s.machine.checks.cluster_objects import object_checks
 from h9s.machine.checks.control_plane import server_findings
 from h9s.machine.commands.doctor import has_failed
 from h9s.notifier.observer import Observer
-from tests.unit.cli.test_volume_copies import level, named, store, with_client
-from tests.unit.diagnosis.test_ingresses import NOBODY, SERVER, ingress
+from tests.builders.metadata import named
+from tests.builders.replicated_volumes import level
+from tests.unit.cli.fake_cluster import with_client
+from tests.unit.cli.stored_volumes import store
+from tests.unit.diagnosis.objects import NOBODY, SERVER, ingress
 
 NAMES = ("m1", "m2", "m3")
 

@@ -12,9 +12,7 @@ from h9s.client.results import decode_batch
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.errors import TooLargeError, UnavailableError, UnsupportedError
 from h9s.testing.fake_api import FakeApi
-from tests.unit.client.test_informer import Following
-from tests.unit.client.test_proxies import reporting
-from tests.unit.client.virtual import new_client, pod, until, virtual
+from tests.unit.client.virtual import Following, new_client, pod, reporting, until, virtual
 
 
 class SilentCall:

@@ -7,29 +7,7 @@ from h9s.client import Informer, RetryPolicy
 from h9s.errors import ForbiddenError
 from h9s.monitoring.metrics import REGISTRY
 from h9s.testing.fake_api import FakeApi
-from tests.unit.client.virtual import new_client, pod, until, virtual
-
-
-def names(change):
-    return tuple(obj and (obj.metadata.name, dict(obj.metadata.labels)) for obj in change)
-
-
-class Following:
-    """An informer that runs, and what its handler was told."""
-
-    def __init__(self, client, **kwargs):
-        self.informer = Informer(client, core_pb2.Pod, **kwargs)
-        self.changes: list[object] = []
-        self.informer.add_handler(lambda old, new: self.changes.append(names((old, new))))
-
-    async def __aenter__(self):
-        self.task = asyncio.create_task(self.informer.run())
-        await self.informer.synced.wait()
-        return self
-
-    async def __aexit__(self, *_):
-        self.task.cancel()
-        await asyncio.wait([self.task])
+from tests.unit.client.virtual import Following, names, new_client, pod, until, virtual
 
 
 def agrees(informer, api):

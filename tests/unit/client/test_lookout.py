@@ -7,8 +7,7 @@ import pytest
 
 from h9s.client.retry import DEFAULT_POLICY
 from h9s.testing.fake_api import FakeApi
-from tests.unit.client.test_informer import Following
-from tests.unit.client.virtual import new_client, pod, virtual
+from tests.unit.client.virtual import Following, new_client, pod, virtual
 
 
 class RecordingApi(FakeApi):

@@ -3,24 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
-from collections.abc import AsyncIterator
 
 import pytest
 
-from h9s.client.nodes.proxies import REPORT_SECONDS, ProxyReporter
+from h9s.client.nodes.proxies import REPORT_SECONDS
 from h9s.errors import ForbiddenError, TimeoutExpiredError, UnavailableError
 from h9s.testing.fake_api import FakeApi
-from tests.unit.client.virtual import new_client, until, virtual
-
-
-@contextlib.asynccontextmanager
-async def reporting(api: FakeApi) -> AsyncIterator[ProxyReporter]:
-    reporter = new_client(api).proxies.reporter("n1")
-    task = asyncio.create_task(reporter.run())
-    yield reporter
-    task.cancel()
-    await asyncio.gather(task, return_exceptions=True)
+from tests.unit.client.virtual import new_client, reporting, until, virtual
 
 
 @virtual

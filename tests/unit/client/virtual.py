@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import random
-from collections.abc import Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine
 from typing import Any
 
 from h9s._pb import core_pb2, meta_pb2
-from h9s.client import BatchingClient, Client, RetryPolicy
+from h9s.client import BatchingClient, Client, Informer, RetryPolicy
+from h9s.client.nodes.proxies import ProxyReporter
 from h9s.client.retry import DEFAULT_POLICY
 from h9s.clock import LoopClock
 from h9s.config import ClientConfig
@@ -54,3 +56,34 @@ def pod(name: str, namespace: str = "default", **labels: str) -> core_pb2.Pod:
 
 #: In virtual time a limit says something about the code, so it is a short one.
 until = functools.partial(waiting.until, seconds=30.0)
+
+
+def names(change):
+    return tuple(obj and (obj.metadata.name, dict(obj.metadata.labels)) for obj in change)
+
+
+class Following:
+    """An informer that runs, and what its handler was told."""
+
+    def __init__(self, client, **kwargs):
+        self.informer = Informer(client, core_pb2.Pod, **kwargs)
+        self.changes: list[object] = []
+        self.informer.add_handler(lambda old, new: self.changes.append(names((old, new))))
+
+    async def __aenter__(self):
+        self.task = asyncio.create_task(self.informer.run())
+        await self.informer.synced.wait()
+        return self
+
+    async def __aexit__(self, *_):
+        self.task.cancel()
+        await asyncio.wait([self.task])
+
+
+@contextlib.asynccontextmanager
+async def reporting(api: FakeApi) -> AsyncIterator[ProxyReporter]:
+    reporter = new_client(api).proxies.reporter("n1")
+    task = asyncio.create_task(reporter.run())
+    yield reporter
+    task.cancel()
+    await asyncio.gather(task, return_exceptions=True)

@@ -8,41 +8,22 @@ from pathlib import Path
 
 import pytest
 
-from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.defaults import set_defaults
 from h9s.api.managed_fields.steps import Action
 from h9s.api.stacks import stack_volumes
-from h9s.compose import Deployed, convert
+from h9s.compose import Deployed
 from h9s.errors import RefusedError
 from h9s.stacks.data import require_data_kept
 from h9s.stacks.deploy_plan import Present, plan_deploy
 from h9s.stacks.members import Stack
-from tests.unit.compose.projects import Converted, read, refusal, web, write
-
-
-def objects(text, deployed=None):
-    return convert(read(text), stack="shop", namespace="shop", deployed=deployed).objects
+from tests.unit.compose.conversions import bound, mounts, objects
+from tests.unit.compose.projects import Converted, refusal, web, write
 
 
 def claims(found):
     own = (each for each in found if isinstance(each, PersistentVolumeClaim))
     return {each.metadata.name: dict(each.metadata.annotations) for each in own}
-
-
-def mounts(found, service="web"):
-    """By path: `CLAIM/FOLDER`, or the kind of another volume; with `:ro`."""
-    (spec,) = (
-        o.spec.template.spec for o in found if isinstance(o, Deployment) and o.metadata.name == service
-    )
-    sources = {
-        each.name: each.persistent_volume_claim.claim_name or each.ListFields()[-1][0].name
-        for each in spec.volumes
-    }
-    return {
-        each.mount_path: f"{sources[each.name]}/{each.sub_path}".rstrip("/") + ":ro" * each.read_only
-        for each in spec.containers[0].volume_mounts
-    }
 
 
 @pytest.mark.parametrize("content", [{}, {"data/a": "1"}, {"data/big": b"x" * 2**21}])
@@ -129,13 +110,6 @@ def test_volumes_from_shares_named_and_unnamed_volumes():
     annotations = Converted(text).template()["metadata"]["annotations"]
     assert annotations[stack_volumes.VOLUMES_FROM] == "db-volumes/db:ro"
     assert annotations["h9s.io/depends-on"] == "db=service_started"
-
-
-def bound(found):
-    for each in found:
-        if isinstance(each, PersistentVolumeClaim):
-            each.spec.volume_name = "pv"
-    return found
 
 
 @pytest.mark.parametrize(

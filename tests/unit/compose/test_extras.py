@@ -2,31 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
-from h9s._pb import core_pb2
-from h9s.api.manifests.codec import from_dict
 from h9s.kubelet.containers import etc_files
-from h9s.kubelet.containers.container_config import container_config
 from h9s.kubelet.containers.run_options import ContainerConfigError
-from h9s.kubelet.docker.engine_requests import container_body
-from h9s.kubelet.docker.labels import Owner
-from h9s.kubelet.runtime import Mount
+from tests.unit.compose.conversions import host_config, pod_of
 from tests.unit.compose.projects import Converted, refusal, web
-
-
-def pod_of(converted: Converted, name: str = "web") -> Any:
-    template = converted.template(name)
-    metadata = {"name": name, "namespace": "shop", **template["metadata"]}
-    return from_dict({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"]})
-
-
-def host_config(pod: core_pb2.Pod, container: core_pb2.Container) -> Any:
-    mounts = tuple(Mount("/volume", each.mount_path) for each in container.volume_mounts)
-    config = container_config(pod, container, attempt=0, sandbox_id="s", image_id="1", env={}, mounts=mounts)
-    return container_body(config, owner=Owner("c", "n"))["HostConfig"]
 
 
 def test_docker_is_asked_for_what_compose_asks_for():

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import gzip
-from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
 
-from h9s._pb import api_pb2
 from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Container, Node, Pod
 from h9s._pb.meta_pb2 import ObjectMeta
@@ -20,40 +18,10 @@ from h9s.errors import ForbiddenError, RefusedError
 from h9s.kubelet.volumes.unnamed import NeedsClaimError, with_image_volumes
 from h9s.stacks.data import maybe_hidden
 from h9s.stacks.deploy_plan import Present, plan_deploy
-from h9s.stacks.members import Stack
 from h9s.stacks.new_images import with_new_images
 from h9s.stacks.writing import StackWriter
+from tests.unit.compose.conversions import SHOP, Cluster, bound, objects
 from tests.unit.compose.projects import web
-from tests.unit.compose.test_data import bound, objects
-
-SHOP = Stack("shop", "shop")
-
-
-class Cluster:
-    """A client that has these objects, and a running pod for each Deployment."""
-
-    clock = SimpleNamespace(wall=lambda: 0.0)
-
-    def __init__(self, found, answer=b""):
-        self.workloads = [each for each in found if isinstance(each, Deployment)]
-        self.found, self.answer, self.asked = list(found), answer, []
-        for each in self.workloads:
-            each.metadata.managed_fields.add(manager="kubectl", operation="Apply")
-            pod = Pod(metadata=each.spec.template.metadata, spec=each.spec.template.spec)
-            pod.metadata.name, pod.metadata.namespace = each.metadata.name, "shop"
-            pod.spec.node_name, pod.status.phase = "n1", "Running"
-            for container in pod.spec.containers:
-                pod.status.container_statuses.add(name=container.name, image=container.image, image_id="1")
-            self.found.append(pod)
-
-    async def list(self, kind, *_, **__):
-        return SimpleNamespace(items=[each for each in self.found if isinstance(each, kind)])
-
-    async def inspect_node(self, node, path):
-        self.asked.append((node, path))
-        if isinstance(self.answer, Exception):
-            raise self.answer
-        return api_pb2.InspectNodeResponse(gzipped_body=self.answer)
 
 
 @pytest.mark.parametrize(

@@ -9,8 +9,8 @@ from h9s._pb.networking_pb2 import Ingress
 from h9s.api.ingress.ingress_ports import PORTS_ANNOTATION
 from h9s.api.stacks import stack_labels
 from h9s.stacks.links import links_of
+from tests.unit.compose.conversions import objects
 from tests.unit.compose.projects import web
-from tests.unit.compose.test_data import objects
 
 
 def urls(members, pods=(), nodes=()):

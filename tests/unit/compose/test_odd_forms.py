@@ -21,9 +21,8 @@ from h9s.compose.reading.pasted import rewrite_pasted
 from h9s.errors import InvalidError
 from h9s.stacks.deployed import deployed_of
 from h9s.stacks.members import Workload
+from tests.unit.compose.conversions import SHOP, Cluster, mounts, objects
 from tests.unit.compose.projects import Converted, read, refusal, web, write
-from tests.unit.compose.test_data import mounts, objects
-from tests.unit.compose.test_later_deploys import SHOP, Cluster
 
 ACME = web("volumes: [./acme.json:/acme.json]")
 READ_ONLY = web("volumes: [./a.conf:/a.conf:ro]")

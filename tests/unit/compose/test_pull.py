@@ -10,9 +10,8 @@ from h9s._pb.apps_pb2 import Deployment
 from h9s.api.stacks import stack_labels
 from h9s.errors import ForbiddenError, RefusedError, UnavailableError
 from h9s.stacks.new_images import with_new_images
+from tests.unit.compose.conversions import SHOP, Cluster, objects
 from tests.unit.compose.projects import web
-from tests.unit.compose.test_data import objects
-from tests.unit.compose.test_later_deploys import SHOP, Cluster
 
 
 async def is_replaced(cluster: Any) -> bool:

@@ -6,8 +6,8 @@ import pytest
 
 from h9s.cli.stacks.tables import service_rows
 from h9s.compose import convert
+from tests.unit.compose.conversions import host_config, pod_of
 from tests.unit.compose.projects import Converted, read, refusal, web
-from tests.unit.compose.test_extras import host_config, pod_of
 from tests.unit.diagnosis.objects import snapshot_of
 
 FILE = """\

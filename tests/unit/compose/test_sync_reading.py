@@ -7,7 +7,6 @@ import asyncio
 import ctypes
 import os
 import random
-import sys
 from pathlib import Path
 
 import pytest
@@ -21,15 +20,11 @@ from h9s.programs.forked_job import run_forked
 from h9s.sync import landlock
 from h9s.sync.budget import Budget
 from h9s.sync.checkout import Checkout, FolderSource
+from tests.landlock import has_landlock
 from tests.unit.compose.projects import web, write
 
 #: Without the link, it would end in the home folder. With it, it ends at `home/x` in the stack's folder.
 CLIMBING = "link/../../../../home/x"
-
-
-def has_landlock() -> bool:
-    """Ask for its version, as landlock_create_ruleset(2) describes."""
-    return sys.platform == "linux" and int(ctypes.CDLL(None).syscall(444, None, ctypes.c_long(0), 1)) > 0
 
 
 @pytest.fixture

@@ -8,8 +8,8 @@ from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.volumes import replication
 from h9s.stacks.deploy_plan import Present, plan_deploy
 from h9s.stacks.members import Stack
+from tests.unit.compose.conversions import objects
 from tests.unit.compose.projects import Converted, refusal, web
-from tests.unit.compose.test_data import objects
 
 
 def named(volume: str, mount: str = "'db:/db'", *lines: str) -> str:

@@ -2,39 +2,21 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api.volumes import storage
+from h9s.api.objects import from_any
+from h9s.api.volumes import snapshots, storage
 from h9s.client import operations
 from h9s.controllers.decision import Decision
-from h9s.controllers.volumes import claims, ephemeral, volumes
+from h9s.controllers.volumes import claims, ephemeral, local_path, volumes
 from h9s.controllers.volumes.classes import local_path_class
+from h9s.controllers.volumes.snapshots import Surroundings
 from h9s.errors import AlreadyExistsError, ConflictError, NotFoundError
+from tests.builders.volumes import Claim, Volume, make_claim
 from tests.unit.controllers.world import World
-
-Claim = volumes_pb2.PersistentVolumeClaim
-Volume = volumes_pb2.PersistentVolume
-
-
-def make_claim(name: str, size: str = "1Gi", cls: str | None = "manual", **spec) -> Claim:
-    claim = Claim(spec=volumes_pb2.PersistentVolumeClaimSpec(access_modes=["ReadWriteOnce"], **spec))
-    claim.metadata.name, claim.metadata.namespace = name, "default"
-    claim.spec.resources.requests["storage"] = size
-    if cls is not None:
-        claim.spec.storage_class_name = cls
-    return claim
-
-
-def make_volume(name: str, size: str = "1Gi", cls: str = "manual", policy: str = "Retain") -> Volume:
-    volume = Volume()
-    volume.metadata.name = name
-    volume.spec.access_modes.append("ReadWriteOnce")
-    volume.spec.capacity["storage"] = size
-    volume.spec.storage_class_name = cls
-    volume.spec.persistent_volume_reclaim_policy = policy
-    volume.spec.host_path.path = f"/data/{name}"
-    return volume
 
 
 def make_pod(name: str, *claim_names: str, node: str = "") -> core_pb2.Pod:
@@ -166,3 +148,33 @@ class StorageWorld(World):
             claim.metadata.annotations[storage.SELECTED_NODE] = node
 
         self.change(self.claim(name), choose)
+
+
+def settled(*objects) -> StorageWorld:
+    world = StorageWorld()
+    world.put(*objects)
+    world.settle()
+    return world
+
+
+def told(world: StorageWorld, name: str = "data") -> list[tuple[str, str]]:
+    return [(note.reason, note.message) for note in world.decide_claim(world.claim(name)).event_notes]
+
+
+def surroundings(*, lost: str = "", old: str = "") -> Surroundings:
+    """The claim `data` with a volume on n1. `old`: a node with an earlier version."""
+    nodes = {name: make_node(name) for name in ("n1", "n2", "n3")}
+    for name, node in nodes.items():
+        node.status.conditions[0].status = "Unknown" if name in lost.split() else "True"
+        if name != old:
+            node.metadata.annotations[snapshots.NODE_SUPPORT] = "true"
+    claim = make_claim("data", cls="local-path", volume_name="pvc-1")
+    claim.metadata.uid, claim.status.phase = "claim-uid", "Bound"
+    claim.metadata.labels["h9s.io/stack"] = "shop"
+    return Surroundings(
+        claim, local_path.new_volume("pvc-1", claim, local_path_class(), nodes["n1"], "/v"), nodes
+    )
+
+
+def written(decision: Decision) -> list[Any]:
+    return [from_any(each.object) for each in decision.operations]

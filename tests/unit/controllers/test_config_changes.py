@@ -6,20 +6,11 @@ import pytest
 
 from h9s._pb.batch_pb2 import CronJob
 from h9s._pb.config_pb2 import ConfigMap, Secret
-from h9s.api.manifests.codec import from_dict
 from h9s.api.manifests.unsupported_fields import ignored_fields
 from h9s.api.objects import from_any
 from h9s.api.workloads.config_changes import CONFIG_CHANGE, CONFIG_VERSIONS, ROLLOUT_ON_CHANGE
 from h9s.controllers.config_changes import ABSENT, Version, decide, followed, version_of
-
-
-def workload(kind: str = "Deployment", *, value: str = "true", optional: bool = False, **pod: Any) -> Any:
-    sources = [{"configMapRef": {"name": "a"}}, {"secretRef": {"name": "a", "optional": optional}}]
-    pod["containers"] = [{"name": "main", "image": "app:1", "envFrom": sources}]
-    metadata = {"name": kind.lower(), "namespace": "default", "annotations": {ROLLOUT_ON_CHANGE: value}}
-    labels = {"app": kind}
-    spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}
-    return from_dict({"apiVersion": "apps/v1", "kind": kind, "metadata": metadata, "spec": spec})
+from tests.builders.workloads import workload_with_config
 
 
 def after(current: Any, secret: Version | None) -> Any:
@@ -37,7 +28,7 @@ def test_it_follows_variables_and_volumes_but_no_pull_secrets() -> None:
         {"name": "y", "secret": {"secretName": "c"}},
         {"name": "z", "projected": {"sources": [{"configMap": {"name": "d"}}, {"secret": {"name": "d"}}]}},
     ]
-    made = workload(
+    made = workload_with_config(
         initContainers=[{"name": "i", "env": env}], volumes=volumes, imagePullSecrets=[{"name": "e"}]
     )
     assert set(followed(made)) == {f"{kind}/{name}" for kind in ("configmap", "secret") for name in "abcd"}
@@ -55,7 +46,7 @@ def test_it_follows_variables_and_volumes_but_no_pull_secrets() -> None:
     ],
 )
 def test_what_counts_as_a_change(optional: bool, versions: list[Version | None], rolls_out: bool) -> None:
-    current = workload(optional=optional)
+    current = workload_with_config(optional=optional)
     for version in versions:
         current = after(current, version)
     expected = {CONFIG_CHANGE: "secret/a at revision 9"} if rolls_out else {}
@@ -63,7 +54,7 @@ def test_what_counts_as_a_change(optional: bool, versions: list[Version | None],
 
 
 def test_switching_it_off_removes_the_record_and_keeps_the_template() -> None:
-    current = after(after(workload(), Version("x", 5)), Version("y", 9))
+    current = after(after(workload_with_config(), Version("x", 5)), Version("y", 9))
     del current.metadata.annotations[ROLLOUT_ON_CHANGE]
     changed = after(current, Version("z", 12))
     assert CONFIG_VERSIONS not in changed.metadata.annotations
@@ -82,19 +73,23 @@ def test_only_the_version_of_a_config_map_is_made_from_its_data() -> None:
 
 
 def test_the_annotation_gets_a_warning_where_it_cannot_act() -> None:
-    on_delete, misplaced, cron_job = workload("StatefulSet"), workload(value="false"), CronJob()
+    on_delete, misplaced, cron_job = (
+        workload_with_config("StatefulSet"),
+        workload_with_config(value="false"),
+        CronJob(),
+    )
     on_delete.spec.update_strategy.type = "OnDelete"
     for template in (misplaced.spec.template, cron_job.spec.job_template.spec.template):
         template.metadata.annotations[ROLLOUT_ON_CHANGE] = "true"
     for obj, prefix, words in (
-        (workload(value="yes"), "", "neither"),
+        (workload_with_config(value="yes"), "", "neither"),
         (on_delete, "", "OnDelete"),
-        (workload("ReplicaSet"), "", "only in"),
+        (workload_with_config("ReplicaSet"), "", "only in"),
         (misplaced, "spec.template.", "only in"),
         (cron_job, "spec.jobTemplate.spec.template.", "only in"),
     ):
         ((path, reason),) = ignored_fields(obj)
         assert path == f"{prefix}metadata.annotations[{ROLLOUT_ON_CHANGE}]"
         assert words in reason
-    assert not ignored_fields(workload())
+    assert not ignored_fields(workload_with_config())
     assert not followed(on_delete)

@@ -11,11 +11,11 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api.cluster.components import NODE_SHUTDOWN, RUNTIME_READY, RUNTIME_UNAVAILABLE
 from h9s.api.volumes import replication
 from h9s.controllers.replica_set.controller import ReplicaSetController
-from tests.unit.controllers.test_node_lifecycle import Harness, Op, make_node, make_pod
+from tests.unit.controllers.node_lifecycle_world import Harness, Op, bound_pod, heartbeat_node
 
 
 def user(name, *, has_failed):
-    pod = make_pod(name)
+    pod = bound_pod(name)
     pod.metadata.owner_references.add(kind="ReplicaSet", name=name, controller=True)
     pod.spec.volumes.add(name="data").persistent_volume_claim.claim_name = "data"
     pod.status.conditions.add(
@@ -33,7 +33,7 @@ def record(peer_state):
 
 
 def peer_without_runtime():
-    node = make_node("n2")
+    node = heartbeat_node("n2")
     node.status.declared_features.append(RUNTIME_READY)
     node.status.conditions.add(type=RUNTIME_READY, status="False")
     return node
@@ -44,7 +44,13 @@ def harness():
     made = Harness()
     claim = volumes_pb2.PersistentVolumeClaim(metadata=meta_pb2.ObjectMeta(name="data", namespace="default"))
     claim.spec.volume_name, claim.status.phase = "v", "Bound"
-    made.put(make_node(), make_node("n2"), claim, record(replication.CURRENT), user("db", has_failed=True))
+    made.put(
+        heartbeat_node(),
+        heartbeat_node("n2"),
+        claim,
+        record(replication.CURRENT),
+        user("db", has_failed=True),
+    )
     return made
 
 
@@ -61,8 +67,8 @@ async def test_it_is_evicted_after_the_usual_time_unless_it_recovers(harness):
     ("obstacle", "remedy"),
     [
         (record(replication.STALE), record(replication.CURRENT)),
-        (make_node("n2", ready="Unknown"), make_node("n2")),
-        (peer_without_runtime(), make_node("n2")),
+        (heartbeat_node("n2", ready="Unknown"), heartbeat_node("n2")),
+        (peer_without_runtime(), heartbeat_node("n2")),
         (user("sharer", has_failed=False), user("sharer", has_failed=True)),
     ],
     ids=["stale copy", "lost peer", "peer without a runtime", "volume in use"],
@@ -86,7 +92,7 @@ async def test_recreate_waits_for_a_pod_of_a_machine_that_shuts_down_but_not_for
         each.metadata.namespace, each.metadata.name, each.metadata.uid = "default", "db", "db"
     replica_set.metadata.owner_references.add(kind="Deployment", name="db", controller=True)
     replica_set.spec.replicas = 1
-    pod, node = make_pod("db-1"), make_node(ready="False")
+    pod, node = bound_pod("db-1"), heartbeat_node(ready="False")
     pod.metadata.owner_references.add(kind="ReplicaSet", name="db", uid="db", controller=True)
     pod.metadata.deletion_grace_period_seconds = 30
     pod.metadata.deletion_timestamp.seconds = int(harness.clock.wall()) + 30

@@ -11,28 +11,25 @@ from h9s.api.workloads import pods
 from h9s.client.operations import create, update
 from h9s.controllers.node_evictions import decide
 from h9s.placement.volume_matching import is_only_on
+from tests.builders.pods import pod as new_pod
+from tests.builders.volumes import volume_on
 from tests.unit.apiserver import support
-from tests.unit.controllers.test_node_lifecycle import Harness, deleted, make_node, make_observed, make_pod
+from tests.unit.controllers.node_lifecycle_world import (
+    Harness,
+    bound_pod,
+    deleted,
+    heartbeat_node,
+    make_observed,
+)
 
 
 def owned(kind, *, claim="", terminating=False):
-    pod = make_pod("db-0", terminating=terminating)
+    pod = bound_pod("db-0", terminating=terminating)
     if kind:
         pod.metadata.owner_references.add(kind=kind, name="db", uid="db", controller=True)
     if claim:
         pod.spec.volumes.add(name="data").persistent_volume_claim.claim_name = claim
     return pod
-
-
-def volume_on(*nodes, namespace="default", provisioner=storage.LOCAL_PATH):
-    volume = volumes_pb2.PersistentVolume()
-    volume.metadata.annotations[storage.PROVISIONED_BY] = provisioner
-    volume.spec.local.path = "/data"
-    volume.spec.claim_ref.namespace, volume.spec.claim_ref.name = namespace, "data"
-    for node in nodes:
-        term = volume.spec.node_affinity.required.node_selector_terms.add()
-        term.match_fields.add(key="metadata.name", operator="In", values=[node])
-    return volume
 
 
 @pytest.mark.parametrize(
@@ -64,7 +61,7 @@ def test_status_and_event_say_what_follows(pod, volume, said, unsaid):
 
 @pytest.mark.parametrize(("features", "reasons"), [([RUNTIME_READY], ["NodeLost"]), ([], [])])
 def test_a_pod_that_stays_is_told_only_if_its_howbelet_will_take_that_back(features, reasons):
-    node, pod = make_node(ready="Unknown"), owned("ReplicaSet")
+    node, pod = heartbeat_node(ready="Unknown"), owned("ReplicaSet")
     node.status.node_info.kubelet_version = "v0.3.0"
     node.status.declared_features.extend(features)
     decision = decide(make_observed(node=node, pods=(pod,), staying=frozenset({pod.metadata.uid})))
@@ -84,7 +81,7 @@ async def test_a_pod_that_is_older_than_the_tie_of_its_host_folder_stays(apart, 
     claim.metadata.annotations.update(
         {host_folders.FOLDER: "/srv/shop", storage.SELECTED_NODE: "n1", host_folders.APART: apart}
     )
-    harness.put(make_node(ready="Unknown"), make_node("n2"), pod, claim)
+    harness.put(heartbeat_node(ready="Unknown"), heartbeat_node("n2"), pod, claim)
     harness.clock.now += 100
     assert await harness.evicted() == evicted
 
@@ -92,14 +89,14 @@ async def test_a_pod_that_is_older_than_the_tie_of_its_host_folder_stays(apart, 
 def admitted(*, node, edits):
     """A running pod without an owner on n1, as the apiserver stores it after these changes of its image."""
     world = support.World()
-    stored = world.commit_one(create(support.pod("db-0", node="n1" if node else "")))
+    stored = world.commit_one(create(new_pod("db-0", node="n1" if node else "")))
     if not node:
         stored.spec.node_name = "n1"
         stored = world.commit_one(update(stored))
     for number in range(edits):
         stored.spec.containers[0].image = f"db:{number}"
         stored = world.commit_one(update(stored))
-    stored.status.CopyFrom(make_pod("db-0").status)
+    stored.status.CopyFrom(bound_pod("db-0").status)
     return stored
 
 
@@ -107,7 +104,7 @@ def admitted(*, node, edits):
 @pytest.mark.parametrize(("node", "evicted"), [(True, []), (False, ["db-0"])], ids=["named", "scheduled"])
 async def test_a_pod_without_an_owner_stays_on_the_node_that_it_was_created_with(node, evicted, edits):
     harness = Harness()
-    harness.put(make_node(ready="Unknown"), make_node("n2"), admitted(node=node, edits=edits))
+    harness.put(heartbeat_node(ready="Unknown"), heartbeat_node("n2"), admitted(node=node, edits=edits))
     harness.clock.now += 100
     assert await harness.evicted() == evicted
 
@@ -115,7 +112,7 @@ async def test_a_pod_without_an_owner_stays_on_the_node_that_it_was_created_with
 async def test_a_pod_without_an_owner_stays_if_an_older_version_has_not_recorded_who_placed_it():
     pod, harness = admitted(node=True, edits=1), Harness()
     pod.ClearField("created_with_node")
-    harness.put(make_node(ready="Unknown"), make_node("n2"), pod)
+    harness.put(heartbeat_node(ready="Unknown"), heartbeat_node("n2"), pod)
     harness.clock.now += 100
     assert await harness.evicted() == []
 
@@ -131,4 +128,4 @@ def test_a_pod_that_was_deleted_before_is_told_once():
 
 @pytest.mark.parametrize(("nodes", "is_held"), [(["n1"], True), (["n1", "n2"], False), ([], False)])
 def test_a_volume_holds_a_pod_only_if_no_other_node_can_use_it(nodes, is_held):
-    assert is_only_on(volume_on(*nodes), "n1", [make_node("n1"), make_node("n2")]) is is_held
+    assert is_only_on(volume_on(*nodes), "n1", [heartbeat_node("n1"), heartbeat_node("n2")]) is is_held

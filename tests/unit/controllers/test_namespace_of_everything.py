@@ -9,7 +9,8 @@ from h9s.api.kinds import KINDS, ApiObject
 from h9s.api.objects import collection_prefix, decode, encode, object_key
 from h9s.client.operations import delete
 from h9s.controllers import namespace as controller
-from tests.unit.apiserver.support import World, namespace
+from tests.builders.metadata import namespace
+from tests.unit.apiserver.support import World
 
 NAMESPACED = [kind for kind in KINDS if kind.namespaced]
 

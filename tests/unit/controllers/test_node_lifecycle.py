@@ -2,78 +2,21 @@
 
 from __future__ import annotations
 
-import random
 from dataclasses import replace
-from functools import partial
 from typing import Any
 
-from h9s._pb import api_pb2, core_pb2, meta_pb2
+from h9s._pb import core_pb2
 from h9s.api.objects import from_any
-from h9s.client import Client
-from h9s.client.caches.cache import Cache
-from h9s.config import ClientConfig
-from h9s.controllers.cluster import Cluster
-from h9s.controllers.controller import Watch
 from h9s.controllers.decision import BATCH_SIZE, Decision
-from h9s.controllers.manager import Settings
-from h9s.controllers.node_evictions import ObservedNode, decide
-from h9s.controllers.node_lifecycle import NodeLifecycleController
-from h9s.testing.fake_api import FakeApi
-
-Op = api_pb2.Operation
-
-
-class TestClock:
-    """Time as the test says."""
-
-    __test__ = False
-
-    def __init__(self) -> None:
-        self.now = 1000.0
-
-    def monotonic(self) -> float:
-        return self.now
-
-    def wall(self) -> float:
-        return 1_700_000_000.0 + self.now
-
-
-def make_node(name: str = "n1", *, ready: str = "True") -> core_pb2.Node:
-    condition = meta_pb2.Condition(
-        type="Ready", status=ready, message="" if ready == "True" else "no heartbeat"
-    )
-    return core_pb2.Node(
-        metadata=meta_pb2.ObjectMeta(name=name, uid=f"uid-{name}", resource_version="5"),
-        status=core_pb2.NodeStatus(conditions=[condition]),
-    )
-
-
-def make_pod(name: str, *, node: str = "n1", terminating: bool = False) -> core_pb2.Pod:
-    pod = core_pb2.Pod(
-        metadata=meta_pb2.ObjectMeta(name=name, namespace="default", uid=f"uid-{name}"),
-        spec=core_pb2.PodSpec(node_name=node),
-    )
-    if terminating:
-        pod.metadata.deletion_timestamp.seconds = 1
-    return pod
-
-
-def make_observed(**fields) -> ObservedNode:
-    defaults = {
-        "name": "n1",
-        "node": make_node(ready="Unknown"),
-        "pods": (make_pod("a"), make_pod("b")),
-        "now": 106.0,
-        "not_ready_since": 100.0,
-        "timeout_since": 0.0,
-        "any_ready": True,
-        "eviction_timeout_seconds": 5.0,
-    }
-    return ObservedNode(**{**defaults, **fields})
-
-
-def deleted(decision: Decision) -> list[str]:
-    return [op.key.name for op in decision.operations if op.verb == Op.DELETE]
+from h9s.controllers.node_evictions import decide
+from tests.unit.controllers.node_lifecycle_world import (
+    Harness,
+    Op,
+    bound_pod,
+    deleted,
+    heartbeat_node,
+    make_observed,
+)
 
 
 def test_pods_are_evicted_after_the_eviction_timeout():
@@ -98,7 +41,7 @@ def test_before_the_timeout_it_requeues_for_the_remaining_time():
 
 
 def test_a_machine_whose_howbelet_has_stopped_keeps_its_pods_for_longer():
-    node = make_node(ready="Unknown")
+    node = heartbeat_node(ready="Unknown")
     node.status.conditions[0].reason = "HowbeletStopped"
     decision = decide(make_observed(node=node))
     assert not decision.operations
@@ -107,14 +50,14 @@ def test_a_machine_whose_howbelet_has_stopped_keeps_its_pods_for_longer():
 
 
 def test_a_node_that_was_shut_down_keeps_new_pods_that_nobody_would_replace():
-    node = make_node(ready="False")
+    node = heartbeat_node(ready="False")
     node.status.conditions[0].reason = "NodeShutdown"
-    ran, owned, critical = make_pod("ran"), make_pod("owned"), make_pod("critical")
+    ran, owned, critical = bound_pod("ran"), bound_pod("owned"), bound_pod("critical")
     ran.status.phase = "Running"
     owned.metadata.owner_references.add(kind="ReplicaSet", name="web", controller=True)
     # Critical pods end last.
     critical.spec.priority_class_name, critical.status.phase = "system-node-critical", "Running"
-    members = (make_pod("new"), ran, owned, critical)
+    members = (bound_pod("new"), ran, owned, critical)
     assert deleted(decide(make_observed(node=node, pods=members))) == ["ran", "owned"]
     assert deleted(decide(make_observed(node=node, pods=members, now=161.0))) == ["ran", "owned", "critical"]
 
@@ -134,13 +77,13 @@ def test_without_any_ready_node_no_pod_is_evicted():
 
 
 def test_terminating_pods_wait_for_their_node():
-    assert decide(make_observed(pods=(make_pod("a", terminating=True),))) == Decision()
+    assert decide(make_observed(pods=(bound_pod("a", terminating=True),))) == Decision()
 
 
 def test_pods_of_a_deleted_node_are_deleted_at_once():
-    going = make_pod("b", terminating=True)
+    going = bound_pod("b", terminating=True)
     going.metadata.deletion_grace_period_seconds = 30
-    decision = decide(make_observed(node=None, pods=(make_pod("a"), going)))
+    decision = decide(make_observed(node=None, pods=(bound_pod("a"), going)))
     assert deleted(decision) == ["a", "b"]
     assert [op.grace_period_seconds for op in decision.operations if op.verb == Op.DELETE] == [0, 0]
     guard = decision.operations[0]
@@ -150,15 +93,15 @@ def test_pods_of_a_deleted_node_are_deleted_at_once():
 
 
 def test_very_many_pods_are_deleted_in_several_commits():
-    pods = tuple(make_pod(str(index)) for index in range(BATCH_SIZE + 1))
+    pods = tuple(bound_pod(str(index)) for index in range(BATCH_SIZE + 1))
     assert len(deleted(decide(make_observed(pods=pods)))) == BATCH_SIZE
 
 
 def test_all_pods_of_a_deleted_node_are_deleted_even_if_the_first_have_finalizers():
-    kept = [make_pod(f"kept-{index}", terminating=True) for index in range(BATCH_SIZE)]
+    kept = [bound_pod(f"kept-{index}", terminating=True) for index in range(BATCH_SIZE)]
     for pod in kept:
         pod.metadata.deletion_grace_period_seconds = 0
-    others = [make_pod(str(index)) for index in range(BATCH_SIZE + 1)]
+    others = [bound_pod(str(index)) for index in range(BATCH_SIZE + 1)]
     decision = decide(make_observed(node=None, pods=(*kept, *others)))
     assert len(deleted(decision)) == BATCH_SIZE
     assert not any(name.startswith("kept") for name in deleted(decision))
@@ -168,41 +111,11 @@ def test_all_pods_of_a_deleted_node_are_deleted_even_if_the_first_have_finalizer
     assert decide(make_observed(node=None, pods=tuple(kept))) == Decision()
 
 
-class Harness:
-    """The controller with a cache that the test fills."""
-
-    def __init__(self) -> None:
-        self.clock = TestClock()
-        config = ClientConfig(servers=("a:1",), ca=b"", certificate=b"", key=b"")
-        client = Client(config, clock=self.clock, rng=random.Random(1), transport=FakeApi())
-        self.cluster = Cluster(client)
-        usual = Settings().pod_eviction_timeout
-        self.controller = NodeLifecycleController(self.cluster, eviction_timeout_seconds=usual)
-        self.woken: list[str] = []
-        for wake in self.controller.watches():
-            wake.collection.add_handler(partial(self.note, wake))
-        self.controller.initial_keys()
-
-    def note(self, wake: Watch[str], old: Any, new: Any) -> None:
-        self.woken.extend(wake.keys(old, new))
-
-    @property
-    def cache(self) -> Cache:
-        return self.cluster.cache
-
-    def put(self, *objects):
-        for obj in objects:
-            self.cache.of(type(obj)).apply((obj.metadata.namespace, obj.metadata.name), obj)
-
-    async def evicted(self, name: str = "n1") -> list[str]:
-        return deleted(await self.controller.decide(name))
-
-
 async def test_time_counts_from_when_the_node_was_seen_to_be_silent():
     harness = Harness()
-    harness.put(make_node(), make_node("n2"), make_pod("a"))
+    harness.put(heartbeat_node(), heartbeat_node("n2"), bound_pod("a"))
     harness.clock.now += 100
-    harness.put(make_node(ready="Unknown"))
+    harness.put(heartbeat_node(ready="Unknown"))
     harness.clock.now += 4.9
     assert await harness.evicted() == []
     harness.clock.now += 0.2
@@ -211,17 +124,17 @@ async def test_time_counts_from_when_the_node_was_seen_to_be_silent():
 
 async def test_a_node_that_came_back_in_between_starts_anew():
     harness = Harness()
-    harness.put(make_node(ready="Unknown"), make_node("n2"), make_pod("a"))
+    harness.put(heartbeat_node(ready="Unknown"), heartbeat_node("n2"), bound_pod("a"))
     harness.clock.now += 4
-    harness.put(make_node())
-    harness.put(make_node(ready="Unknown"))
+    harness.put(heartbeat_node())
+    harness.put(heartbeat_node(ready="Unknown"))
     harness.clock.now += 4
     assert await harness.evicted() == []
 
 
 async def test_a_new_leader_waits_for_the_whole_timeout():
     harness = Harness()
-    harness.put(make_node(ready="Unknown"), make_node("n2"), make_pod("a"))
+    harness.put(heartbeat_node(ready="Unknown"), heartbeat_node("n2"), bound_pod("a"))
     harness.clock.now += 60
     harness.controller.initial_keys()
     assert await harness.evicted() == []
@@ -231,11 +144,11 @@ async def test_a_new_leader_waits_for_the_whole_timeout():
 
 async def test_when_the_first_node_is_ready_again_the_others_get_the_whole_timeout():
     harness = Harness()
-    harness.put(make_node(ready="Unknown"), make_node("n2", ready="Unknown"), make_pod("a"))
+    harness.put(heartbeat_node(ready="Unknown"), heartbeat_node("n2", ready="Unknown"), bound_pod("a"))
     harness.clock.now += 60
     assert await harness.evicted() == []
     harness.woken.clear()
-    harness.put(make_node("n2"))
+    harness.put(heartbeat_node("n2"))
     assert set(harness.woken) == {"n1", "n2"}
     assert await harness.evicted() == []
     harness.clock.now += 5.1
@@ -244,12 +157,12 @@ async def test_when_the_first_node_is_ready_again_the_others_get_the_whole_timeo
 
 async def test_changes_of_readiness_are_recorded_as_events():
     harness = Harness()
-    harness.put(make_node(), make_node("n2"))
-    harness.put(make_node(ready="Unknown"))
+    harness.put(heartbeat_node(), heartbeat_node("n2"))
+    harness.put(heartbeat_node(ready="Unknown"))
     (note,) = (await harness.controller.decide("n1")).event_notes
     assert (note.type, note.reason) == ("Warning", "NodeNotReady")
     assert note.message == "node n1 is not ready: no heartbeat"
-    harness.put(make_node())
+    harness.put(heartbeat_node())
     (note,) = (await harness.controller.decide("n1")).event_notes
     assert (note.type, note.reason) == ("Normal", "NodeReady")
     assert (await harness.controller.decide("n1")).event_notes == ()
@@ -257,24 +170,24 @@ async def test_changes_of_readiness_are_recorded_as_events():
 
 async def test_a_machine_that_fails_after_its_howbelet_stopped_loses_its_pods_after_the_normal_timeout():
     harness = Harness()
-    stopped = make_node(ready="Unknown")
+    stopped = heartbeat_node(ready="Unknown")
     stopped.status.conditions[0].reason = "HowbeletStopped"
-    harness.put(stopped, make_node("n2"), make_pod("a"))
+    harness.put(stopped, heartbeat_node("n2"), bound_pod("a"))
     harness.clock.now += 60
     assert await harness.evicted() == []
     harness.woken.clear()
-    harness.put(make_node(ready="Unknown"))
+    harness.put(heartbeat_node(ready="Unknown"))
     assert harness.woken == ["n1"]
     assert await harness.evicted() == ["a"]
 
 
 async def test_binding_a_pod_enqueues_its_node():
     harness = Harness()
-    harness.put(make_pod("a", node=""))
+    harness.put(bound_pod("a", node=""))
     assert harness.woken == []
-    harness.put(make_pod("a", node="n7"))
+    harness.put(bound_pod("a", node="n7"))
     assert harness.woken == ["n7"]
-    harness.put(make_pod("a", node="n7"))
+    harness.put(bound_pod("a", node="n7"))
     assert harness.woken == ["n7"]
 
 
@@ -282,14 +195,14 @@ async def test_binding_a_pod_enqueues_its_node():
 
 
 def tainted(**taints: str) -> core_pb2.Node:
-    node = make_node()
+    node = heartbeat_node()
     for key, effect in taints.items():
         node.spec.taints.add(key=key, effect=effect)
     return node
 
 
 def tolerating(name: str, key: str, seconds: int | None = None) -> core_pb2.Pod:
-    pod = make_pod(name)
+    pod = bound_pod(name)
     toleration = pod.spec.tolerations.add(key=key, operator="Exists")
     if seconds is not None:
         toleration.toleration_seconds = seconds
@@ -297,7 +210,7 @@ def tolerating(name: str, key: str, seconds: int | None = None) -> core_pb2.Pod:
 
 
 def test_a_no_execute_taint_evicts_pods_that_do_not_tolerate_it():
-    pods = (make_pod("a"), tolerating("b", "broken"), tolerating("c", "other"))
+    pods = (bound_pod("a"), tolerating("b", "broken"), tolerating("c", "other"))
     decision = decide(make_observed(node=tainted(broken="NoExecute"), not_ready_since=None, pods=pods))
     assert deleted(decision) == ["a", "c"]
     assert decision.requeue_after is None
@@ -326,23 +239,23 @@ def test_a_pod_is_evicted_after_its_toleration_seconds():
 
 def test_a_pod_that_tolerates_an_unreachable_node_stays_for_its_toleration_seconds():
     key = "node.kubernetes.io/unreachable"
-    pods = (make_pod("a"), tolerating("b", key), tolerating("c", key, 60), tolerating("d", key, 0))
+    pods = (bound_pod("a"), tolerating("b", key), tolerating("c", key, 60), tolerating("d", key, 0))
     observed = make_observed(pods=pods)
     assert deleted(decide(observed)) == ["a", "d"]
     assert deleted(decide(replace(observed, now=161.0))) == ["a", "c", "d"]
-    not_ready = make_observed(pods=(tolerating("b", key),), node=make_node(ready="False"))
+    not_ready = make_observed(pods=(tolerating("b", key),), node=heartbeat_node(ready="False"))
     assert deleted(decide(not_ready)) == ["b"]
 
 
 def test_terminated_pods_are_not_evicted():
-    pod = make_pod("a")
+    pod = bound_pod("a")
     pod.status.phase = "Succeeded"
     assert decide(make_observed(pods=(pod,))) == Decision()
 
 
 async def test_a_taint_enqueues_its_node_and_its_time_counts_from_then():
     harness = Harness()
-    harness.put(make_node(), tolerating("a", "broken", 10))
+    harness.put(heartbeat_node(), tolerating("a", "broken", 10))
     harness.woken.clear()
     harness.put(tainted(broken="NoExecute"))
     assert harness.woken == ["n1"]
@@ -350,7 +263,7 @@ async def test_a_taint_enqueues_its_node_and_its_time_counts_from_then():
     assert await harness.evicted() == []
     harness.clock.now += 2
     assert await harness.evicted() == ["a"]
-    harness.put(make_node())
+    harness.put(heartbeat_node())
     harness.put(tainted(broken="NoExecute"))
     assert await harness.evicted() == []
 
@@ -359,7 +272,7 @@ async def test_toleration_seconds_of_a_pod_bound_after_the_taint_count_from_its_
     harness = Harness()
     harness.put(tainted(broken="NoExecute"))
     harness.clock.now += 60
-    harness.put(tolerating("a", "broken", 10), make_pod("b"))
+    harness.put(tolerating("a", "broken", 10), bound_pod("b"))
     decision = await harness.controller.decide("n1")
     assert deleted(decision) == ["b"]
     harness.clock.now += 9
@@ -370,7 +283,7 @@ async def test_toleration_seconds_of_a_pod_bound_after_the_taint_count_from_its_
 
 async def test_toleration_seconds_of_a_pod_bound_to_an_unreachable_node_count_from_its_binding():
     harness = Harness()
-    harness.put(make_node("n2"), make_node(ready="Unknown"))
+    harness.put(heartbeat_node("n2"), heartbeat_node(ready="Unknown"))
     harness.clock.now += 60
     harness.put(tolerating("a", "node.kubernetes.io/unreachable", 10))
     assert await harness.evicted() == []
@@ -382,7 +295,7 @@ async def test_toleration_seconds_of_a_pod_bound_to_an_unreachable_node_count_fr
 
 
 def ready_pod(name: str, **kwargs: Any) -> core_pb2.Pod:
-    pod = make_pod(name, **kwargs)
+    pod = bound_pod(name, **kwargs)
     pod.metadata.resource_version = "7"
     pod.status.conditions.add(type="Ready", status="True")
     return pod
@@ -394,7 +307,7 @@ def statuses(decision: Decision) -> dict[str, core_pb2.PodStatus]:
 
 
 def test_pods_of_a_silent_node_are_not_ready_at_once():
-    decision = decide(make_observed(now=100.0, pods=(ready_pod("a"), make_pod("b"))))
+    decision = decide(make_observed(now=100.0, pods=(ready_pod("a"), bound_pod("b"))))
     assert deleted(decision) == []
     (ready,) = statuses(decision)["a"].conditions
     assert (ready.status, ready.reason) == ("False", "NodeNotReady")
@@ -411,14 +324,14 @@ async def test_pods_are_marked_once_each_time_that_their_node_falls_silent():
     harness = Harness()
     marked = ready_pod("a")
     marked.status.conditions[0].status, marked.status.conditions[0].reason = "False", "NodeNotReady"
-    harness.put(make_node(), make_node("n2"), ready_pod("a"))
-    harness.put(make_node(ready="Unknown"))
+    harness.put(heartbeat_node(), heartbeat_node("n2"), ready_pod("a"))
+    harness.put(heartbeat_node(ready="Unknown"))
     assert list(statuses(await harness.controller.decide("n1"))) == ["a"]
     harness.put(marked)
     harness.put(ready_pod("a"))
     assert statuses(await harness.controller.decide("n1")) == {}
-    harness.put(make_node())
-    harness.put(make_node(ready="Unknown"))
+    harness.put(heartbeat_node())
+    harness.put(heartbeat_node(ready="Unknown"))
     assert list(statuses(await harness.controller.decide("n1"))) == ["a"]
 
 
@@ -433,9 +346,9 @@ def test_an_evicted_pod_has_the_condition_disruption_target():
 
 
 def test_a_pod_of_a_deleted_node_has_the_condition_disruption_target_unless_it_had_terminated():
-    ended = make_pod("b")
+    ended = bound_pod("b")
     ended.status.phase = "Succeeded"
-    decision = decide(make_observed(node=None, pods=(make_pod("a"), ended)))
+    decision = decide(make_observed(node=None, pods=(bound_pod("a"), ended)))
     assert deleted(decision) == ["a", "b"]
     assert list(statuses(decision)) == ["a"]
     (condition,) = statuses(decision)["a"].conditions

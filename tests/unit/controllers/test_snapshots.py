@@ -9,41 +9,16 @@ import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2, meta_pb2
-from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec, ClaimSnapshot, ClaimSnapshotSpec
-from h9s.api.objects import from_any
+from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec
 from h9s.api.revisions import REVISION_GAP, may_be_restored
 from h9s.api.rules.storage import claim_update_errors
 from h9s.api.volumes import snapshots, storage
 from h9s.controllers.decision import Decision
-from h9s.controllers.volumes import local_path, moved_claims, restores, volumes
-from h9s.controllers.volumes.classes import local_path_class
+from h9s.controllers.volumes import moved_claims, restores, volumes
 from h9s.controllers.volumes.new_volumes import RestoreState
 from h9s.controllers.volumes.snapshots import Surroundings, decide
-from tests.unit.controllers.storage_world import make_claim, make_node, make_pod, make_volume
-
-
-def surroundings(*, lost: str = "", old: str = "") -> Surroundings:
-    """The claim `data` with a volume on n1. `old`: a node with an earlier version."""
-    nodes = {name: make_node(name) for name in ("n1", "n2", "n3")}
-    for name, node in nodes.items():
-        node.status.conditions[0].status = "Unknown" if name in lost.split() else "True"
-        if name != old:
-            node.metadata.annotations[snapshots.NODE_SUPPORT] = "true"
-    claim = make_claim("data", cls="local-path", volume_name="pvc-1")
-    claim.metadata.uid, claim.status.phase = "claim-uid", "Bound"
-    claim.metadata.labels["h9s.io/stack"] = "shop"
-    return Surroundings(
-        claim, local_path.new_volume("pvc-1", claim, local_path_class(), nodes["n1"], "/v"), nodes
-    )
-
-
-def written(decision: Decision) -> list[Any]:
-    return [from_any(each.object) for each in decision.operations]
-
-
-def new_snapshot(node: str = "n2") -> ClaimSnapshot:
-    metadata = meta_pb2.ObjectMeta(name="s", namespace="default", uid="snapshot-uid")
-    return ClaimSnapshot(metadata=metadata, spec=ClaimSnapshotSpec(claim_name="data", node_name=node))
+from tests.builders.volumes import make_claim, make_volume, new_snapshot
+from tests.unit.controllers.storage_world import make_pod, surroundings, written
 
 
 def ordered(around: Surroundings, **spec: Any) -> RestoreState:

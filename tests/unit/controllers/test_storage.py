@@ -4,34 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from h9s._pb import core_pb2, volumes_pb2
+from h9s._pb import core_pb2
 from h9s.api.volumes import storage
-from tests.unit.controllers.storage_world import (
-    Claim,
-    StorageWorld,
-    Volume,
-    make_claim,
-    make_pod,
-    make_volume,
-)
-
-
-def make_class(name: str, provisioner: str = storage.LOCAL_PATH, **fields) -> volumes_pb2.StorageClass:
-    made = volumes_pb2.StorageClass(provisioner=provisioner, **fields)
-    made.metadata.name = name
-    return made
-
-
-def settled(*objects) -> StorageWorld:
-    world = StorageWorld()
-    world.put(*objects)
-    world.settle()
-    return world
-
-
-def told(world: StorageWorld, name: str = "data") -> list[tuple[str, str]]:
-    return [(note.reason, note.message) for note in world.decide_claim(world.claim(name)).event_notes]
-
+from tests.builders.volumes import Claim, Volume, make_claim, make_class, make_volume
+from tests.unit.controllers.storage_world import make_pod, settled, told
 
 # Binding.
 

@@ -10,15 +10,8 @@ from hypothesis import strategies as st
 
 from h9s._pb import core_pb2
 from h9s.api.volumes import storage
-from tests.unit.controllers.storage_world import (
-    Claim,
-    StorageWorld,
-    Volume,
-    make_claim,
-    make_node,
-    make_pod,
-    make_volume,
-)
+from tests.builders.volumes import Claim, Volume, make_claim, make_volume
+from tests.unit.controllers.storage_world import StorageWorld, make_node, make_pod
 
 SIZES = ["1Gi", "2Gi", "3Gi"]
 CLASSES = ["manual", "", "local-path", None, "missing"]

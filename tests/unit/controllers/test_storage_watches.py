@@ -13,7 +13,8 @@ from h9s.client.informer import Key
 from h9s.controllers.controller import Controller
 from h9s.controllers.volumes.claims import ClaimController
 from h9s.controllers.volumes.ephemeral import EphemeralVolumeController
-from tests.unit.controllers.storage_world import make_claim, make_node, make_pod, make_volume
+from tests.builders.volumes import make_claim, make_volume
+from tests.unit.controllers.storage_world import make_node, make_pod
 from tests.unit.controllers.watches import see, seen_cluster, woken
 
 

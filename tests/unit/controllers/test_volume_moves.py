@@ -22,8 +22,8 @@ from h9s.controllers.volumes.classes import local_path_class, replicated_class
 from h9s.controllers.volumes.new_volumes import RestoreState
 from h9s.controllers.volumes.restore_leftovers import settled_record
 from h9s.controllers.volumes.snapshots import decide
-from tests.unit.controllers.storage_world import make_pod
-from tests.unit.controllers.test_snapshots import new_snapshot, surroundings, written
+from tests.builders.volumes import new_snapshot
+from tests.unit.controllers.storage_world import make_pod, surroundings, written
 
 GI = 1 << 30
 

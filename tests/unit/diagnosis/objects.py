@@ -1,15 +1,19 @@
 """Objects for the tests of diagnoses. An object's uid is its name."""
 
 from google.protobuf.json_format import ParseDict
+from google.protobuf.message import Message
 
 from h9s._pb import apps_pb2, batch_pb2, core_pb2
+from h9s._pb.networking_pb2 import Ingress
 from h9s.api.details import PREFIX, Details
+from h9s.api.ingress.ingress_secrets import NGINX_PREFIX
 from h9s.api.kinds import KINDS, kind_of
 from h9s.diagnosis.snapshot import Query, Snapshot
-from tests.unit.cli.fake_cluster import START
+from tests.builders.metadata import START
 
 READY = {"type": "Ready", "status": "True"}
 LOST = {"type": "Ready", "status": "False", "reason": "NodeNotReady"}
+WORKS = {"type": "IngressControllerReady", "status": "True"}
 
 
 def made(cls, name, owner="", *, created=0, metadata=None, **parts):
@@ -93,3 +97,34 @@ def pending(reasons, **details):
         type="PodScheduled", status="False", message=f"0/1 nodes are available: {reasons}."
     )
     return found
+
+
+SERVER = node("n1", conditions=[READY, WORKS])
+NOBODY = {"denylist-source-range": "0.0.0.0/0,::/0"}
+
+
+def ingress(annotations=None, *, name="front", path="/", **spec):
+    """Its status has an address."""
+    route = {
+        "path": path,
+        "pathType": "Prefix",
+        "backend": {"service": {"name": "shop", "port": {"number": 80}}},
+    }
+    return made(
+        Ingress,
+        name,
+        metadata={"annotations": {NGINX_PREFIX + key: text for key, text in (annotations or {}).items()}},
+        spec={"rules": [{"host": "shop.test", "http": {"paths": [route]}}], **spec},
+        status={"loadBalancer": {"ingress": [{"ip": "192.0.2.9"}]}},
+    )
+
+
+def reword(part, wording, originals):
+    """Replace each message in an object, and note in `originals` what it was."""
+    for field, value in part.ListFields():
+        if field.name == "message":
+            part.message = f"{wording} <{len(originals)}>"
+            originals[part.message] = value
+        for each in value if field.is_repeated else [value]:
+            if isinstance(each, Message):
+                reword(each, wording, originals)

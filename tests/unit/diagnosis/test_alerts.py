@@ -9,7 +9,8 @@ from h9s.diagnosis.alerts import problem_of
 from h9s.diagnosis.rules import top_level
 from h9s.diagnosis.verdict import subject_of
 from h9s.notifier.observer import certificate_problems
-from tests.unit.cli.fake_cluster import START, FixedClock
+from tests.builders.metadata import START
+from tests.unit.cli.fake_cluster import FixedClock
 from tests.unit.diagnosis.objects import (
     LOST,
     READY,

@@ -16,9 +16,8 @@ from h9s.controllers.refusals import failed_create
 from h9s.diagnosis.rules import diagnose
 from h9s.errors import ForbiddenError
 from h9s.kubelet.docker.engine_answers import start_error
-from tests.unit.diagnosis.objects import event, made, snapshot_of
-from tests.unit.diagnosis.test_rewording import reword
-from tests.unit.diagnosis.test_rules import DB
+from tests.unit.diagnosis.cases import DB
+from tests.unit.diagnosis.objects import event, made, reword, snapshot_of
 from tests.unit.kubelet.world import World
 
 

@@ -6,34 +6,15 @@ from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Node
 from h9s._pb.meta_pb2 import ObjectMeta
-from h9s._pb.networking_pb2 import Ingress, IngressClass
-from h9s.api.ingress.ingress_secrets import CLOSED_BECAUSE, NGINX_PREFIX
+from h9s._pb.networking_pb2 import IngressClass
+from h9s.api.ingress.ingress_secrets import CLOSED_BECAUSE
 from h9s.diagnosis.alerts import problem_of
 from h9s.diagnosis.rules import diagnose
-from tests.unit.diagnosis.objects import READY, made, node, snapshot_of
-from tests.unit.diagnosis.test_rules import SERVICE, SILENT, SLICE
+from tests.unit.diagnosis.cases import SERVICE, SILENT, SLICE
+from tests.unit.diagnosis.objects import NOBODY, READY, SERVER, WORKS, ingress, made, node, snapshot_of
 
-WORKS = {"type": "IngressControllerReady", "status": "True"}
-SERVER = node("n1", conditions=[READY, WORKS])
 OTHER_CLASS = made(IngressClass, "other", spec={"controller": "example.com/other"})
-NOBODY = {"denylist-source-range": "0.0.0.0/0,::/0"}
 PASSWORDS = {"auth-type": "basic", "auth-secret": "users"}
-
-
-def ingress(annotations=None, *, name="front", path="/", **spec):
-    """Its status has an address."""
-    route = {
-        "path": path,
-        "pathType": "Prefix",
-        "backend": {"service": {"name": "shop", "port": {"number": 80}}},
-    }
-    return made(
-        Ingress,
-        name,
-        metadata={"annotations": {NGINX_PREFIX + key: text for key, text in (annotations or {}).items()}},
-        spec={"rules": [{"host": "shop.test", "http": {"paths": [route]}}], **spec},
-        status={"loadBalancer": {"ingress": [{"ip": "192.0.2.9"}]}},
-    )
 
 
 def judged(subject, *others, hidden=()):

@@ -6,27 +6,15 @@ import re
 from pathlib import Path
 
 import pytest
-from google.protobuf.message import Message
 
 from h9s import diagnosis
 from h9s.diagnosis.alerts import problem_of
 from h9s.diagnosis.rules import diagnose
-from tests.unit.diagnosis.objects import snapshot_of
-from tests.unit.diagnosis.test_rules import CASES
+from tests.unit.diagnosis.cases import CASES
+from tests.unit.diagnosis.objects import reword, snapshot_of
 
 MISLEADING = "volume: secret 'x' not found, denied: missing request, it depends on a webhook. Start nothing"
 PROSE = {"message", "cause", "label", "next_step", "summary", "detail", "text", "advice"}
-
-
-def reword(part, wording, originals):
-    """Replace each message in an object, and note in `originals` what it was."""
-    for field, value in part.ListFields():
-        if field.name == "message":
-            part.message = f"{wording} <{len(originals)}>"
-            originals[part.message] = value
-        for each in value if field.is_repeated else [value]:
-            if isinstance(each, Message):
-                reword(each, wording, originals)
 
 
 def answers(objects, originals):

@@ -4,24 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from h9s.api.ingress.ingress_secrets import NGINX_PREFIX, secrets_of
+from h9s.api.ingress.ingress_secrets import secrets_of
 from h9s.api.ingress.routing.annotations import BackendOptions, annotations_of
 from h9s.api.ingress.routing.path_patterns import PatternError, pattern_of
-from h9s.api.ingress.routing.rules import Match, ServiceBackend, rules_of
+from h9s.api.ingress.routing.rules import Match, ServiceBackend
 from h9s.ingress.haproxy import surplus_workers
-from tests.unit.ingress.objects import ingress, path, rule, service, services
-
-AUTH = {"auth-type": "basic", "auth-secret": "users"}
-ROOT = Match("a.example", "/", exact=False)
-
-
-def site(values, *paths, name="site", **options):
-    prefixed = {key if "/" in key else NGINX_PREFIX + key: text for key, text in values.items()}
-    return ingress(name, rule("a.example", *paths), annotations=prefixed, **options)
-
-
-def rules(*ingresses):
-    return rules_of(ingresses, (), services(service("web"), service("other")))
+from tests.builders.ingress import AUTH, ingress, path, rule, site
+from tests.unit.ingress.worlds import ROOT, rules
 
 
 @pytest.mark.parametrize(

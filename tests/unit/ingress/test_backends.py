@@ -1,7 +1,7 @@
 from h9s._pb import networking_pb2, services_pb2
 from h9s.api.ingress.ingress_backends import find_port
 from h9s.ingress.backends import Address, backend_of
-from tests.unit.ingress.objects import endpoint, endpoint_slice, port, service
+from tests.builders.services import endpoint, endpoint_slice, port, service
 
 
 def ports(**numbers):

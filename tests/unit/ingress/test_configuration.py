@@ -21,7 +21,8 @@ from h9s.ingress.haproxy_config import (
     backend_name,
     render,
 )
-from tests.unit.ingress.objects import ingress, rule, service, services
+from tests.builders.ingress import ingress, rule
+from tests.builders.services import service, services
 
 LISTENING = ListenOptions(80, 443)
 TARGETS = [ServiceBackend("default", name, 80) for name in ("one", "two")]

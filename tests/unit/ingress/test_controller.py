@@ -7,8 +7,9 @@ from functools import partial
 
 from h9s._pb import networking_pb2
 from h9s.testing.fake_api import FakeApi
+from tests.builders.ingress import ingress, path, rule
+from tests.builders.services import endpoint, endpoint_slice, service
 from tests.unit.client.virtual import new_client, until, virtual
-from tests.unit.ingress.objects import endpoint, endpoint_slice, ingress, path, rule, service
 from tests.unit.ingress.worlds import ingress_machine
 
 WEB = "default:web:80"

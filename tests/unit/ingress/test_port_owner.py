@@ -4,20 +4,8 @@ import pytest
 
 from h9s._pb.core_pb2 import Node
 from h9s._pb.network_pb2 import ClusterNetwork
-from h9s._pb.services_pb2 import Service
 from h9s.api.ingress.ingress_ports import PORTS_ANNOTATION, WEB_PORTS, ingress_ports, taken_by_proxy
-from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, KEEP
-
-
-def proxy(port=443, *, protocol="TCP", keeps=KEEP, at=(), **spec):
-    made = Service()
-    made.metadata.namespace, made.metadata.name = "default", "traefik"
-    made.metadata.annotations[CLIENT_ADDRESS] = keeps
-    made.spec.MergeFrom(type(made.spec)(**{"type": "LoadBalancer", **spec}))
-    made.spec.ports.add(port=port, protocol=protocol)
-    for address in at:
-        made.status.load_balancer.ingress.add(ip=address)
-    return made
+from tests.builders.ingress import proxy_service
 
 
 @pytest.mark.parametrize(
@@ -45,14 +33,14 @@ def test_the_ports_of_old_and_new_nodes(status, announced, ports):
 @pytest.mark.parametrize(
     ("service", "is_owner"),
     [
-        (proxy(), True),
-        (proxy(load_balancer_ip="192.0.2.5", at=["192.0.2.5", "192.0.2.100"]), True),
-        (proxy(load_balancer_ip="192.0.2.5", at=["192.0.2.5"]), False),
-        (proxy(8443), False),
-        (proxy(protocol="UDP"), False),
-        (proxy(keeps=""), False),
-        (proxy(type="ClusterIP"), False),
-        (proxy(load_balancer_class="example.com/other"), False),
+        (proxy_service(), True),
+        (proxy_service(load_balancer_ip="192.0.2.5", at=["192.0.2.5", "192.0.2.100"]), True),
+        (proxy_service(load_balancer_ip="192.0.2.5", at=["192.0.2.5"]), False),
+        (proxy_service(8443), False),
+        (proxy_service(protocol="UDP"), False),
+        (proxy_service(keeps=""), False),
+        (proxy_service(type="ClusterIP"), False),
+        (proxy_service(load_balancer_class="example.com/other"), False),
     ],
 )
 def test_only_a_proxy_at_the_addresses_of_the_nodes_owns_a_port(service, is_owner):

@@ -7,11 +7,9 @@ import pytest
 from h9s.api.ingress.routing.annotations import annotations_of
 from h9s.api.ingress.routing.protections import GUARDS_NOTHING, UNAPPLIED
 from h9s.api.ingress.routing.rules import rules_of
-from tests.unit.ingress.objects import path, service, services
-from tests.unit.ingress.test_annotations import AUTH, ROOT, rules, site
-
-TRAEFIK, ALB = "traefik.ingress.kubernetes.io/", "alb.ingress.kubernetes.io/"
-MIDDLEWARES = f"{TRAEFIK}router.middlewares"
+from tests.builders.ingress import ALB, AUTH, MIDDLEWARES, TRAEFIK, path, site
+from tests.builders.services import service, services
+from tests.unit.ingress.worlds import ROOT, rules
 
 
 def is_closed(values):

@@ -1,19 +1,11 @@
 import pytest
 
-from h9s._pb import meta_pb2, networking_pb2
 from h9s.api.ingress.routing.rules import Match, ServiceBackend, match_of, rules_of
-from tests.unit.ingress.objects import ingress, path, port, rule, service, services
+from tests.builders.ingress import ingress, ingress_class, path, rule
+from tests.builders.services import port, service, services
 
 WEB = ServiceBackend("default", "web", 80)
 KNOWN = services(service("web", ports=[port("http", 80)]), service("other", ports=[port("", 8080)]))
-
-
-def ingress_class(name, *, controller="h9s.io/ingress", default=False):
-    annotations = {"ingressclass.kubernetes.io/is-default-class": "true"} if default else {}
-    return networking_pb2.IngressClass(
-        metadata=meta_pb2.ObjectMeta(name=name, annotations=annotations),
-        spec=networking_pb2.IngressClassSpec(controller=controller),
-    )
 
 
 def routes(*ingresses, classes=(), known=KNOWN):

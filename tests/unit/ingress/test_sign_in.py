@@ -13,8 +13,9 @@ from h9s.api.ingress.routing.annotations import annotations_of
 from h9s.api.ingress.routing.rules import Match, ServiceBackend, rules_of
 from h9s.ingress.outside_hosts import look_up
 from h9s.testing.fake_api import FakeApi
+from tests.builders.ingress import ingress, path, rule
+from tests.builders.services import endpoint, endpoint_slice, service, services
 from tests.unit.client.virtual import new_client, until, virtual
-from tests.unit.ingress.objects import endpoint, endpoint_slice, ingress, path, rule, service, services
 from tests.unit.ingress.worlds import ingress_machine
 
 ROOT = Match("a.example", "/", exact=False)

@@ -1,6 +1,6 @@
 from h9s._pb import core_pb2, meta_pb2
 from h9s.ingress.status import addresses_of, allowed_addresses, with_addresses, with_annotation
-from tests.unit.ingress.objects import ingress, rule
+from tests.builders.ingress import ingress, rule
 
 
 def node(name, *addresses, ready=True):

@@ -4,18 +4,12 @@ from __future__ import annotations
 
 import asyncio
 
-from h9s._pb import core_pb2, meta_pb2, networking_pb2
+from h9s._pb import networking_pb2
 from h9s.testing.fake_api import FakeApi
+from tests.builders.ingress import ingress, rule
+from tests.builders.nodes import node_at
 from tests.unit.client.virtual import new_client, virtual
-from tests.unit.ingress.objects import ingress, rule
 from tests.unit.ingress.worlds import ingress_machine
-
-
-def node(name: str, address: str, *, ready: bool = True) -> core_pb2.Node:
-    made = core_pb2.Node(metadata=meta_pb2.ObjectMeta(name=name))
-    made.status.addresses.add(type="InternalIP", address=address)
-    made.status.conditions.add(type="Ready", status="True" if ready else "Unknown")
-    return made
 
 
 async def settled(api: FakeApi) -> list[str]:
@@ -33,7 +27,7 @@ async def settled(api: FakeApi) -> list[str]:
 async def test_machines_agree_on_addresses_from_the_command_line():
     api = FakeApi()
     client = new_client(api)
-    for one in (node("n1", "10.0.0.1"), node("n2", "10.0.0.2"), ingress("site", rule("a.b"))):
+    for one in (node_at("n1", "10.0.0.1"), node_at("n2", "10.0.0.2"), ingress("site", rule("a.b"))):
         await client.create(one)
     async with ingress_machine(api, "n1", "192.0.2.1"), ingress_machine(api, "n2", "192.0.2.2", seed=3):
         assert await settled(api) == ["192.0.2.1", "192.0.2.2"]
@@ -43,7 +37,11 @@ async def test_machines_agree_on_addresses_from_the_command_line():
 async def test_machines_agree_to_remove_addresses_of_nodes_that_are_not_ready():
     api = FakeApi()
     client = new_client(api)
-    for one in (node("n1", "10.0.0.1", ready=False), node("n2", "10.0.0.2"), ingress("site", rule("a.b"))):
+    for one in (
+        node_at("n1", "10.0.0.1", ready=False),
+        node_at("n2", "10.0.0.2"),
+        ingress("site", rule("a.b")),
+    ):
         await client.create(one)
     async with ingress_machine(api, "n1"), ingress_machine(api, "n2", seed=3):
         assert await settled(api) == ["10.0.0.2"]
@@ -53,7 +51,7 @@ async def test_machines_agree_to_remove_addresses_of_nodes_that_are_not_ready():
 async def test_new_addresses_replace_the_old_ones():
     api = FakeApi()
     client = new_client(api)
-    for one in (node("n1", "10.0.0.1"), ingress("site", rule("a.b"))):
+    for one in (node_at("n1", "10.0.0.1"), ingress("site", rule("a.b"))):
         await client.create(one)
     for seed, given in enumerate((["192.0.2.1"], ["192.0.2.9"], []), start=2):
         async with ingress_machine(api, "n1", *given, seed=seed):

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 
+from h9s.api.ingress.routing.rules import Match, rules_of
 from h9s.client.events import EventRecorder
 from h9s.ingress.change_tracker import ChangeTracker
 from h9s.ingress.controller import COMPONENT, Controller
@@ -14,7 +15,10 @@ from h9s.ingress.haproxy_config import MAIN, ListenOptions
 from h9s.ingress.outside_hosts import LookUp, look_up
 from h9s.ingress.status import StatusSyncer
 from h9s.testing.fake_api import FakeApi
+from tests.builders.services import service, services
 from tests.unit.client.virtual import new_client
+
+ROOT = Match("a.example", "/", exact=False)
 
 
 class FakeBalancer:
@@ -95,3 +99,7 @@ async def ingress_machine(
         yield balancer
         for task in tasks:
             task.cancel()
+
+
+def rules(*ingresses):
+    return rules_of(ingresses, (), services(service("web"), service("other")))

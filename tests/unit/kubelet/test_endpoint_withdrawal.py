@@ -8,9 +8,9 @@ import pytest
 
 from h9s._pb import core_pb2
 from h9s.kubelet.status.timestamps import timestamp
+from tests.builders.services import cluster_ip_service
 from tests.unit.client.virtual import until, virtual
-from tests.unit.kubelet.test_services import put, service
-from tests.unit.kubelet.virtual_node import Node
+from tests.unit.kubelet.virtual_node import Node, put_service
 from tests.unit.kubelet.world import World, make_pod
 
 
@@ -109,7 +109,7 @@ def delete(node: Node, name: str = "web", grace: int = 30) -> None:
 
 
 def selected_pod(node: Node) -> core_pb2.Pod:
-    put(node, service("web", ("", 80, "TCP"), selector={"app": "web"}))
+    put_service(node, cluster_ip_service("web", ("", 80, "TCP"), selector={"app": "web"}))
     pod = make_pod()
     pod.metadata.labels["app"] = "web"
     node.api.held_pods.add("uid-1")

@@ -16,7 +16,7 @@ from h9s.kubelet.saved_logs.folder import SAVED_LOGS, SavedLogFolder
 from h9s.kubelet.saved_logs.saver import selected_lines
 from h9s.kubelet.status.timestamps import timestamp
 from tests.unit.client.virtual import until, virtual
-from tests.unit.kubelet.eviction.test_node import Machine
+from tests.unit.kubelet.eviction.machine import Machine
 from tests.unit.kubelet.virtual_node import Node
 from tests.unit.kubelet.world import make_pod
 

@@ -6,26 +6,14 @@ import asyncio
 
 import pytest
 
-from h9s._pb import core_pb2, meta_pb2, services_pb2
+from h9s._pb import core_pb2
 from h9s.kubelet.containers.environment import service_variables
+from tests.builders.services import cluster_ip_service
 from tests.unit.client.virtual import until, virtual
-from tests.unit.kubelet.virtual_node import Node
+from tests.unit.kubelet.virtual_node import Node, put_service
 from tests.unit.kubelet.world import World, make_pod
 
-
-def service(
-    name: str, *ports: tuple[str, int, str], ip: str = "10.96.0.9", namespace: str = "default", **spec
-) -> services_pb2.Service:
-    made = services_pb2.Service(
-        metadata=meta_pb2.ObjectMeta(name=name, namespace=namespace),
-        spec=services_pb2.ServiceSpec(cluster_ip=ip, type="ClusterIP", **spec),
-    )
-    for port, number, protocol in ports:
-        made.spec.ports.add(name=port, port=number, protocol=protocol)
-    return made
-
-
-API = service("kubernetes", ("https", 443, "TCP"), ip="10.96.0.1")
+API = cluster_ip_service("kubernetes", ("https", 443, "TCP"), ip="10.96.0.1")
 OF_API = {
     "KUBERNETES_SERVICE_HOST": "10.96.0.1",
     "KUBERNETES_SERVICE_PORT": "443",
@@ -40,7 +28,7 @@ OF_API = {
 
 class TestVariables:
     def test_every_port_has_its_variables(self):
-        redis = service("redis-leader", ("", 6379, "TCP"), ("gossip", 7946, "UDP"))
+        redis = cluster_ip_service("redis-leader", ("", 6379, "TCP"), ("gossip", 7946, "UDP"))
         assert service_variables(make_pod(), [redis]) == {
             "REDIS_LEADER_SERVICE_HOST": "10.96.0.9",
             "REDIS_LEADER_SERVICE_PORT": "6379",
@@ -59,8 +47,8 @@ class TestVariables:
     def test_every_pod_has_variables_for_the_api_and_for_services_of_its_namespace(self):
         pod = make_pod()
         pod.metadata.namespace = "shop"
-        mine = service("mine", ("", 80, "TCP"), namespace="shop")
-        found = service_variables(pod, [API, service("other", ("", 80, "TCP")), mine])
+        mine = cluster_ip_service("mine", ("", 80, "TCP"), namespace="shop")
+        found = service_variables(pod, [API, cluster_ip_service("other", ("", 80, "TCP")), mine])
         assert found.items() >= OF_API.items()
         assert "MINE_SERVICE_HOST" in found
         assert not any(name.startswith("OTHER") for name in found)
@@ -68,27 +56,27 @@ class TestVariables:
     def test_a_service_of_ones_own_hides_the_api(self):
         pod = make_pod()
         pod.metadata.namespace = "shop"
-        own = service("kubernetes", ("", 80, "TCP"), ip="10.96.7.7", namespace="shop")
+        own = cluster_ip_service("kubernetes", ("", 80, "TCP"), ip="10.96.7.7", namespace="shop")
         for services in ([API, own], [own, API]):
             assert service_variables(pod, services)["KUBERNETES_SERVICE_HOST"] == "10.96.7.7"
 
     def test_a_pod_may_want_the_api_alone(self):
         pod = make_pod(enable_service_links=False)
-        assert service_variables(pod, [API, service("web", ("", 80, "TCP"))]) == OF_API
+        assert service_variables(pod, [API, cluster_ip_service("web", ("", 80, "TCP"))]) == OF_API
 
     @pytest.mark.parametrize(
         "made",
         [
-            service("web", ("", 80, "TCP"), ip="None"),
-            service("web", ("", 80, "TCP"), ip=""),
-            service("web"),
+            cluster_ip_service("web", ("", 80, "TCP"), ip="None"),
+            cluster_ip_service("web", ("", 80, "TCP"), ip=""),
+            cluster_ip_service("web"),
         ],
     )
     def test_a_service_without_address_or_port_has_none(self, made):
         assert service_variables(make_pod(), [made]) == {}
 
     def test_addresses_of_six_groups_stand_in_brackets(self):
-        found = service_variables(make_pod(), [service("web", ("", 80, "TCP"), ip="fd00::5")])
+        found = service_variables(make_pod(), [cluster_ip_service("web", ("", 80, "TCP"), ip="fd00::5")])
         assert found["WEB_PORT"] == "tcp://[fd00::5]:80"
         assert found["WEB_PORT_80_TCP_ADDR"] == "fd00::5"
 
@@ -114,13 +102,6 @@ def test_a_container_is_started_with_them_and_its_own_win():
 # -- the whole howbelet
 
 
-def put(node: Node, made: services_pb2.Service) -> None:
-    copied = services_pb2.Service()
-    copied.CopyFrom(made)
-    node.api.objects.put(copied)
-    node.api.notify()
-
-
 def env_of(node: Node, container: str) -> dict[str, str]:
     return dict(node.runtime.configs[container].env)
 
@@ -128,11 +109,11 @@ def env_of(node: Node, container: str) -> dict[str, str]:
 @virtual
 async def test_a_container_has_variables_for_the_current_services(tmp_path):
     async with Node(tmp_path) as node:
-        put(node, API)
+        put_service(node, API)
         node.put(make_pod())
         await until(lambda: node.phase("web") == "Running", seconds=2)
         assert env_of(node, "main-uid-1-0")["KUBERNETES_SERVICE_HOST"] == "10.96.0.1"
-        put(node, service("db", ("", 5432, "TCP")))
+        put_service(node, cluster_ip_service("db", ("", 5432, "TCP")))
         await asyncio.sleep(1)
         node.runtime.exit("main-uid-1-0", 137)
         await until(lambda: "main-uid-1-1" in node.running(), seconds=2)
@@ -142,7 +123,7 @@ async def test_a_container_has_variables_for_the_current_services(tmp_path):
 @virtual
 async def test_without_apiservers_containers_get_the_last_known_services(tmp_path):
     async with Node(tmp_path) as node:
-        put(node, API)
+        put_service(node, API)
         node.put(make_pod())
         await until(lambda: node.phase("web") == "Running", seconds=2)
         await asyncio.sleep(2)
@@ -157,7 +138,7 @@ async def test_without_apiservers_containers_get_the_last_known_services(tmp_pat
 @virtual
 async def test_nothing_starts_before_the_services_are_known(tmp_path):
     async with Node(tmp_path) as node:
-        put(node, API)
+        put_service(node, API)
         node.put(make_pod())
         await until(lambda: node.phase("web") == "Running", seconds=2)
         await asyncio.sleep(2)

@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Self
 
-from h9s._pb import core_pb2
+from h9s._pb import core_pb2, services_pb2
 from h9s.clock import LoopClock
 from h9s.kubelet.eviction.decisions import Reading
 from h9s.kubelet.howbelet import Howbelet
@@ -113,3 +113,10 @@ class Node:
     def come_back(self) -> None:
         for server in self.api.servers:
             self.api.restart(server)
+
+
+def put_service(node: Node, made: services_pb2.Service) -> None:
+    copied = services_pb2.Service()
+    copied.CopyFrom(made)
+    node.api.objects.put(copied)
+    node.api.notify()

@@ -13,38 +13,13 @@ from typing import Any
 import pytest
 import yaml
 
-from h9s.config import ClientConfig
 from h9s.errors import UsageError
 from h9s.local_cluster.layout import Layout, context_name, default_state_dir
 from h9s.local_cluster.manager import wipe
 from h9s.local_cluster.settings import load_settings
 from h9s.machine_parts.kubeconfigs import files
 from h9s.machine_parts.kubeconfigs.user_context import UserContext
-
-ADMIN = ClientConfig(("127.0.0.1:7400",), b"ca", b"certificate", b"key")
-ADDRESS = "127.0.0.1:7443"
-THEIRS = """\
-# Zürich
-apiVersion: v1
-clusters:
-  - name: work  # careful
-    cluster: {server: "https://work.example"}
-
-# Who I am
-users:
-- name: "y"
-  user:
-    token: "1e3"
-    expiry: 2030-01-02T03:04:05Z
-    pin: 0123
-    note: |
-      # text
-contexts:
-- context: {cluster: work, user: "y"}
-  name: work
-current-context: work
-kind: Config
-"""
+from tests.unit.local_cluster.kubeconfigs import ADDRESS, ADMIN, THEIRS
 
 
 @pytest.fixture(autouse=True)

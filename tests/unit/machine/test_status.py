@@ -24,6 +24,7 @@ from h9s.machine.checks.processes import find_processes, find_supervised, runs_s
 from h9s.machine.commands.status import ask_through, describe
 from h9s.machine.identity import MachineIdentity
 from h9s.machine_parts.layout import Layout
+from tests.builders.nodes import ready_node
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.waiting import TIMEOUT_SECONDS, expiring
 
@@ -158,13 +159,6 @@ def lease(name, holder):
     return found
 
 
-def node(name):
-    found = core_pb2.Node()
-    found.metadata.name = name
-    found.status.conditions.add(type="Ready", status="True")
-    return found
-
-
 def pod(name, *, on, phase="Running"):
     found = core_pb2.Pod()
     found.metadata.name, found.metadata.namespace = name, "default"
@@ -179,8 +173,8 @@ async def test_the_cluster_is_asked_about_this_machine_only():
     status.replicas.add(id="m1", api_address="m1:7400", voter=True)
     cluster.statuses["m1:7400"] = status
     for each in (
-        node("m1"),
-        node("m2"),
+        ready_node("m1"),
+        ready_node("m2"),
         pod("a", on="m1"),
         pod("b", on="m1", phase="Pending"),
         pod("done", on="m1", phase="Succeeded"),

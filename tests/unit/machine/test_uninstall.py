@@ -11,7 +11,7 @@ from h9s.machine.uninstall import Uninstallation
 from h9s.machine_parts.kubeconfigs.user_context import UserContext
 from h9s.machine_parts.layout import Layout
 from h9s.programs.progress import NoProgress
-from tests.unit.local_cluster.test_user_context import ADDRESS, ADMIN, THEIRS
+from tests.unit.local_cluster.kubeconfigs import ADDRESS, ADMIN, THEIRS
 
 
 def test_the_shutdown_service_stops_only_without_its_command(tmp_path, monkeypatch):

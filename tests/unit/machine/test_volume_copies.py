@@ -14,7 +14,8 @@ from h9s.machine.identity import WORKER, MachineIdentity
 from h9s.machine.installation import Installation
 from h9s.machine_parts.layout import HOWBELET, Layout
 from h9s.programs.progress import NoProgress
-from tests.unit.apiserver.test_replicated_volumes import NOW, level_record, ready_node
+from tests.builders.nodes import ready_node
+from tests.builders.replicated_volumes import NOW, level_record
 
 ALONE = replication_records.fenced(level_record(), NOW)
 

@@ -6,49 +6,14 @@ import pytest
 
 from h9s._pb.cluster_pb2 import ClusterStatusResponse
 from h9s._pb.cluster_settings_pb2 import ClusterSettings
-from h9s._pb.core_pb2 import Node
 from h9s._pb.images_pb2 import LoadedImage
 from h9s._pb.meta_pb2 import ObjectMeta
-from h9s._pb.plans_pb2 import PlanRequest, PlanResponse
 from h9s.api.images import loaded_images
-from h9s.api.kinds import kind_of
-from h9s.api.objects import encode, key_of, object_key
 from h9s.api.volumes import replication, storage
-from h9s.apiserver.plan_job import Snapshot, make_plan
 from h9s.apiserver.rpc.plans import confirmed_status
-from h9s.client import operations
 from h9s.controllers.volumes.classes import replicated_class
-from h9s.raft.members.feature_levels import FEATURE_LEVEL
 from tests.sim.planning import make, said, text, workload
-
-
-def node(number, *conditions, vip="", copies=True):
-    made = Node()
-    made.metadata.name = made.metadata.labels[storage.HOSTNAME_LABEL] = f"n{number}"
-    made.metadata.annotations[storage.LOCAL_PATH_DIRECTORY] = "/volumes"
-    made.metadata.annotations[replication.NODE_OFFER] = replication.Offer("", copies << 40).annotation()
-    made.status.allocatable.update(cpu="2", memory="2Gi")
-    made.status.addresses.add(type="InternalIP", address=f"192.0.2.{number}")
-    if vip:
-        made.status.addresses.add(type="ExternalIP", address=vip)
-    for each in ("Ready", *conditions):
-        made.status.conditions.add(type=each, status="True")
-    return made
-
-
-def plan(stored, *new, prefix="r"):
-    """Unless the servers' names have the `prefix` n, only their addresses tell their nodes."""
-    status = ClusterStatusResponse(feature_level=FEATURE_LEVEL)
-    for number in (1, 2, 3):
-        status.replicas.add(
-            id=f"{prefix}{number}", peer_address=f"192.0.2.{number}:1", voter=True, connected=True
-        )
-    objects = (make("v1 Namespace", "default", namespace=""), *stored)
-    values = [(object_key(kind_of(each), *key_of(each)), encode(each), 1, 1) for each in objects]
-    request = PlanRequest(operations=map(operations.create, new), any_node=True).SerializeToString()
-    return PlanResponse.FromString(
-        make_plan(Snapshot(values, 1, status.SerializeToString(), 1e9), request, slice(None))
-    )
+from tests.unit.planning.three_servers import plan, server_node
 
 
 @pytest.mark.parametrize("kind", ["Deployment", "StatefulSet"])
@@ -59,7 +24,7 @@ def plan(stored, *new, prefix="r"):
 def test_a_database_follows_the_second_copy_of_its_volume(kind, has_second, expected):
     spec = "storageClassName: replicated, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}"
     found = plan(
-        [node(1), node(2, copies=False), node(3, copies=has_second)],
+        [server_node(1), server_node(2, copies=False), server_node(3, copies=has_second)],
         replicated_class(),
         make("v1 PersistentVolumeClaim", "data", f"spec: {{{spec}}}"),
         workload("db", kind=kind, pod="volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]"),
@@ -71,7 +36,7 @@ def test_a_database_follows_the_second_copy_of_its_volume(kind, has_second, expe
 
 @pytest.mark.parametrize("problem", ["", "its kernel has no DRBD"])
 def test_the_advice_to_replicate_says_if_the_nodes_cannot(problem):
-    nodes = [node(1), node(2), node(3)]
+    nodes = [server_node(1), server_node(2), server_node(3)]
     for each in nodes[1:]:
         each.metadata.annotations[replication.NODE_OFFER] = replication.Offer(problem, 1 << 40).annotation()
     spec = "storageClassName: local, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}"
@@ -96,7 +61,7 @@ def test_a_pod_needs_a_node_that_still_has_its_loaded_image(holders):
     )
     for name in holders:
         image.status.nodes.add(name=name, archive="sum")
-    loss = plan([image, *map(node, (1, 2, 3))], workload("web")).losses[0]
+    loss = plan([image, *map(server_node, (1, 2, 3))], workload("web")).losses[0]
     only = {"web": "Outage CannotStart", image.metadata.name: "Notice OnlyCopy"}
     assert said(loss) == (only if len(holders) == 1 else {"web": "Notice Pauses"})
 
@@ -108,9 +73,9 @@ def test_a_virtual_address_moves_and_a_machines_own_does_not():
 
     first, second, third = plan(
         [
-            node(1, "IngressControllerReady", vip="192.0.2.9"),
-            node(2, vip="192.0.2.9"),
-            node(3),
+            server_node(1, "IngressControllerReady", vip="192.0.2.9"),
+            server_node(2, vip="192.0.2.9"),
+            server_node(3),
             answering("v1 Service", "shared", 9, 1, 2),
             answering("networking.k8s.io/v1 Ingress", "site", 9, 1),
             make("v1 Service", "own", "spec: {externalIPs: [192.0.2.3]}"),
@@ -127,7 +92,7 @@ def test_what_a_plan_cannot_know_is_said():
     rule = "webhooks: [{name: a.example.com, rules: [{resources: [pods]}]}]"
     hook = make("admissionregistration.k8s.io/v1 MutatingWebhookConfiguration", "a", rule, "")
     found = plan(
-        [hook, *map(node, (1, 2, 3))],
+        [hook, *map(server_node, (1, 2, 3))],
         workload("other", pod="schedulerName: second"),
         workload("files", pod="volumes: [{name: v, hostPath: {path: /srv}}]"),
     )
@@ -139,7 +104,7 @@ def test_what_a_plan_cannot_know_is_said():
 @pytest.mark.parametrize(("host", "expected"), [("n1", {}), ("n9", {"agent": "Degraded DoesNotFit"})])
 def test_a_new_daemon_set_needs_a_node(host, expected):
     agent = workload("agent", kind="DaemonSet", pod=f"nodeSelector: {{{storage.HOSTNAME_LABEL}: {host}}}")
-    assert said(plan([node(1)], agent).change) == expected
+    assert said(plan([server_node(1)], agent).change) == expected
 
 
 @pytest.mark.parametrize(("name", "expected"), [("howbe", {}), ("nginx", {"site": "Outage Blocked"})])
@@ -147,7 +112,7 @@ def test_a_new_ingress_needs_a_class_that_is_served(name, expected):
     backend = "defaultBackend: {service: {name: web, port: {number: 80}}}"
     site = make("networking.k8s.io/v1 Ingress", "site", f"spec: {{ingressClassName: {name}, {backend}}}")
     web = make("v1 Service", "web", "spec: {ports: [{port: 80, protocol: TCP}]}")
-    assert said(plan([node(1, "IngressControllerReady"), web], site).change) == expected
+    assert said(plan([server_node(1, "IngressControllerReady"), web], site).change) == expected
 
 
 async def test_a_server_that_stays_behind_does_not_count():
@@ -170,6 +135,9 @@ def test_a_virtual_address_may_move_to_a_server_without_the_ingress(without, out
     site = make(
         "networking.k8s.io/v1 Ingress", "site", {"status": {"loadBalancer": {"ingress": [{"ip": vip}]}}}
     )
-    nodes = [*(node(each, "IngressControllerReady", vip=vip) for each in (1, 2)), node(3, vip=vip)]
+    nodes = [
+        *(server_node(each, "IngressControllerReady", vip=vip) for each in (1, 2)),
+        server_node(3, vip=vip),
+    ]
     losses = plan([settings, site, *nodes], prefix="n").losses
     assert [each.nodes[0] for each in losses if said(each) == {"site": "Outage AddressLost"}] == outages

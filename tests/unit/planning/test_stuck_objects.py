@@ -11,7 +11,7 @@ from h9s.controllers.volumes.classes import local_path_class
 from h9s.errors import ForbiddenError
 from h9s.presentation.plans import sentence
 from tests.sim.planning import budget, make, said, workload
-from tests.unit.planning.test_losses import node, plan
+from tests.unit.planning.three_servers import plan, server_node
 
 STORAGE = "local-path.storageclass.storage.k8s.io/requests.storage"
 HARD = f"hard: {{{STORAGE}: 1Mi}}"
@@ -25,9 +25,9 @@ CLAIM = make(
 
 def stored(*objects):
     found = [
-        node(1),
-        node(2),
-        node(3),
+        server_node(1),
+        server_node(2),
+        server_node(3),
         local_path_class(),
         *(type(it).FromString(it.SerializeToString()) for it in objects),
     ]

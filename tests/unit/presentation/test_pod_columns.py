@@ -5,19 +5,19 @@ import pytest
 from h9s._pb import core_pb2
 from h9s.presentation.columns.column import cell_text
 from h9s.presentation.columns.pods import pod_ready, pod_restarts, pod_status
-from tests.unit.cli.fake_cluster import START
-from tests.unit.cli.objects import pod
+from tests.builders.metadata import START
+from tests.builders.pods import reported_pod
 
 
 def _waiting(reason: str) -> core_pb2.Pod:
-    result = pod(ready=False)
+    result = reported_pod(ready=False)
     result.status.container_statuses[0].state.Clear()
     result.status.container_statuses[0].state.waiting.reason = reason
     return result
 
 
 def _ended(*, reason: str = "", exit_code: int = 0, signal: int = 0, phase: str = "Running") -> core_pb2.Pod:
-    result = pod(ready=False, phase=phase)
+    result = reported_pod(ready=False, phase=phase)
     ended = result.status.container_statuses[0].state.terminated
     ended.reason, ended.exit_code, ended.signal = reason, exit_code, signal
     return result
@@ -39,8 +39,8 @@ def test_the_status_of_a_terminated_container() -> None:
 
 def test_the_phase_is_the_default_status() -> None:
     assert pod_status(core_pb2.Pod()) == "Pending"
-    assert pod_status(pod(phase="Failed")) == "Failed"
-    evicted = pod(phase="Failed")
+    assert pod_status(reported_pod(phase="Failed")) == "Failed"
+    evicted = reported_pod(phase="Failed")
     evicted.status.reason = "Evicted"
     assert pod_status(evicted) == "Evicted"
     evicted.status.container_statuses.extend(_ended(reason="Error", exit_code=137).status.container_statuses)
@@ -48,7 +48,7 @@ def test_the_phase_is_the_default_status() -> None:
 
 
 def test_a_pod_that_is_deleted() -> None:
-    leaving = pod()
+    leaving = reported_pod()
     leaving.metadata.deletion_timestamp.seconds = START
     assert pod_status(leaving) == "Terminating"
     leaving.status.reason = "NodeLost"
@@ -59,7 +59,7 @@ def test_a_pod_that_is_deleted() -> None:
 
 
 def test_a_pod_that_stays_on_a_lost_node_is_not_shown_as_running() -> None:
-    staying = pod()
+    staying = reported_pod()
     assert (pod_ready(staying), pod_status(staying)) == ("1/1", "Running")
     del staying.status.conditions[:]
     staying.status.conditions.add(type="Ready", status="False", reason="NodeNotReady")
@@ -67,7 +67,7 @@ def test_a_pod_that_stays_on_a_lost_node_is_not_shown_as_running() -> None:
 
 
 def test_the_first_failing_container_counts() -> None:
-    both = pod(containers=("a", "b"))
+    both = reported_pod(containers=("a", "b"))
     for status, reason in zip(
         both.status.container_statuses, ("ErrImagePull", "CrashLoopBackOff"), strict=True
     ):
@@ -77,7 +77,7 @@ def test_the_first_failing_container_counts() -> None:
 
 
 def test_one_container_done_and_one_running_is_running() -> None:
-    mixed = pod(containers=("job", "server"))
+    mixed = reported_pod(containers=("job", "server"))
     mixed.status.container_statuses[0].ready = False
     mixed.status.container_statuses[0].state.Clear()
     mixed.status.container_statuses[0].state.terminated.reason = "Completed"
@@ -88,7 +88,7 @@ def test_one_container_done_and_one_running_is_running() -> None:
 
 
 def test_restarts_say_when_the_last_one_was() -> None:
-    restarted = pod(containers=("a", "b"))
+    restarted = reported_pod(containers=("a", "b"))
     assert cell_text(pod_restarts(restarted), START) == "0"
     for status, count, ago in zip(restarted.status.container_statuses, (2, 1), (600, 180), strict=True):
         status.restart_count = count
@@ -98,7 +98,7 @@ def test_restarts_say_when_the_last_one_was() -> None:
 
 def _preparing(*states: str, sidecar: bool = False) -> core_pb2.Pod:
     """A pod with an init container in each of these states: a waiting reason, `running`, or an exit code."""
-    result = pod(ready=False, phase="Pending")
+    result = reported_pod(ready=False, phase="Pending")
     result.status.container_statuses[0].state.Clear()
     result.status.container_statuses[0].state.waiting.reason = "PodInitializing"
     for number, state in enumerate(states):
@@ -143,6 +143,6 @@ def test_restarts_of_init_containers_count_until_initialized() -> None:
 
 
 def test_a_scheduling_gated_pod() -> None:
-    gated = pod(phase="Pending", node="")
+    gated = reported_pod(phase="Pending", node="")
     gated.status.conditions.add(type="PodScheduled", status="False", reason="SchedulingGated")
     assert pod_status(gated) == "SchedulingGated"

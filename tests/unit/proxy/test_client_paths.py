@@ -12,7 +12,7 @@ from h9s.proxy.client_paths import paths_of
 from h9s.proxy.nftables.client_chains import MARK_MASK, mark_of
 from h9s.proxy.nftables.service_chains import ENTERED_HERE
 from h9s.proxy.state import ProxyState
-from tests.unit.proxy.test_state import endpoint, endpoint_slice, service
+from tests.unit.proxy.support import endpoint, endpoint_slice, service
 
 
 def node(number, *, address="", features=(NODE_FEATURE,)):

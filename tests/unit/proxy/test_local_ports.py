@@ -22,7 +22,7 @@ from h9s.proxy.service_rules import (
     ServiceRules,
 )
 from tests.unit.client.virtual import virtual
-from tests.unit.proxy.test_proxy import FakeBackend
+from tests.unit.proxy.support import FakeBackend
 
 WEB = ("default", "web")
 OWN, OTHER, POOL, CLUSTER = "192.0.2.1", "192.0.2.2", "198.51.100.7", "10.96.0.9"

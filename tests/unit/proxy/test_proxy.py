@@ -6,49 +6,14 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import NoReturn
 
 from h9s._pb import core_pb2, meta_pb2, network_pb2, services_pb2
 from h9s.client.caches.shared_informers import CheckpointFile
-from h9s.proxy.backend import BackendError
 from h9s.proxy.proxy import Proxy
-from h9s.proxy.service_rules import NO_RULES, Changes, Machine, ServiceKey, ServiceRules
+from h9s.proxy.service_rules import Machine
 from h9s.testing.fake_api import FakeApi
 from tests.unit.client.virtual import new_client, until, virtual
-
-
-class FakeBackend:
-    """Remembers what it was told; may be told to fail."""
-
-    mode = "fake"
-
-    def __init__(self) -> None:
-        self.machine = Machine()
-        self.rules: dict[ServiceKey, ServiceRules] = {}
-        self.applied: list[set[ServiceKey]] = []
-        self.failures = 0
-        self.gate = asyncio.Event()
-        self.gate.set()
-
-    async def apply(self, changes: Changes) -> None:
-        await self.gate.wait()
-        self.machine = changes.machine or self.machine
-        self.rules |= changes.services
-        if self.failures:
-            self.failures -= 1
-            raise BackendError("as ordered")
-        self.applied.append(set(changes.services))
-
-    async def run(self) -> NoReturn:
-        await asyncio.Event().wait()
-        raise AssertionError
-
-    async def close(self) -> None:
-        """Nothing to let go of."""
-
-    def targets(self, name: str = "web") -> list[str]:
-        rules = self.rules.get(("default", name), NO_RULES)
-        return [target.address for each in rules.frontends for target in each.internal.targets]
+from tests.unit.proxy.support import FakeBackend
 
 
 class World:

@@ -18,34 +18,12 @@ from h9s.proxy.service_rules import (
     ServiceRules,
 )
 from h9s.proxy.state import ProxyState
+from tests.unit.proxy.support import endpoint, endpoint_slice, service
 
 NODES = ("n1", "n2", "n3")
 #: Those of the proxy's own machine.
 OWN = ("n1", "n2")
 DNS = "10.96.0.10"
-
-
-def service(name: str = "web", created: int = 1, **spec: Any) -> services_pb2.Service:
-    made = services_pb2.Service(spec=services_pb2.ServiceSpec(**{"cluster_ip": "10.96.0.1", **spec}))
-    made.metadata.namespace, made.metadata.name = "default", name
-    made.metadata.creation_timestamp.seconds = created
-    if not made.spec.ports:
-        made.spec.ports.add(port=80, protocol="TCP", node_port=30080)
-    return made
-
-
-def endpoint_slice(*endpoints: services_pb2.Endpoint, of: str = "web", name: str = "1") -> Any:
-    made = services_pb2.EndpointSlice(address_type="IPv4", endpoints=endpoints)
-    made.metadata.namespace, made.metadata.name = "default", f"{of}-{name}"
-    made.metadata.labels["kubernetes.io/service-name"] = of
-    made.ports.add(port=8080, protocol="TCP")
-    return made
-
-
-def endpoint(address: str, node: str = "n1", **conditions: bool) -> services_pb2.Endpoint:
-    made = services_pb2.Endpoint(addresses=[address], node_name=node)
-    made.conditions.CopyFrom(services_pb2.EndpointConditions(**conditions))
-    return made
 
 
 def rules(*objects: Any) -> ServiceRules:

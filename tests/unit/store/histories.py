@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from h9s.store.history_view import HistoryView
 from h9s.store.model import KeyRange, KeyValue
 from h9s.store.state_machine import StateMachine
-from tests.unit.store.test_state_machine import KEYS, entry, mutations, transaction
+from tests.unit.store.transactions import KEYS, entry, mutations, transaction
 
 #: Some transactions, each with the seconds since the one before.
 histories = st.lists(st.tuples(mutations, st.integers(0, 3)), max_size=30)

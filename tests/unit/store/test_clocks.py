@@ -12,7 +12,7 @@ from h9s.store.model import FailureKind
 from h9s.store.requests import RequestTable
 from h9s.store.snapshot import decode, encode
 from h9s.store.state_machine import StateMachine
-from tests.unit.store.test_state_machine import KEYS, apply, entry, put
+from tests.unit.store.transactions import KEYS, apply, entry, put
 
 NOW = 1_700_000_000_000
 MINUTE, HOUR, YEAR = 60_000, 3_600_000, 365 * 86_400_000

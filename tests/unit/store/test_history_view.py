@@ -11,7 +11,7 @@ from h9s.store.history_view import HistoryView
 from h9s.store.model import ALL_KEYS
 from h9s.testing.memory_archive import MemoryArchive
 from tests.unit.store.histories import AppliedScript, histories, ranges
-from tests.unit.store.test_state_machine import KEYS, apply, delete, entry, put
+from tests.unit.store.transactions import KEYS, apply, delete, entry, put
 
 
 @given(histories, ranges, st.data())

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from h9s.errors import InvalidError
 from h9s.store.snapshot import decode, encode
 from h9s.store.state_machine import StateMachine
-from tests.unit.store.test_state_machine import KEYS, apply, entry, mutations, put
+from tests.unit.store.transactions import KEYS, apply, entry, mutations, put
 
 
 def restored(parts):

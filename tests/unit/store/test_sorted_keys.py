@@ -8,7 +8,7 @@ from h9s.store.keyspace import EMPTY, KeyspaceEditor
 from h9s.store.model import Change, KeyValue
 from h9s.store.sorted_keys import SortedKeys, group_of
 from h9s.store.state_machine import StateMachine
-from tests.unit.store.test_state_machine import apply, delete, put
+from tests.unit.store.transactions import apply, delete, put
 
 NAMES = st.sampled_from([f"/core/Pod/{space}/{name}" for space in "ab" for name in "abcdefgh"])
 STEPS = st.lists(st.lists(st.tuples(NAMES, st.booleans()), max_size=6), max_size=25)

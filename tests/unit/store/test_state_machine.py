@@ -8,47 +8,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from h9s._pb import api_pb2, log_pb2
+from h9s._pb import log_pb2
 from h9s.errors import CompactedError, FutureRevisionError
 from h9s.store.model import FailureKind
 from h9s.store.requests import RequestTable
 from h9s.store.sorted_keys import SortedKeys
 from h9s.store.state_machine import RENEWALS_LEVEL, StateMachine
-
-KEYS = [f"/core/Pod/{namespace}/{name}" for namespace in ("a", "b") for name in ("x", "y", "z")]
-
-
-def put(key, value=b"v"):
-    return log_pb2.Mutation(key=key, value=value)
-
-
-def delete(key):
-    return log_pb2.Mutation(key=key)
-
-
-def entry(*transactions, time_ms=1_000_000, **fields):
-    return log_pb2.LogEntry(format_version=1, time_ms=time_ms, transactions=transactions, **fields)
-
-
-def transaction(*mutations, guards=(), nonce=None, issued_at_ms=1_000_000):
-    request_id = None if nonce is None else api_pb2.RequestId(nonce=nonce, issued_at_ms=issued_at_ms)
-    return log_pb2.Transaction(request_id=request_id, guards=guards, mutations=mutations)
-
-
-def apply(machine, *mutations, **kwargs):
-    time_ms = kwargs.pop("time_ms", 1_000_000)
-    (outcome,) = machine.apply(entry(transaction(*mutations, **kwargs), time_ms=time_ms))
-    return outcome
-
-
-mutations = st.lists(
-    st.one_of(
-        st.builds(put, st.sampled_from(KEYS), st.binary(max_size=4)),
-        st.builds(delete, st.sampled_from(KEYS)),
-    ),
-    max_size=4,
-    unique_by=lambda mutation: mutation.key,
-)
+from tests.unit.store.transactions import KEYS, apply, delete, entry, mutations, put
 
 
 @given(st.lists(mutations, max_size=30))

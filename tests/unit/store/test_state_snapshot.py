@@ -14,7 +14,7 @@ from h9s.store.keyspace import KeyspaceView
 from h9s.store.state_machine import StateMachine
 from h9s.store.state_snapshot import decode, encode, state_at_revision, values_to_restore
 from tests.unit.store.histories import AppliedScript, histories
-from tests.unit.store.test_state_machine import KEYS, apply, put
+from tests.unit.store.transactions import KEYS, apply, put
 
 
 def backup(snapshot):

@@ -52,8 +52,12 @@ from tests.integration.gateway.access.grpc_requests import (
 )
 from tests.integration.gateway.access.objects import create_examples
 from tests.integration.gateway.access.rest_requests import rest_requests, send_rest
+from tests.integration.gateway.extension_server import (
+    api_service,
+    extension,  # noqa: F401
+    register,
+)
 from tests.integration.gateway.serving import client_context
-from tests.integration.gateway.test_aggregation import api_service, extension, register  # noqa: F401
 from tests.integration.ports import free_ports
 from tests.waiting import TIMEOUT_SECONDS
 from tools.reference.access import page

@@ -10,6 +10,9 @@ import subprocess
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
 
@@ -196,3 +199,43 @@ def _echo_connections(one: socket.socket) -> None:
             connection, (address, _) = one.accept()
             with connection:
                 connection.sendall(address.encode())
+
+
+def sent_bytes(a: Sandbox, b: Sandbox, address: str) -> int:
+    """How many of a mebibyte arrive."""
+    listener = run_inside(b.path, lambda: socket.create_server(("0.0.0.0", 9000)))
+    sender = run_inside(a.path, lambda: socket.create_connection((address, 9000), timeout=TIMEOUT_SECONDS))
+    with listener, sender, listener.accept()[0] as receiver, ThreadPoolExecutor(1) as thread:
+        receiver.settimeout(TIMEOUT_SECONDS)
+        sending = thread.submit(send_all, sender, bytes(1 << 20))
+        count = 0
+        while piece := receiver.recv(1 << 16):
+            count += len(piece)
+        sending.result()
+        return count
+
+
+def send_all(sender: socket.socket, data: bytes) -> None:
+    sender.sendall(data)
+    sender.shutdown(socket.SHUT_WR)
+
+
+@contextmanager
+def wire(host: Host, device: str) -> Iterator[set[tuple[str, str, int]]]:
+    """When the block has ended: source, destination and destination port of the device's IP packets."""
+    seen: set[tuple[str, str, int]] = set()
+    every_protocol = socket.htons(3)
+    with run_inside(
+        host.path, lambda: socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, every_protocol)
+    ) as tap:
+        tap.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 22)
+        tap.setblocking(False)
+        yield seen
+        while True:
+            try:
+                packet, (name, protocol, *_) = tap.recvfrom(24)
+            except BlockingIOError:
+                return
+            if name == device and protocol == 0x800:
+                ends = str(IPv4Address(packet[12:16])), str(IPv4Address(packet[16:20]))
+                seen.add((*ends, int.from_bytes(packet[22:24])))

@@ -83,3 +83,7 @@ class Node:
             return await network.clear([self.pods], pods=RANGES.pods)
         finally:
             await network.close()
+
+
+async def both(first: Node, second: Node) -> None:
+    await asyncio.gather(first.start(second.peer), second.start(first.peer))

@@ -17,10 +17,9 @@ from h9s.proxy.local_ports import LocalPortFilter
 from h9s.proxy.nftables import client_chains
 from h9s.proxy.nftables.backend import NftablesBackend, clean_up
 from h9s.proxy.state import ProxyState
-from tests.integration.kubelet.network.hosts import ECHO_PORT, cable, hosts
+from tests.integration.kubelet.network.hosts import ECHO_PORT, cable, hosts, wire
 from tests.integration.kubelet.network.nodes import RANGES
-from tests.integration.kubelet.network.test_transports import wire
-from tests.unit.proxy.test_state import endpoint, endpoint_slice, service
+from tests.unit.proxy.support import endpoint, endpoint_slice, service
 from tests.waiting import TIMEOUT_SECONDS, until, until_in_thread
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")

@@ -4,17 +4,15 @@ import asyncio
 import os
 import socket
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from typing import TypeAlias
 
 import pytest
 
 from h9s.kubelet.network import addresses
-from h9s.network.namespaces import run_inside
 from tests.integration.kubelet.network.conftest import NewNode
-from tests.integration.kubelet.network.hosts import Echo, Host, Sandbox, cable, hosts
-from tests.integration.kubelet.network.nodes import CLUSTER, Node
-from tests.waiting import TIMEOUT_SECONDS, until_in_thread
+from tests.integration.kubelet.network.hosts import Echo, Host, cable, hosts, sent_bytes
+from tests.integration.kubelet.network.nodes import CLUSTER, both
+from tests.waiting import until_in_thread
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 
@@ -41,10 +39,6 @@ def apart() -> Iterator[Pair]:
         a.run("ip", "route", "add", "default", "via", "192.0.2.254")
         b.run("ip", "route", "add", "default", "via", "198.51.100.254")
         yield a, b
-
-
-async def both(first: Node, second: Node) -> None:
-    await asyncio.gather(first.start(second.peer), second.start(first.peer))
 
 
 async def test_pods_of_machines_on_one_link_reach_each_other_by_their_addresses(
@@ -210,25 +204,6 @@ async def test_long_messages_pass_the_overlay(apart: Pair, new_node: NewNode) ->
     await both(first, second)
     (a, _), (b, b_address) = await first.connect(), await second.connect()
     assert await asyncio.to_thread(sent_bytes, a, b, b_address) == 1 << 20
-
-
-def sent_bytes(a: Sandbox, b: Sandbox, address: str) -> int:
-    """How many of a mebibyte arrive."""
-    listener = run_inside(b.path, lambda: socket.create_server(("0.0.0.0", 9000)))
-    sender = run_inside(a.path, lambda: socket.create_connection((address, 9000), timeout=TIMEOUT_SECONDS))
-    with listener, sender, listener.accept()[0] as receiver, ThreadPoolExecutor(1) as thread:
-        receiver.settimeout(TIMEOUT_SECONDS)
-        sending = thread.submit(send_all, sender, bytes(1 << 20))
-        count = 0
-        while piece := receiver.recv(1 << 16):
-            count += len(piece)
-        sending.result()
-        return count
-
-
-def send_all(sender: socket.socket, data: bytes) -> None:
-    sender.sendall(data)
-    sender.shutdown(socket.SHUT_WR)
 
 
 async def test_cleanup_takes_the_ways_along(apart: Pair, new_node: NewNode) -> None:

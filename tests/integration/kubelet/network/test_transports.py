@@ -4,7 +4,6 @@ import asyncio
 import os
 import socket
 from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import replace
 from ipaddress import IPv4Address
 
@@ -16,9 +15,8 @@ from h9s.kubelet.network.tunnel_keys import new_key
 from h9s.network import wireguard
 from h9s.network.links import Links
 from h9s.network.namespaces import run_inside
-from tests.integration.kubelet.network.hosts import ECHO_PORT, Echo, Host, cable, hosts
-from tests.integration.kubelet.network.nodes import CLUSTER
-from tests.integration.kubelet.network.test_machines import both, sent_bytes
+from tests.integration.kubelet.network.hosts import ECHO_PORT, Echo, Host, cable, hosts, sent_bytes, wire
+from tests.integration.kubelet.network.nodes import CLUSTER, both
 from tests.waiting import until_in_thread
 
 pytestmark = [
@@ -39,27 +37,6 @@ SERVICE = """table ip services {{
 def add_service(host, address, endpoint):
     host.run("nft", "-f", "-", text=SERVICE.format(address, endpoint))
     host.run("ip", "route", "replace", address, "dev", "lo", "src", "192.0.2.1")
-
-
-@contextmanager
-def wire(host: Host, device: str) -> Iterator[set[tuple[str, str, int]]]:
-    """When the block has ended: source, destination and destination port of the device's IP packets."""
-    seen: set[tuple[str, str, int]] = set()
-    every_protocol = socket.htons(3)
-    with run_inside(
-        host.path, lambda: socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, every_protocol)
-    ) as tap:
-        tap.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 22)
-        tap.setblocking(False)
-        yield seen
-        while True:
-            try:
-                packet, (name, protocol, *_) = tap.recvfrom(24)
-            except BlockingIOError:
-                return
-            if name == device and protocol == 0x800:
-                ends = str(IPv4Address(packet[12:16])), str(IPv4Address(packet[16:20]))
-                seen.add((*ends, int.from_bytes(packet[22:24])))
 
 
 def mtu(sandbox):

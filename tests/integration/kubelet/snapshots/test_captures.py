@@ -25,8 +25,8 @@ from h9s.kubelet.volume_snapshots import claim_users, thaw_guard
 from h9s.kubelet.volume_snapshots.captures import FreezeLimitError
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from tests.integration.kubelet.drivers import Bench, Driver
-from tests.integration.kubelet.snapshots.test_snapshots import CLAIM, POD, Claim, Gate, World, small_disk
-from tests.integration.kubelet.snapshots.test_snapshots import world as world
+from tests.integration.kubelet.snapshots.two_nodes import CLAIM, POD, Claim, Gate, World, small_disk
+from tests.integration.kubelet.snapshots.two_nodes import world as world
 from tests.waiting import until
 
 

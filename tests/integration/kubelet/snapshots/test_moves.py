@@ -20,9 +20,9 @@ from h9s.cli.resources.transfers import Transfer
 from h9s.errors import ForbiddenError, UnsupportedError
 from h9s.kubelet.replication.manager import ReplicationManager
 from h9s.kubelet.volume_snapshots import archives
-from tests.integration.controllers.test_replicated_volumes import Machines
-from tests.integration.kubelet.snapshots.test_snapshots import POD, Claim, Gate, World
-from tests.integration.kubelet.snapshots.test_snapshots import world as world
+from tests.integration.controllers.replicating_machines import Machines
+from tests.integration.kubelet.snapshots.two_nodes import POD, Claim, Gate, World
+from tests.integration.kubelet.snapshots.two_nodes import world as world
 
 OTHER = """
 {apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: other}, provisioner: h9s.io/local-path}

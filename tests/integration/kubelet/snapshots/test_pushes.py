@@ -24,8 +24,8 @@ from h9s.errors import DiskFullError, RefusedError
 from h9s.kubelet.replication.manager import ReplicationManager
 from h9s.kubelet.server.streaming import whole_input
 from h9s.kubelet.volume_snapshots import archives
-from tests.integration.kubelet.snapshots.test_snapshots import World
-from tests.integration.kubelet.snapshots.test_snapshots import world as world
+from tests.integration.kubelet.snapshots.two_nodes import World
+from tests.integration.kubelet.snapshots.two_nodes import world as world
 
 DATA = "default", "data"
 

@@ -15,7 +15,7 @@ import pytest
 from h9s.clock import SystemClock
 from h9s.kubelet.volume_snapshots import staging
 from h9s.kubelet.volumes import linux_mounts
-from tests.integration.kubelet.snapshots.test_archives import ACL, fill, listing
+from tests.integration.kubelet.snapshots.odd_files import ACL, fill, listing
 from tests.waiting import block_until
 
 as_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root sets owners and mounts")

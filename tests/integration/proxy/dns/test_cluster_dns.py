@@ -18,8 +18,8 @@ from h9s._pb import meta_pb2, network_pb2
 from h9s.clock import SystemClock
 from h9s.network import own_name_servers
 from h9s.proxy.dns.cluster_dns import ClusterDns
+from tests.builders.services import endpoint, endpoint_slice, port, service
 from tests.integration.ports import free_ports
-from tests.unit.proxy.dns.objects import endpoint, endpoint_slice, port, service
 from tests.waiting import TIMEOUT_SECONDS
 
 HOST = "127.77.0.10"

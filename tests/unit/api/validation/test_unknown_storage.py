@@ -9,8 +9,8 @@ import pytest
 from h9s._pb.volumes_pb2 import PersistentVolume as Volume
 from h9s.api import defaults, validation
 from h9s.api.manifests.codec import from_dict
-from tests.unit.controllers.storage_world import make_claim
-from tests.unit.controllers.test_storage import make_class, settled, told
+from tests.builders.volumes import make_claim, make_class
+from tests.unit.controllers.storage_world import settled, told
 
 SOURCE = {"kind": "PersistentVolumeClaim", "name": "original"}
 SPEC = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}

@@ -9,8 +9,10 @@ import pytest
 from h9s._pb import core_pb2
 from h9s.client import operations
 from h9s.errors import ForbiddenError, InvalidError
+from tests.builders.metadata import namespace
+from tests.builders.pods import pod
 from tests.unit.apiserver.confined import LIST, confined, cron_job, deployment, member, on
-from tests.unit.apiserver.support import World, namespace, pod
+from tests.unit.apiserver.support import World
 
 
 def world_with(listed=None):

@@ -9,7 +9,9 @@ from h9s.api import defaults, resource_versions
 from h9s.api.kinds import kind_of
 from h9s.apiserver.admission.dynamic.documents import Shown, patched, render
 from h9s.errors import InvalidError
-from tests.unit.apiserver.support import meta, pod, replica_set
+from tests.builders.metadata import meta
+from tests.builders.pods import pod
+from tests.builders.workloads import replica_set
 
 
 def shown(obj, subresource="", declared=None):

@@ -12,8 +12,11 @@ from h9s.client.operations import create, delete, evict, update, update_status
 from h9s.controllers.drain_guards import DrainGuardController
 from h9s.errors import TooManyDisruptionsError
 from h9s.gateway.status import status_of
-from tests.unit.apiserver.support import NODE_1, World, meta, node, pod
-from tests.unit.apiserver.test_replicated_volumes import NOW, RECORD, VOLUME, ready_node
+from tests.builders.metadata import meta
+from tests.builders.nodes import node, ready_node
+from tests.builders.pods import pod
+from tests.builders.replicated_volumes import NOW, RECORD, VOLUME
+from tests.unit.apiserver.support import NODE_1, World
 from tests.unit.controllers.watches import seen_cluster
 
 DEGRADED = update_status(records.fenced(RECORD, NOW))

@@ -7,10 +7,8 @@ from h9s._pb.services_pb2 import Service
 from h9s.api.ingress.ingress_classes import CLASS_ANNOTATION, NODE_CLASSES_PREFIX
 from h9s.api.ingress.ingress_secrets import NGINX_PREFIX
 from h9s.client.operations import create, update
+from tests.builders.ingress import MIDDLEWARES, ingress, ingress_class, rule
 from tests.unit.apiserver.support import Cluster, virtual
-from tests.unit.ingress.objects import ingress, rule
-from tests.unit.ingress.test_protections import MIDDLEWARES
-from tests.unit.ingress.test_rules import ingress_class
 
 CANARY = {f"{NGINX_PREFIX}canary": "true"}
 FOREIGN = ingress_class("nginx", controller="k8s.io/ingress-nginx", default=True)

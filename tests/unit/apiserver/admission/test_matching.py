@@ -9,7 +9,9 @@ from h9s._pb import access_pb2, admission_policies_pb2, api_pb2, core_pb2, meta_
 from h9s.api.kinds import kind_of
 from h9s.apiserver.admission.dynamic.matching import matching_version, may_match, selectors_match
 from h9s.apiserver.admission.dynamic.request import AdmissionRequest, operation_of
-from tests.unit.apiserver.support import namespace, node, pod
+from tests.builders.metadata import namespace
+from tests.builders.nodes import node
+from tests.builders.pods import pod
 
 ADMIN = pki.Identity("root", pki.ROLE_ADMIN)
 ANY = meta_pb2.LabelSelector()

@@ -8,7 +8,9 @@ from h9s.api.workloads.single_pods import POD_NAME_LABEL, WRITER_LABEL
 from h9s.client.operations import create, delete, evict, update_status
 from h9s.errors import RefusedError
 from h9s.kubelet.containers.container_config import grace_seconds
-from tests.unit.apiserver.support import ADMIN, NODE_1, World, node, pod
+from tests.builders.nodes import node
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import ADMIN, NODE_1, World
 
 SINGLE = [{POD_NAME_LABEL: "web"}, {f"{WRITER_LABEL}data": "only"}]
 

@@ -11,10 +11,11 @@ from h9s.client.operations import create, update, update_status
 from h9s.errors import ForbiddenError, InvalidError, RefusedError
 from h9s.placement.node import observed_node
 from h9s.placement.pod_requirements import held_by, requirements_of
+from tests.builders.access import granted, rule
+from tests.builders.metadata import meta
 from tests.unit.api.sample_objects import complete
-from tests.unit.apiserver.auth.roles import ALICE, granted, rule
-from tests.unit.apiserver.auth.test_rbac import cluster_with
-from tests.unit.apiserver.support import meta, virtual
+from tests.unit.apiserver.auth.roles import ALICE, cluster_with
+from tests.unit.apiserver.support import virtual
 from tests.unit.placement.batches import schedule_pods
 
 SMALL = "requests: {cpu: 100m}"

@@ -4,7 +4,8 @@ from h9s._pb import admission_policies_pb2, config_pb2, log_pb2, meta_pb2
 from h9s.api.kinds import kind_of
 from h9s.api.objects import encode, object_key
 from h9s.apiserver.admission.policies.params import find_params
-from tests.unit.apiserver.support import Cluster, Turns, meta, virtual
+from tests.builders.metadata import meta
+from tests.unit.apiserver.support import Cluster, Turns, virtual
 
 
 @virtual

@@ -10,8 +10,9 @@ from h9s.apiserver.admission.priority import system_class
 from h9s.apiserver.system_objects.bootstrap import create_permanent_objects
 from h9s.client.operations import create, delete, update
 from h9s.errors import ForbiddenError, InvalidError
+from tests.builders.metadata import meta, namespace
 from tests.unit.api.sample_objects import complete
-from tests.unit.apiserver.support import Cluster, meta, namespace, virtual
+from tests.unit.apiserver.support import Cluster, virtual
 
 CONTAINERS = "containers: [{name: c, image: i}]"
 SYSTEM = "system-cluster-critical"

@@ -8,12 +8,13 @@ from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, KEEP
 from h9s.client.operations import create, update, update_status
 from h9s.errors import InvalidError, RefusedError
 from h9s.stacks.ports import claims
-from tests.unit.apiserver.support import meta
-from tests.unit.apiserver.test_addresses import POOL, network, service, world_with
+from tests.builders.metadata import meta
+from tests.builders.services import cluster_network, service_with_ports
+from tests.unit.apiserver.allocations import POOL, world_with
 
 
 def balancer(name="web", address=""):
-    return service(name, type="LoadBalancer", load_balancer_ip=address)
+    return service_with_ports(name, type="LoadBalancer", load_balancer_ip=address)
 
 
 def warnings(world, operation):
@@ -21,7 +22,7 @@ def warnings(world, operation):
 
 
 def keeping(value=KEEP, kind="NodePort"):
-    made = service(type=kind)
+    made = service_with_ports(type=kind)
     made.metadata.annotations[CLIENT_ADDRESS] = value
     return made
 
@@ -29,10 +30,10 @@ def keeping(value=KEEP, kind="NodePort"):
 def test_a_load_balancer_stays_at_the_nodes_until_it_asks_for_an_address():
     world = world_with()
     world.commit(create(balancer()), create(balancer("asking", "192.0.2.1")))
-    moving, staying, *_ = warnings(world, update(network(**POOL)))
+    moving, staying, *_ = warnings(world, update(cluster_network(**POOL)))
     assert "stop responding at the nodes' addresses: default/asking" in moving
     assert "stay at the nodes' addresses: default/web." in staying
-    world.commit(update(network(**POOL)))
+    world.commit(update(cluster_network(**POOL)))
     assert claims(world.commit_one(update(balancer()))) == ["80/tcp"]
     world.commit(update(balancer(address="192.0.2.8")))
     moved = world.commit_one(update(balancer()))
@@ -51,9 +52,9 @@ def test_an_address_in_use_cannot_leave_the_pools(pools):
     world = world_with(**POOL)
     world.commit(create(balancer(address="192.0.2.8")))
     with pytest.raises(RefusedError, match=r"lose their addresses: default/web \(192\.0\.2\.8\)"):
-        world.commit(update(network(load_balancer_addresses=pools)))
-    world.commit(update(balancer(address="192.0.2.1") if pools else service(type="NodePort")))
-    world.commit(update(network(load_balancer_addresses=pools)))
+        world.commit(update(cluster_network(load_balancer_addresses=pools)))
+    world.commit(update(balancer(address="192.0.2.1") if pools else service_with_ports(type="NodePort")))
+    world.commit(update(cluster_network(load_balancer_addresses=pools)))
 
 
 def test_no_service_begins_to_keep_addresses_while_a_node_is_older():

@@ -5,7 +5,7 @@ import pytest
 from h9s._pb import rbac_pb2
 from h9s.client.operations import create
 from h9s.errors import InvalidError
-from tests.unit.apiserver.auth.roles import binding, role, rule
+from tests.builders.access import binding, role, rule
 from tests.unit.apiserver.support import Cluster, virtual
 
 

@@ -15,7 +15,10 @@ from h9s.errors import ForbiddenError, InvalidError
 from h9s.gateway.responses import add_warnings
 from h9s.kubelet.containers.security_context import Security, non_root_problem
 from h9s.machine.checks.editors import Access, editor_findings
-from tests.unit.apiserver.support import Cluster, World, meta, namespace, pod, replica_set, virtual
+from tests.builders.metadata import meta, namespace
+from tests.builders.pods import pod
+from tests.builders.workloads import replica_set
+from tests.unit.apiserver.support import Cluster, World, virtual
 
 ENFORCE = "pod-security.kubernetes.io/enforce"
 CONFINED = {"h9s.io/confined": "true"}

@@ -18,8 +18,10 @@ from h9s.apiserver.secret_encryption import SecretEncryption, SecretKey
 from h9s.client.operations import create, delete, update
 from h9s.clock import SystemClock
 from h9s.errors import InvalidError
-from tests.unit.apiserver.auth.roles import ALICE, granted, rule
-from tests.unit.apiserver.support import ADMIN, Cluster, copy_of, meta, virtual
+from tests.builders.access import granted, rule
+from tests.builders.metadata import copy_of, meta
+from tests.unit.apiserver.auth.roles import ALICE
+from tests.unit.apiserver.support import ADMIN, Cluster, virtual
 
 CA = pki.create_ca("test", clock=SystemClock())
 TOKENS = Tokens(lambda: CA, clock=SystemClock(), rng=random.Random(1))

@@ -20,19 +20,12 @@ from h9s.apiserver.auth.authorization import (
 from h9s.apiserver.commit.context import Rejection
 from h9s.client.operations import check, create, delete, update, update_status
 from h9s.errors import ForbiddenError, UnauthenticatedError
-from tests.unit.apiserver.support import (
-    ADMIN,
-    NODE_1,
-    OPERATOR,
-    REPLICA,
-    World,
-    lease,
-    meta,
-    namespace,
-    node,
-    pod,
-    replica_set,
-)
+from tests.builders.leases import lease
+from tests.builders.metadata import meta, namespace
+from tests.builders.nodes import node
+from tests.builders.pods import pod
+from tests.builders.workloads import replica_set
+from tests.unit.apiserver.support import ADMIN, NODE_1, OPERATOR, REPLICA, World
 
 Op = api_pb2.Operation
 POD, NODE, TOKEN = kind_of(core_pb2.Pod), kind_of(core_pb2.Node), kind_of(cluster_pb2.JoinToken)

@@ -13,7 +13,8 @@ from h9s.apiserver.auth.authorization import (
 from h9s.client.operations import create, update
 from h9s.errors import ForbiddenError
 from h9s.pki import ROLE_COMPONENT, Identity
-from tests.unit.apiserver.support import NODE_1, OPERATOR, World, node
+from tests.builders.nodes import node
+from tests.unit.apiserver.support import NODE_1, OPERATOR, World
 
 Op = api_pb2.Operation
 MANAGER = Identity("controller-manager", ROLE_COMPONENT)

@@ -13,9 +13,12 @@ from h9s.apiserver.commit.transactions import needs_pauses
 from h9s.apiserver.rpc.commit_stream import CommitStreamSession
 from h9s.client.operations import check, create, delete, update, update_owners
 from h9s.errors import ConflictError, ForbiddenError, InvalidError, NotLeaderError
-from tests.unit.apiserver.auth.roles import ALICE, binding, granted, role, rule
-from tests.unit.apiserver.auth.test_rbac import WRITES_ROLES, asks, cluster_with
-from tests.unit.apiserver.support import meta, namespace, pod, replica_set, virtual
+from tests.builders.access import binding, granted, role, rule
+from tests.builders.metadata import meta, namespace
+from tests.builders.pods import pod
+from tests.builders.workloads import replica_set
+from tests.unit.apiserver.auth.roles import ALICE, WRITES_ROLES, asks, cluster_with
+from tests.unit.apiserver.support import virtual
 
 
 @virtual

@@ -17,7 +17,8 @@ from h9s.client.operations import create, update_status
 from h9s.clock import SystemClock
 from h9s.errors import ForbiddenError
 from h9s.pki import ROLE_NODE, Identity, create_ca, make_csr
-from tests.unit.apiserver.support import Cluster, node, virtual
+from tests.builders.nodes import node
+from tests.unit.apiserver.support import Cluster, virtual
 
 
 @virtual

@@ -17,7 +17,6 @@ from h9s.api.kinds import RBAC_GROUP, kind_of
 from h9s.api.machines.upgrades import NAMESPACE, RESERVATION, UPGRADE
 from h9s.api.objects import encode, object_key
 from h9s.apiserver.auth.attributes import Attributes
-from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.auth.gateway_requests import needs
 from h9s.apiserver.auth.methods import METHODS
 from h9s.apiserver.auth.rules import Grants, Rule
@@ -26,33 +25,14 @@ from h9s.client import operations
 from h9s.client.operations import check, create, delete, update, update_owners, update_status
 from h9s.errors import ForbiddenError, InvalidError, UnavailableError
 from h9s.pki import ROLE_COMPONENT, ROLE_GATEWAY, ROLE_USER, Identity
-from tests.unit.apiserver.auth.roles import ALICE, behind_gateway, binding, granted, role, rule
-from tests.unit.apiserver.support import (
-    ADMIN,
-    NODE_1,
-    OPERATOR,
-    REPLICA,
-    Cluster,
-    meta,
-    namespace,
-    pod,
-    replica_set,
-    virtual,
-)
+from tests.builders.access import binding, granted, role, rule
+from tests.builders.metadata import meta, namespace
+from tests.builders.pods import pod
+from tests.builders.workloads import replica_set
+from tests.unit.apiserver.auth.roles import ALICE, WRITES_ROLES, asks, behind_gateway, cluster_with
+from tests.unit.apiserver.support import ADMIN, NODE_1, OPERATOR, REPLICA, virtual
 
 CONTROLLERS = Identity("controller-manager", ROLE_COMPONENT)
-WRITES_ROLES = rule("create update", "roles rolebindings clusterroles clusterrolebindings", RBAC_GROUP)
-
-
-def asks(verb, resource, name="", *, group="", ns="default"):
-    resource, _, subresource = resource.partition("/")
-    return Attributes(verb, group, resource, subresource, ns, name)
-
-
-async def cluster_with(*objects):
-    cluster = await Cluster.with_default_namespace()
-    await cluster.commit(create(namespace("kube-system")), *map(create, objects))
-    return cluster, Authorizer(cluster.store)
 
 
 def settings(name="settings", **fields):

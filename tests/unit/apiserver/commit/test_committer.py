@@ -22,7 +22,10 @@ from h9s.errors import (
 )
 from h9s.store.model import ALL_KEYS
 from h9s.store.protocol import Leadership
-from tests.unit.apiserver.support import ADMIN, OPERATOR, Cluster, copy_of, lease, namespace, pod, virtual
+from tests.builders.leases import lease
+from tests.builders.metadata import copy_of, namespace
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import ADMIN, OPERATOR, Cluster, virtual
 
 FOLLOWER = Leadership("r1", "follower", "r2", "10.0.0.2:7400", 2, ready=False)
 
@@ -305,12 +308,12 @@ class TestDecidingAgain:
         cluster.store.hold()
         results = [
             submit(cluster, cluster.request(op))
-            for op in (delete(core_pb2.Namespace, "team"), create(pod(ns="team")))
+            for op in (delete(core_pb2.Namespace, "team"), create(pod(namespace="team")))
         ]
         cluster.store.release()
         _, refused = await asyncio.gather(*results)
         assert "being deleted" in str(refused)
-        assert cluster.get(pod(ns="team")) is None
+        assert cluster.get(pod(namespace="team")) is None
 
 
 class TestErrors:

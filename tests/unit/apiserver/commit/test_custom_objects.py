@@ -9,8 +9,9 @@ from h9s.api.custom_resources.custom_kinds import CLEANUP_FINALIZER, content_of,
 from h9s.api.kinds import is_unknown_kind
 from h9s.client.operations import create, delete, update, update_owners, update_status
 from h9s.errors import AdmissionError, ForbiddenError, InvalidError
+from tests.builders.metadata import copy_of, namespace
 from tests.unit.apiserver.commit.extended import definition, extended_cluster, spec_of, version, widget
-from tests.unit.apiserver.support import copy_of, namespace, virtual
+from tests.unit.apiserver.support import virtual
 
 RULE = {"type": "string", "x-kubernetes-validations": [{"rule": "self == oldSelf", "message": "is fixed"}]}
 BY_WEBHOOK = {

@@ -8,8 +8,11 @@ import pytest
 from h9s._pb import config_pb2, services_pb2
 from h9s.client.operations import create, delete, update
 from h9s.errors import AdmissionError, AlreadyExistsError, InvalidError, TimeoutExpiredError
+from tests.builders.leases import lease
+from tests.builders.metadata import meta
+from tests.builders.pods import pod
 from tests.unit.apiserver.commit.extended import extended_cluster
-from tests.unit.apiserver.support import lease, meta, pod, virtual
+from tests.unit.apiserver.support import virtual
 
 
 def recording(requests, seconds=0.0):

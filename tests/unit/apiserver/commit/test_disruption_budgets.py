@@ -9,7 +9,10 @@ from h9s.api import conditions
 from h9s.api.workloads.pods import MAX_GUARDED_BY_DISRUPTION
 from h9s.client.operations import create, delete, evict, update_status
 from h9s.errors import ForbiddenError, InvalidError, RefusedError, TooManyDisruptionsError
-from tests.unit.apiserver.support import NODE_1, World, meta, node, pod
+from tests.builders.metadata import meta
+from tests.builders.nodes import node
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import NODE_1, World
 
 
 @pytest.fixture

@@ -10,6 +10,9 @@ from h9s.api.custom_resources.custom_kinds import content_of, set_content
 from h9s.apiserver.commit import transactions, visible_results
 from h9s.client.operations import create, delete, update, update_owners, update_status
 from h9s.errors import AdmissionError, InvalidError, RefusedError
+from tests.builders.leases import lease
+from tests.builders.metadata import namespace
+from tests.builders.workloads import replica_set
 from tests.unit.apiserver.commit.extended import (
     WatchedWorkers,
     definition,
@@ -18,7 +21,7 @@ from tests.unit.apiserver.commit.extended import (
     version,
     widget,
 )
-from tests.unit.apiserver.support import Turns, lease, namespace, replica_set, virtual
+from tests.unit.apiserver.support import Turns, virtual
 
 
 def held(obj):

@@ -8,7 +8,9 @@ from h9s.apiserver.commit.flow_control import FlowControl, Priority, priority_of
 from h9s.client.operations import create, update
 from h9s.errors import UnavailableError
 from h9s.pki import ROLE_NODE, Identity
-from tests.unit.apiserver.support import ADMIN, SCHEDULER, lease, pod
+from tests.builders.leases import lease
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import ADMIN, SCHEDULER
 
 
 class Clock:

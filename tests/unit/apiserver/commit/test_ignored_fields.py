@@ -8,19 +8,11 @@ from h9s.apiserver.commit.context import Context, PreparedTransaction, Rejection
 from h9s.apiserver.commit.transactions import build_transaction
 from h9s.client.operations import create, update
 from h9s.errors import InvalidError
-from tests.unit.apiserver.support import (
-    ADMIN,
-    FIXED_ROLES,
-    NOW,
-    SEED,
-    Cluster,
-    World,
-    lease,
-    meta,
-    pod,
-    replica_set,
-    virtual,
-)
+from tests.builders.leases import lease
+from tests.builders.metadata import meta
+from tests.builders.pods import pod
+from tests.builders.workloads import replica_set
+from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, NOW, SEED, Cluster, World, virtual
 
 
 @pytest.fixture(autouse=True)

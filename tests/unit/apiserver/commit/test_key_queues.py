@@ -6,7 +6,9 @@ from h9s._pb import config_pb2
 from h9s.client.operations import create, update
 from h9s.errors import ForbiddenError, NotLeaderError, TimeoutExpiredError, UnavailableError
 from h9s.store.protocol import Leadership
-from tests.unit.apiserver.support import Cluster, meta, namespace, pod, virtual
+from tests.builders.metadata import meta, namespace
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import Cluster, virtual
 
 
 async def with_quota(monkeypatch, pods):

@@ -6,7 +6,9 @@ from h9s._pb import meta_pb2
 from h9s.api import resource_versions
 from h9s.client.operations import create, update, update_status
 from h9s.errors import ConflictError, ForbiddenError, InvalidError
-from tests.unit.apiserver.support import NODE_1, World, namespace, pod
+from tests.builders.metadata import namespace
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import NODE_1, World
 
 
 def managed_by(*managers):

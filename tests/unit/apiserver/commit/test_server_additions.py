@@ -10,8 +10,9 @@ from h9s.client.operations import create, update
 from h9s.errors import InvalidError
 from h9s.pki import ROLE_ADMIN, Identity
 from h9s.placement.pod_info import read_pod_info
+from tests.builders.pods import pod
 from tests.unit.apiserver.commit.extended import definition, extended_cluster
-from tests.unit.apiserver.support import OPERATOR, Cluster, World, pod, virtual
+from tests.unit.apiserver.support import OPERATOR, Cluster, World, virtual
 
 
 def spread_pod() -> Any:

@@ -8,7 +8,9 @@ from h9s.apiserver.commit.transactions import needs_pauses
 from h9s.apiserver.commit.weights import HEAVY, weight_of
 from h9s.client.operations import create, delete, update
 from h9s.errors import InvalidError, TooLargeError
-from tests.unit.apiserver.support import OPERATOR, Cluster, Turns, World, meta, pod, virtual
+from tests.builders.metadata import meta
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import OPERATOR, Cluster, Turns, World, virtual
 
 KEYS = [f"k{number}" for number in range(HEAVY + 1)]
 

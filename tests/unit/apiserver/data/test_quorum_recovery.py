@@ -12,7 +12,7 @@ from h9s.apiserver.data.quorum_recovery import finish_interrupted, recover
 from h9s.clock import SystemClock
 from h9s.raft.members.configuration import MemberIncarnation
 from h9s.raft.snapshots.inspection import inspect
-from tests.unit.raft.snapshots.test_inspection import bytes_of, fill
+from tests.unit.raft.snapshots.data_folders import bytes_of, fill
 
 NEW = DataIdentity("c1", "r1", 4711)
 

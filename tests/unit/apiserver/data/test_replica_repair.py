@@ -20,7 +20,7 @@ from h9s.raft.snapshots.files import SnapshotFiles, SnapshotInfo
 from h9s.raft.snapshots.inspection import JOURNAL, SNAPSHOTS
 from h9s.store.snapshot import encode
 from h9s.store.state_machine import StateMachine
-from tests.unit.raft.snapshots.test_inspection import entry
+from tests.unit.raft.snapshots.data_folders import entry
 
 THREE = ("r1", "r2", "r3")
 

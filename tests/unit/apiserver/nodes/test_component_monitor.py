@@ -9,7 +9,8 @@ from h9s.apiserver.nodes.proxy_monitor import ProxyMonitor
 from h9s.client.operations import create, update, update_status
 from h9s.store.protocol import Leadership
 from h9s.testing.virtual_loop import run_virtual
-from tests.unit.apiserver.support import Cluster, node
+from tests.builders.nodes import node
+from tests.unit.apiserver.support import Cluster
 
 PROXY = "ServiceProxyReady"
 INGRESS = "IngressControllerReady"

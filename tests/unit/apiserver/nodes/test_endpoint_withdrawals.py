@@ -16,7 +16,9 @@ from h9s.errors import NotLeaderError
 from h9s.monitoring.metrics import REGISTRY
 from h9s.store.protocol import Leadership
 from h9s.testing.virtual_loop import run_virtual
-from tests.unit.apiserver.support import Cluster, lease, meta
+from tests.builders.leases import lease
+from tests.builders.metadata import meta
+from tests.unit.apiserver.support import Cluster
 
 LEADER = Leadership("r1", "leader", "r1", "10.0.0.1:7400", 3, ready=True)
 FOLLOWER = Leadership("r1", "follower", "r2", "10.0.0.2:7400", 2, ready=False)

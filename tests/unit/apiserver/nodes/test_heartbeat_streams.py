@@ -16,8 +16,9 @@ from h9s.client.operations import create
 from h9s.errors import H9sError, NotFoundError, TimeoutExpiredError, UnavailableError, UnsupportedError
 from h9s.store.protocol import Leadership
 from h9s.testing.virtual_loop import run_virtual
+from tests.builders.nodes import node
 from tests.loose_errors import LooseErrors
-from tests.unit.apiserver.support import Cluster, node
+from tests.unit.apiserver.support import Cluster
 
 FOLLOWER = Leadership("r2", "follower", "r1", "10.0.0.1:7400", 3, ready=False)
 

@@ -10,7 +10,7 @@ from h9s.apiserver.nodes.howbelet_channels import HowbeletChannels, HowbeletProb
 from h9s.apiserver.nodes.node_health import ProbeResult
 from h9s.errors import UnavailableError
 from h9s.pki import Credential
-from tests.unit.apiserver.support import node
+from tests.builders.nodes import node
 
 
 @pytest.mark.parametrize(

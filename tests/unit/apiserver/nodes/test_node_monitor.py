@@ -14,7 +14,8 @@ from h9s.client.operations import create, delete, update_status
 from h9s.errors import NotFoundError, NotLeaderError
 from h9s.store.protocol import Leadership
 from h9s.testing.virtual_loop import VirtualTimeLoop, run_virtual
-from tests.unit.apiserver.support import Cluster, node
+from tests.builders.nodes import node
+from tests.unit.apiserver.support import Cluster
 
 LEADER = Leadership("r1", "leader", "r1", "10.0.0.1:7400", 3, ready=True)
 FOLLOWER = Leadership("r1", "follower", "r2", "10.0.0.2:7400", 2, ready=False)

@@ -16,8 +16,8 @@ from h9s.client.operations import create, delete, update
 from h9s.clock import SystemClock
 from h9s.errors import ForbiddenError
 from h9s.pki import ROLE_NODE, Identity
+from tests.unit.apiserver.allocations import stored
 from tests.unit.apiserver.support import ADMIN, Cluster, virtual
-from tests.unit.apiserver.test_addresses_model import stored
 
 
 def server(name: str, **labels: str) -> Node:

@@ -17,17 +17,10 @@ from h9s.errors import CompactedError, ForbiddenError, HistoryNotHeldError, Inva
 from h9s.store.model import KeyRange
 from h9s.store.sorted_keys import SortedKeys
 from h9s.testing.memory_store import MemoryStore
-from tests.unit.apiserver.support import (
-    ADMIN,
-    NODE_1,
-    OPERATOR,
-    Cluster,
-    lease,
-    meta,
-    namespace,
-    pod,
-    virtual,
-)
+from tests.builders.leases import lease
+from tests.builders.metadata import meta, namespace
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import ADMIN, NODE_1, OPERATOR, Cluster, virtual
 
 
 def selection(key=None, *, labels="", fields="", caller=ADMIN):

@@ -14,7 +14,10 @@ from h9s.apiserver.reads.watch_hub import Watcher, WatchHub
 from h9s.client.operations import create, delete, key_of, update
 from h9s.errors import CompactedError, UnavailableError
 from h9s.testing.virtual_loop import run_virtual
-from tests.unit.apiserver.support import ADMIN, OPERATOR, Cluster, lease, namespace, pod, virtual
+from tests.builders.leases import lease
+from tests.builders.metadata import namespace
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import ADMIN, OPERATOR, Cluster, virtual
 
 ADDED, MODIFIED, DELETED = api_pb2.WatchEvent.ADDED, api_pb2.WatchEvent.MODIFIED, api_pb2.WatchEvent.DELETED
 

@@ -8,7 +8,9 @@ from h9s.api.objects import from_object
 from h9s.apiserver.rpc import commit_stream
 from h9s.apiserver.rpc.commit_stream import CommitStreamSession
 from h9s.client.operations import create, update
-from tests.unit.apiserver.support import ADMIN, Cluster, lease, pod, virtual
+from tests.builders.leases import lease
+from tests.builders.pods import pod
+from tests.unit.apiserver.support import ADMIN, Cluster, virtual
 
 
 class Stream:

@@ -8,7 +8,9 @@ from h9s._pb import cluster_pb2
 from h9s.apiserver.rpc.join import MAX_TTL_SECONDS, check_token, is_expired, require_not_ready
 from h9s.client.operations import create, update_status
 from h9s.errors import AlreadyExistsError, UnauthenticatedError
-from tests.unit.apiserver.support import NOW, World, meta, node
+from tests.builders.metadata import meta
+from tests.builders.nodes import node
+from tests.unit.apiserver.support import NOW, World
 
 
 @pytest.fixture

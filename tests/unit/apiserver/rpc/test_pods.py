@@ -5,7 +5,7 @@ import pytest
 from h9s._pb import core_pb2
 from h9s.apiserver.rpc.pods import choose_container, require_running, require_started
 from h9s.errors import InvalidError
-from tests.unit.apiserver.support import pod
+from tests.builders.pods import pod
 
 
 def with_containers(*names, node_name="n1"):

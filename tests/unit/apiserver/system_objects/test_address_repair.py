@@ -10,20 +10,22 @@ from h9s.apiserver.settings import default_network
 from h9s.apiserver.system_objects.address_repair import AddressRepair
 from h9s.client.operations import create, delete, update
 from h9s.store.protocol import Leadership
-from tests.unit.apiserver.support import Cluster, copy_of, meta, node, virtual
-from tests.unit.apiserver.test_addresses import service
-from tests.unit.apiserver.test_addresses_model import assert_true_to_what_there_is, stored
+from tests.builders.metadata import copy_of, meta
+from tests.builders.nodes import node
+from tests.builders.services import service_with_ports
+from tests.unit.apiserver.allocations import assert_true_to_what_there_is, stored
+from tests.unit.apiserver.support import Cluster, virtual
 
 
 async def before_the_network() -> Cluster:
     """Objects of a version that gave nothing."""
     cluster = await Cluster.with_default_namespace()
     await cluster.commit(
-        create(service("plain")),
-        create(service("exposed", type="NodePort")),
-        create(service("balanced", type="LoadBalancer", external_traffic_policy="Local")),
-        create(service("elsewhere", cluster_ip="172.16.0.1")),
-        create(service("headless", cluster_ip="None")),
+        create(service_with_ports("plain")),
+        create(service_with_ports("exposed", type="NodePort")),
+        create(service_with_ports("balanced", type="LoadBalancer", external_traffic_policy="Local")),
+        create(service_with_ports("elsewhere", cluster_ip="172.16.0.1")),
+        create(service_with_ports("headless", cluster_ip="None")),
         create(node("n1")),
     )
     await cluster.commit(create(default_network()), caller=SYSTEM)
@@ -52,12 +54,12 @@ async def test_a_pool_that_is_added_serves_only_those_that_ask_for_an_address():
     cluster = await before_the_network()
     running = asyncio.create_task(AddressRepair(cluster.store, cluster.committer).run())
     await asyncio.sleep(2)
-    balanced = cluster.get(service("balanced"))
+    balanced = cluster.get(service_with_ports("balanced"))
     assert balanced.spec.load_balancer_ip == ""
     network = cluster.get(default_network())
     network.metadata.resource_version = ""
     network.spec.load_balancer_addresses.append("192.0.2.1-192.0.2.1")
-    asking = service("wishing", type="LoadBalancer", load_balancer_ip="203.0.113.1")
+    asking = service_with_ports("wishing", type="LoadBalancer", load_balancer_ip="203.0.113.1")
     await cluster.commit(create(asking))
     await cluster.commit(update(network))
     await asyncio.sleep(2)
@@ -73,9 +75,9 @@ async def test_what_nobody_has_is_taken_back_and_nothing_else():
     cluster = await before_the_network()
     addresses = AddressRepair(cluster.store, cluster.committer)
     await addresses.repair()
-    gone = cluster.get(service("plain"))
+    gone = cluster.get(service_with_ports("plain"))
     await cluster.commit(delete(gone))
-    for number, owner in enumerate((gone, cluster.get(service("exposed")))):
+    for number, owner in enumerate((gone, cluster.get(service_with_ports("exposed")))):
         lost = new_allocation(
             f"service-10.96.9.{number}",
             f"10.96.9.{number}",
@@ -95,7 +97,7 @@ async def test_one_that_is_claimed_meanwhile_is_not_taken_back():
     cluster = await before_the_network()
     addresses = AddressRepair(cluster.store, cluster.committer)
     await addresses.repair()
-    made = cluster.get(service("plain"))
+    made = cluster.get(service_with_ports("plain"))
     lost = new_allocation("node-port-30123", "30123", made, uid="u", now=made.metadata.creation_timestamp)
     await cluster.commit(create(lost), caller=SYSTEM)
     claiming = copy_of(made, resource_version="")

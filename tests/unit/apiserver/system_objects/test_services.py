@@ -19,7 +19,8 @@ from h9s.client.operations import create, delete, update
 from h9s.errors import InvalidError, NotLeaderError
 from h9s.kubelet.containers.environment import service_variables
 from h9s.store.protocol import Leadership
-from tests.unit.apiserver.support import Cluster, copy_of, meta, namespace, virtual
+from tests.builders.metadata import copy_of, meta, namespace
+from tests.unit.apiserver.support import Cluster, virtual
 
 REPLICAS = {"r1": "10.0.0.1:7400", "r2": "10.0.0.2:7400", "r3": "10.0.0.3:7410"}
 

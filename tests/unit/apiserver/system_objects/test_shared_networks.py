@@ -7,8 +7,9 @@ import pytest
 from h9s.apiserver.system_objects.shared_networks import NetworkLists
 from h9s.client import operations
 from h9s.errors import ForbiddenError
+from tests.builders.workloads import replica_set
 from tests.unit.apiserver.confined import LIST, confined, cron_job, deployment, member, on
-from tests.unit.apiserver.support import Cluster, replica_set, virtual
+from tests.unit.apiserver.support import Cluster, virtual
 
 
 async def cluster_of_earlier_version(monkeypatch, *objects):

@@ -12,8 +12,8 @@ from h9s.ingress.acme.schedule import DAY, HOUR, MINUTE, WEEK, next_step
 from h9s.ingress.acme.state import MAX_BYTES, count_failure, forget_old, shrink
 from h9s.ingress.acme.tls_secrets import Stored
 from h9s.ingress.acme.wanted import Wanted, demand_of
+from tests.builders.ingress import ingress, rule
 from tests.unit.ingress.acme.worlds import THUMBPRINT, site
-from tests.unit.ingress.objects import ingress, rule
 
 
 def demand(*ingresses, served=None):

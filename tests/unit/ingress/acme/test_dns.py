@@ -14,9 +14,9 @@ from h9s.api.ingress.page_name import ingress_for
 from h9s.client.informer import key_of
 from h9s.ingress.acme.schedule import DAY, MINUTE
 from h9s.ingress.acme.wanted import demand_of
+from tests.builders.ingress import ingress, rule
 from tests.unit.client.virtual import until, virtual
 from tests.unit.ingress.acme.worlds import cluster, site
-from tests.unit.ingress.objects import ingress, rule
 
 BOTH = ("*.home.example", "home.example")
 

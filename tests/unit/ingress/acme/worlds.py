@@ -40,9 +40,9 @@ from h9s.ingress.controller import COMPONENT, Controller
 from h9s.ingress.haproxy_config import CHALLENGES, ListenOptions
 from h9s.ingress.status import StatusSyncer
 from h9s.testing.fake_api import FakeApi
+from tests.builders.ingress import ingress, rule
+from tests.builders.nodes import node_at
 from tests.unit.client.virtual import new_client
-from tests.unit.ingress.objects import ingress, rule
-from tests.unit.ingress.test_status_syncer import node
 from tests.unit.ingress.worlds import FakeBalancer
 
 SETTINGS = AcmeSettings("ops@example.org", "https://authority.invalid/directory")
@@ -265,7 +265,7 @@ class World:
 
     async def start(self, name: str, *, orders: bool = True) -> None:
         if (await self.client.look_up(core_pb2.Node, name))[0] is None:
-            await self.client.create(node(name, f"10.0.0.{name[1:]}"))
+            await self.client.create(node_at(name, f"10.0.0.{name[1:]}"))
         self.balancers[name] = Balancer()
         self.machines[name] = self._group.create_task(self._run(name, orders=orders))
 

@@ -16,7 +16,7 @@ from h9s.kubelet.runtime import ContainerConfig, SandboxConfig
 from h9s.kubelet.server.server import PodsServer
 from h9s.kubelet.server.streaming import relay
 from h9s.testing.fake_runtime import FakeRuntime
-from tests.unit.cli.objects import pod as make_pod
+from tests.builders.pods import reported_pod as make_pod
 
 Request, Response = api_pb2.PortForwardRequest, api_pb2.PortForwardResponse
 

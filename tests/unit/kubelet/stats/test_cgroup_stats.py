@@ -9,7 +9,7 @@ import pytest
 from h9s.kubelet.docker.cgroup_stats import container_stats, sandbox_interfaces
 from h9s.kubelet.stats import kernel
 from h9s.kubelet.stats.model import ContainerStats, DeviceIo, Interface, Traffic
-from tests.unit.kubelet.test_cgroups import ID, version_1, version_2, write
+from tests.unit.kubelet.cgroup_files import ID, version_1, version_2, write
 
 V1 = f"docker/{ID}"
 V2 = f"cgroup/system.slice/docker-{ID}.scope"

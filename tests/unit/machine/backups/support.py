@@ -11,7 +11,7 @@ from h9s._pb import backup_pb2
 from h9s.apiserver.secret_encryption import SecretKey, save_keys
 from h9s.machine_parts.layout import Layout
 from h9s.store.state_snapshot import encode
-from tests.unit.apiserver.test_settings import changed
+from tests.builders.machines import apiserver_settings
 
 TOKEN = "a token for servers"
 WORKER_TOKEN = "a token for workers"
@@ -26,7 +26,7 @@ def server_machine(folder):
     save_keys(layout.secret_keys, (SecretKey("k1", bytes(32)),))
     layout.join_tokens.write_text(yaml.safe_dump({"server": TOKEN, "worker": WORKER_TOKEN}))
     files = {"ca": "ca.crt", "caKey": "ca.key", "certificate": "replica.crt", "key": "replica.key"}
-    document = changed(
+    document = apiserver_settings(
         pki={name: f"pki/{file}" for name, file in files.items()}, secretKeys=layout.secret_keys.name
     )
     layout.apiserver_config.write_text(yaml.safe_dump(document))

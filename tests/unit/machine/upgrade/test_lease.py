@@ -6,19 +6,11 @@ import pytest
 
 from h9s._pb import coordination_pb2
 from h9s.api.machines.upgrades import NAMESPACE, RESERVATION, UPGRADE
-from h9s.clock import now_timestamp
 from h9s.errors import RefusedError
 from h9s.machine.upgrade.lease import MaintenanceLock, upgrade_lease
 from h9s.testing.fake_api import FakeApi
+from tests.builders.machines import held_upgrade_lease
 from tests.unit.client.virtual import new_client, virtual
-
-
-def lease_of(machine, client):
-    lease = coordination_pb2.Lease()
-    lease.metadata.name, lease.metadata.namespace = UPGRADE, NAMESPACE
-    lease.spec.holder_identity, lease.spec.lease_duration_seconds = machine, 60
-    lease.spec.renew_time.CopyFrom(now_timestamp(client.clock))
-    return lease
 
 
 @virtual
@@ -38,7 +30,7 @@ async def test_another_machine_waits_until_the_first_has_finished():
 @virtual
 async def test_a_machine_that_died_blocks_the_others_for_a_minute_and_itself_never():
     client = new_client(FakeApi())
-    await client.create(lease_of("m1", client))
+    await client.create(held_upgrade_lease("m1", client))
     await asyncio.sleep(50)
     with pytest.raises(RefusedError, match=r"try again in \d+ s"):
         async with upgrade_lease(client, "m2"):
@@ -46,7 +38,7 @@ async def test_a_machine_that_died_blocks_the_others_for_a_minute_and_itself_nev
     await asyncio.sleep(11)
     async with upgrade_lease(client, "m2"):
         pass
-    await client.update(lease_of("m1", client))
+    await client.update(held_upgrade_lease("m1", client))
     async with upgrade_lease(client, "m1"):
         pass
 
@@ -57,7 +49,7 @@ async def test_the_lease_is_released_although_a_late_renewal_is_stored_first(mon
 
     async def commit_after_renewal(writes):
         monkeypatch.undo()
-        await client.update(lease_of("m1", client))
+        await client.update(held_upgrade_lease("m1", client))
         return await client.commit(writes)
 
     async with upgrade_lease(client, "m1"):
@@ -71,7 +63,7 @@ async def test_the_lease_is_released_although_a_late_renewal_is_stored_first(mon
 @virtual
 async def test_a_lease_may_be_a_little_ahead_but_is_ignored_if_it_ends_much_later(name, ahead, duration):
     client = new_client(FakeApi())
-    lease = lease_of("m1", client)
+    lease = held_upgrade_lease("m1", client)
     lease.metadata.name = name
     lease.spec.renew_time.seconds += 300
     await client.create(lease)

@@ -23,8 +23,8 @@ from h9s.machine.upgrade.upgrade_request import (
 from h9s.machine_parts.layout import Layout
 from h9s.programs.progress import NoProgress
 from h9s.testing.fake_api import FakeApi
+from tests.builders.machines import held_upgrade_lease
 from tests.unit.client.virtual import new_client, virtual
-from tests.unit.machine.upgrade.test_lease import lease_of
 
 WHEEL = random.Random(1).randbytes(600_000)
 
@@ -160,7 +160,7 @@ async def test_a_machine_frees_only_the_lease_of_its_finished_upgrade(tmp_path, 
     wheel = await store_wheel(client, "h9s-2-py3-none-any.whl", WHEEL)
     await write_request(client, replace(wheel, id="1", machine="b:1"))
     await asyncio.sleep(taken_at)
-    await client.create(lease_of("b:1", client))
+    await client.create(held_upgrade_lease("b:1", client))
     await asyncio.sleep(next_at - taken_at)
     await write_request(client, replace(wheel, id="2", machine="c:1"))
     await asyncio.sleep(10)

@@ -7,40 +7,8 @@ from collections.abc import Iterable
 from dns.name import Name
 from dns.rdata import Rdata
 
-from h9s._pb import meta_pb2, services_pb2
+from h9s._pb import services_pb2
 from h9s.proxy.dns.records import Records, address_record, service_records, slice_records
-
-
-def port(name="", number=80, protocol="TCP"):
-    return services_pb2.ServicePort(name=name, port=number, protocol=protocol)
-
-
-def service(name="web", *, namespace="default", ip="10.96.0.7", ports=(), **spec):
-    return services_pb2.Service(
-        metadata=meta_pb2.ObjectMeta(name=name, namespace=namespace),
-        spec=services_pb2.ServiceSpec(
-            cluster_ip=ip, ports=ports or [port()], type=spec.pop("type", "ClusterIP"), **spec
-        ),
-    )
-
-
-def endpoint(*addresses, hostname="", ready=None):
-    conditions = services_pb2.EndpointConditions()
-    if ready is not None:
-        conditions.ready = ready
-    return services_pb2.Endpoint(addresses=addresses, hostname=hostname, conditions=conditions)
-
-
-def endpoint_slice(*endpoints, of="web", namespace="default", name="", ports=(), kind="IPv4"):
-    ports = ports or [services_pb2.EndpointSlicePort(port=8080, protocol="TCP")]
-    return services_pb2.EndpointSlice(
-        metadata=meta_pb2.ObjectMeta(
-            name=name or f"{of}-1", namespace=namespace, labels={"kubernetes.io/service-name": of}
-        ),
-        address_type=kind,
-        endpoints=endpoints,
-        ports=ports,
-    )
 
 
 def texts(records: Iterable[Rdata]) -> list[str]:

@@ -6,7 +6,8 @@ from hypothesis import strategies as st
 
 from h9s._pb import services_pb2
 from h9s.proxy.dns.records import as_headless
-from tests.unit.proxy.dns.objects import all_records, endpoint, endpoint_slice, port, service, texts
+from tests.builders.services import endpoint, endpoint_slice, port, service
+from tests.unit.proxy.dns.objects import all_records, texts
 
 DOMAIN = dns.name.from_text("cluster.local")
 REVERSE = "7.0.96.10.in-addr.arpa."

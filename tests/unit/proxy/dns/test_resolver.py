@@ -11,7 +11,8 @@ from h9s.proxy.dns.packet_cache import PacketCache
 from h9s.proxy.dns.resolver import Resolver
 from h9s.proxy.dns.upstream import Server, Upstream
 from h9s.proxy.dns.zone import Zone
-from tests.unit.proxy.dns.objects import all_records, endpoint, endpoint_slice, port, service
+from tests.builders.services import endpoint, endpoint_slice, port, service
+from tests.unit.proxy.dns.objects import all_records
 
 SVC = "default.svc.cluster.local"
 

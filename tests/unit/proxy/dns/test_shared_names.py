@@ -27,7 +27,8 @@ from h9s.proxy.dns.shared_names import SharedNames
 from h9s.proxy.dns.upstream import Server, Upstream
 from h9s.proxy.dns.zone import Zone
 from h9s.proxy.policy.pods import reduce_pod
-from tests.unit.proxy.dns.objects import all_records, endpoint, endpoint_slice
+from tests.builders.services import endpoint, endpoint_slice
+from tests.unit.proxy.dns.objects import all_records
 
 ON = "networks: [t2_proxy]"
 NETWORKS = "{t2_proxy: {external: true}, other: {name: other}, infra_default: {external: true}}"

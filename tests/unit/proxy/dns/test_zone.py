@@ -5,7 +5,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from h9s.proxy.dns.zone import Outcome, Zone
-from tests.unit.proxy.dns.objects import all_records, endpoint, endpoint_slice, port, service, texts
+from tests.builders.services import endpoint, endpoint_slice, port, service
+from tests.unit.proxy.dns.objects import all_records, texts
 
 RANGES = ("10.244.0.0/16", "10.96.0.0/16")
 

@@ -19,7 +19,7 @@ from h9s.raft.history.blocks import decode, encode
 from h9s.store.history_view import HistoryView
 from h9s.store.model import ALL_KEYS, Change, KeyRange, KeyValue, RevisionRecord
 from tests.unit.store.histories import AppliedScript, histories, ranges
-from tests.unit.store.test_state_machine import entry
+from tests.unit.store.transactions import entry
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from h9s.raft.settings import HistorySettings
 from h9s.store.model import ALL_KEYS
 from h9s.store.state_machine import StateMachine
 from h9s.testing.memory_archive import MemoryArchive
-from tests.unit.store.test_state_machine import KEYS, apply, entry, put
+from tests.unit.store.transactions import KEYS, apply, entry, put
 
 START = 1_700_000_000
 YEAR = 365 * 86400.0

@@ -13,7 +13,7 @@ from h9s.raft.snapshots.install import SnapshotInstaller
 from h9s.store.snapshot import StateSnapshot, encode
 from h9s.store.state_machine import StateMachine
 from tests.unit.raft.harness import SETTINGS, Replica, append, rejection
-from tests.unit.store.test_state_machine import apply, put
+from tests.unit.store.transactions import apply, put
 
 
 class End:

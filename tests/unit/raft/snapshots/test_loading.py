@@ -15,7 +15,7 @@ from h9s.raft.snapshots.files import SnapshotFiles
 from h9s.raft.snapshots.inspection import JOURNAL, SNAPSHOTS, inspect
 from h9s.raft.snapshots.loading import load_state
 from h9s.store.state_machine import StateMachine
-from tests.unit.raft.snapshots.test_inspection import entry, fill
+from tests.unit.raft.snapshots.data_folders import entry, fill
 
 
 def loaded(folder, *, incarnation=0):
