@@ -10,13 +10,14 @@ from tests.builders.metadata import meta
 
 
 def rule(verbs: str, resources: str, group: str = "", names: str = "") -> rbac_pb2.PolicyRule:
+    """Return a rule of a role. Spaces separate its verbs, its resources and its names."""
     return rbac_pb2.PolicyRule(
         verbs=verbs.split(), api_groups=[group], resources=resources.split(), resource_names=names.split()
     )
 
 
 def role(name: str, *rules: rbac_pb2.PolicyRule, ns: str = "default", **fields: Any) -> Any:
-    """A Role; with an empty namespace a ClusterRole."""
+    """Return a Role, or a ClusterRole if the namespace is empty."""
     cls = rbac_pb2.Role if ns else rbac_pb2.ClusterRole
     return cls(metadata=meta(name, ns, **fields), rules=rules)
 
@@ -24,7 +25,7 @@ def role(name: str, *rules: rbac_pb2.PolicyRule, ns: str = "default", **fields: 
 def binding(
     name: str, to: str, *, kind: str = "Role", ns: str = "default", subject: str = "User/alice"
 ) -> Any:
-    """A RoleBinding; with an empty namespace a ClusterRoleBinding."""
+    """Return a RoleBinding to the role `to`, or a ClusterRoleBinding if the namespace is empty."""
     cls = rbac_pb2.RoleBinding if ns else rbac_pb2.ClusterRoleBinding
     subject_kind, subject_name = subject.split("/")
     return cls(
@@ -35,5 +36,5 @@ def binding(
 
 
 def granted(*rules: rbac_pb2.PolicyRule, ns: str = "default", name: str = "granted") -> list[Any]:
-    """A role with these rules, and its binding to alice."""
+    """Return a role with these rules, and its binding to the user alice."""
     return [role(name, *rules, ns=ns), binding(name, name, ns=ns)]

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.backups import backups
 from h9s.api.volumes import storage
+from tests.builders.nodes import node
+from tests.builders.pods import pod
 
 
 def backup_node(name, ready="True", **labels):
-    status = {"conditions": [{"type": "Ready", "status": ready}], "declared_features": [backups.NODE_FEATURE]}
-    return Node(metadata={"name": name, "labels": labels}, status=status)
+    """Return a node that can take part in backups."""
+    return node(name, ready=ready, features=[backups.NODE_FEATURE], labels=labels)
 
 
 def claim_with_volume(name, on="n1", *, wish=None, labels=None, nfs=False, storage_class="local-path"):
+    """Return a claim and its volume, on the node `on` or on NFS. `wish` says whether to back it up."""
     metadata = {"name": name, "namespace": "shop", "uid": name}
     made = PersistentVolumeClaim(
         metadata=metadata | {"labels": labels},
@@ -32,9 +34,8 @@ def claim_with_volume(name, on="n1", *, wish=None, labels=None, nfs=False, stora
 
 
 def pod_with_claims(name, *claims, on="n1", annotations=None, volumes=(), **spec):
-    mounts = [{"name": each, "persistent_volume_claim": {"claim_name": each}} for each in claims]
-    return Pod(
-        metadata={"name": name, "namespace": "shop", "uid": name, "annotations": annotations},
-        spec={"node_name": on, "volumes": [*mounts, *volumes], "containers": [{"name": "main"}], **spec},
-        status={"phase": "Running"},
+    """Return a running pod on the node `on` that has these claims, and then the other `volumes`."""
+    spec["volumes"] = volumes
+    return pod(
+        name, "shop", node=on, claims=claims, phase="Running", spec=spec, uid=name, annotations=annotations
     )

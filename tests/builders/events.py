@@ -17,6 +17,7 @@ def event(
     count: int = 1,
     type: str = "Normal",  # noqa: A002
 ) -> core_pb2.Event:
+    """Return an event about an object, which last happened so many seconds before START."""
     result = core_pb2.Event()
     result.metadata.name, result.metadata.namespace = name, "default"
     result.involved_object.kind, result.involved_object.name = kind, about

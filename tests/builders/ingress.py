@@ -14,15 +14,18 @@ MIDDLEWARES = f"{TRAEFIK}router.middlewares"
 
 
 def path(where="/", *, to="web", number=80, kind="Prefix"):
+    """Return a path of a rule that leads to the Service `to`. `number` may also be the name of a port."""
     wanted = {"name": number} if isinstance(number, str) else {"number": number}
     return {"path": where, "pathType": kind, "backend": {"service": {"name": to, "port": wanted}}}
 
 
 def rule(host, *paths):
+    """Return the rule for a host. By default, it sends everything to the Service `web`."""
     return {"host": host, "http": {"paths": list(paths or [path()])}}
 
 
 def ingress(name="site", *rules, age=0, namespace="default", annotations=None, **spec):
+    """Return an Ingress that is `age` seconds older than the default. Further keywords go into its spec."""
     made = codec.from_dict(
         {
             "apiVersion": "networking.k8s.io/v1",
@@ -36,6 +39,7 @@ def ingress(name="site", *rules, age=0, namespace="default", annotations=None, *
 
 
 def ingress_class(name, *, controller="h9s.io/ingress", default=False):
+    """Return an IngressClass, which belongs to h9s' own controller by default."""
     annotations = {"ingressclass.kubernetes.io/is-default-class": "true"} if default else {}
     return networking_pb2.IngressClass(
         metadata=meta_pb2.ObjectMeta(name=name, annotations=annotations),
@@ -44,11 +48,13 @@ def ingress_class(name, *, controller="h9s.io/ingress", default=False):
 
 
 def site(values, *paths, name="site", **options):
+    """Return an Ingress for a.example with these annotations. Keys without a prefix get that of nginx."""
     prefixed = {key if "/" in key else NGINX_PREFIX + key: text for key, text in values.items()}
     return ingress(name, rule("a.example", *paths), annotations=prefixed, **options)
 
 
 def proxy_service(port=443, *, protocol="TCP", keeps=KEEP, at=(), **spec):
+    """Return the Service of a user's own reverse proxy, which is published at the addresses `at`."""
     made = Service()
     made.metadata.namespace, made.metadata.name = "default", "traefik"
     made.metadata.annotations[CLIENT_ADDRESS] = keeps

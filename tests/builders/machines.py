@@ -1,4 +1,4 @@
-"""What the machines of a cluster report and hold: the status of a server, and the lock of an upgrade."""
+"""A server's settings and status, and the lock that a machine holds during an upgrade."""
 
 import copy
 from typing import Any
@@ -7,7 +7,7 @@ from h9s._pb import cluster_pb2, coordination_pb2
 from h9s.api.machines.upgrades import NAMESPACE, UPGRADE
 from h9s.clock import now_timestamp
 
-GOOD: dict[str, Any] = {
+APISERVER_SETTINGS: dict[str, Any] = {
     "clusterId": "c1",
     "replicaId": "r1",
     "dataDir": "data",
@@ -29,6 +29,7 @@ GOOD: dict[str, Any] = {
 
 
 def held_upgrade_lease(machine, client):
+    """Return the lock of upgrades, which a machine has just renewed by the client's clock."""
     lease = coordination_pb2.Lease()
     lease.metadata.name, lease.metadata.namespace = UPGRADE, NAMESPACE
     lease.spec.holder_identity, lease.spec.lease_duration_seconds = machine, 60
@@ -37,6 +38,7 @@ def held_upgrade_lease(machine, client):
 
 
 def server_status(name: str, *, leader: str = "r1", term: int = 4) -> cluster_pb2.ClusterStatusResponse:
+    """Return what one of the servers r1, r2 and r3 says about itself and the cluster."""
     status = cluster_pb2.ClusterStatusResponse(
         replica_id=name,
         role="leader" if name == leader else "follower",
@@ -55,4 +57,5 @@ def server_status(name: str, *, leader: str = "r1", term: int = 4) -> cluster_pb
 
 
 def apiserver_settings(**fields):
-    return {**copy.deepcopy(GOOD), **fields}
+    """Return the content of a valid configuration file for an apiserver, with these keys replaced."""
+    return {**copy.deepcopy(APISERVER_SETTINGS), **fields}

@@ -6,6 +6,7 @@ from typing import Any
 
 from h9s._pb import core_pb2, meta_pb2
 
+#: The time at which the clocks of tests start, in seconds since 1970.
 START = 1_700_000_000
 
 
@@ -27,11 +28,12 @@ def meta(
 
 
 def namespace(name: str, **fields: Any) -> core_pb2.Namespace:
+    """Return a namespace. Further keywords go to `meta`."""
     return core_pb2.Namespace(metadata=meta(name, **fields))
 
 
 def copy_of(message: Any, **metadata: Any) -> Any:
-    """A copy, with these fields of its metadata replaced."""
+    """Return a copy of an object, with these fields of its metadata replaced."""
     copied = type(message)()
     copied.CopyFrom(message)
     for field, value in metadata.items():
@@ -40,4 +42,5 @@ def copy_of(message: Any, **metadata: Any) -> Any:
 
 
 def named(cls: type[Any], name: str, namespace: str = "", **fields: Any) -> Any:
+    """Return an object of any class. Further keywords are its own fields, such as `spec`."""
     return cls(metadata={"name": name, "namespace": namespace}, **fields)

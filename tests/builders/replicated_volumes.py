@@ -19,12 +19,13 @@ EARLIER = Timestamp(seconds=START - 300)
 
 
 def database_claim(mode="ReadWriteOnce", **spec):
+    """Return the claim `db` of 1 GiB. Further keywords are fields of its spec."""
     spec |= {"access_modes": [mode], "resources": {"requests": {"storage": "1Gi"}}}
     return PersistentVolumeClaim(metadata=meta("db", "default"), spec=PersistentVolumeClaimSpec(**spec))
 
 
 def level_record(**status):
-    """Current on n1 and n2; n3 has a retired copy."""
+    """Return the record `pv`, with current copies on n1 and n2, and a retired copy on n3."""
     record = new_record("pv", database_claim(), replicated_class(), "")
     fields: Any = {"epoch": 5, "primary": "n1", "link": "Open", "formatted": True} | status
     record.MergeFrom(ReplicatedVolume(status=fields))
@@ -39,7 +40,8 @@ RECORD = level_record(successor="n2")
 VOLUME = new_volume("pv", database_claim(), replicated_class(), node())
 
 
-def level(differing: int = 0) -> ReplicatedVolume:
+def connected_record(differing: int = 0) -> ReplicatedVolume:
+    """Return the record `pv-db`, whose copies on n1 and n2 report that they are connected and current."""
     spec = {"claim_namespace": "default", "claim_name": "db", "size_bytes": 2**30, "port": 17400}
     status = {"epoch": 5, "primary": "n1", "link": "Open", "formatted": True}
     record: ReplicatedVolume = named(ReplicatedVolume, "pv-db", spec=spec, status=status)
@@ -50,20 +52,23 @@ def level(differing: int = 0) -> ReplicatedVolume:
     return record
 
 
-def apart(successor: str = "", attachment: str = "n2") -> ReplicatedVolume:
-    record = level()
+def disconnected_record(successor: str = "", attachment: str = "n2") -> ReplicatedVolume:
+    """Return the record `pv-db` after its copies have lost their connection."""
+    record = connected_record()
     record.status.successor, record.status.copies[1].report.attachment = successor, attachment
     for each in record.status.copies:
         each.report.connection = "Unconnected"
     return record
 
 
-def stale() -> ReplicatedVolume:
-    return records.fenced(apart(), EARLIER)
+def stale_record() -> ReplicatedVolume:
+    """Return the record `pv-db` after its primary has gone on without the other copy."""
+    return records.fenced(disconnected_record(), EARLIER)
 
 
-def resyncing() -> ReplicatedVolume:
-    record = stale()
+def resyncing_record() -> ReplicatedVolume:
+    """Return the record `pv-db` while its stale copy catches up."""
+    record = stale_record()
     source, target = (each.report for each in record.status.copies)
     source.connection = "SyncSource"
     target.MergeFrom(

@@ -6,6 +6,7 @@ USERS = "traefik.http.middlewares.staff.basicauth.users"
 
 
 def traefik_stack(middlewares="", ports=("80:80",)):
+    """Return the services of a Compose file that runs Traefik, with these middlewares on its entry point."""
     command = [
         "--providers.docker",
         "--entrypoints.web.address=:80",

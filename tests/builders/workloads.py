@@ -13,6 +13,7 @@ from tests.builders.metadata import START, meta
 
 
 def replica_set(name: str = "web", ns: str = "default", *, replicas: int = 1) -> apps_pb2.ReplicaSet:
+    """Return a ReplicaSet without a status, whose pods have its name as their label `app`."""
     labels = {"app": name}
     template = core_pb2.PodTemplateSpec(
         metadata=meta_pb2.ObjectMeta(labels=labels),
@@ -25,6 +26,7 @@ def replica_set(name: str = "web", ns: str = "default", *, replicas: int = 1) ->
 
 
 def deployment(name: str = "web", *, replicas: int = 3, image: str = "web:1") -> apps_pb2.Deployment:
+    """Return a stored Deployment whose pods are all updated and ready."""
     result = apps_pb2.Deployment()
     result.metadata.name, result.metadata.namespace = name, "default"
     result.metadata.uid = f"uid-deployment-{name}"
@@ -42,6 +44,7 @@ def deployment(name: str = "web", *, replicas: int = 3, image: str = "web:1") ->
 def replica_set_of(
     owner: apps_pb2.Deployment, *, revision: int, image: str = "web:1", replicas: int = 0
 ) -> apps_pb2.ReplicaSet:
+    """Return the stored ReplicaSet of one of a Deployment's revisions."""
     result = apps_pb2.ReplicaSet()
     result.metadata.name = f"{owner.metadata.name}-r{revision}"
     result.metadata.namespace = owner.metadata.namespace
@@ -67,7 +70,7 @@ def replica_set_of(
 
 
 def stateful_set(name: str = "db", *, replicas: int = 3, image: str = "db:1") -> apps_pb2.StatefulSet:
-    """All of its pods are there, updated and ready."""
+    """Return a stored StatefulSet whose pods are all updated and ready."""
     result = apps_pb2.StatefulSet()
     result.metadata.name, result.metadata.namespace = name, "default"
     result.metadata.uid, result.metadata.generation = f"uid-statefulset-{name}", 1
@@ -87,7 +90,7 @@ def stateful_set(name: str = "db", *, replicas: int = 3, image: str = "db:1") ->
 
 
 def daemon_set(name: str = "agent", *, nodes: int = 3, image: str = "agent:1") -> apps_pb2.DaemonSet:
-    """All of its pods are there, updated and ready."""
+    """Return a stored DaemonSet whose pods are all updated and ready."""
     result = apps_pb2.DaemonSet()
     result.metadata.name, result.metadata.namespace = name, "default"
     result.metadata.uid, result.metadata.generation = f"uid-daemonset-{name}", 1
@@ -107,7 +110,7 @@ def daemon_set(name: str = "agent", *, nodes: int = 3, image: str = "agent:1") -
 def controller_revision(
     owner: apps_pb2.StatefulSet | apps_pb2.DaemonSet, number: int, *, image: str = "", cause: str = ""
 ) -> apps_pb2.ControllerRevision:
-    """A revision of the owner's template, with another image if one is given."""
+    """Return a revision of the owner's template, with another image if one is given."""
     result = apps_pb2.ControllerRevision(revision=number)
     result.metadata.name, result.metadata.namespace = f"{owner.metadata.name}-r{number}", "default"
     result.metadata.uid = f"uid-{result.metadata.name}"
@@ -127,6 +130,10 @@ def controller_revision(
 def workload_with_config(
     kind: str = "Deployment", *, value: str = "true", optional: bool = False, **pod: Any
 ) -> Any:
+    """Return a workload that reads the ConfigMap and the Secret `a`.
+
+    Its annotation that asks for a rollout when they change has the given `value`.
+    """
     sources = [{"configMapRef": {"name": "a"}}, {"secretRef": {"name": "a", "optional": optional}}]
     pod["containers"] = [{"name": "main", "image": "app:1", "envFrom": sources}]
     metadata = {"name": kind.lower(), "namespace": "default", "annotations": {ROLLOUT_ON_CHANGE: value}}

@@ -60,7 +60,7 @@ async def running(library, namespace, kubeconfig, folder):
         "PATH": os.defpath,
     }
     if library == "client-node":
-        node = await asyncio.to_thread(tools.node)
+        node = await asyncio.to_thread(tools.node_js)
         command = [str(node), str(HERE / "libraries/with_client_node.cjs")]
         environment["NODE_PATH"] = str(node.with_name("node_modules"))
     else:

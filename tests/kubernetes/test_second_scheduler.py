@@ -7,7 +7,7 @@ import yaml
 
 from cluster.slowness import scaled
 from tests.kubernetes import tools
-from tests.kubernetes.kubectl.manifests import pod
+from tests.kubernetes.kubectl.manifests import pod_manifest
 from tests.kubernetes.programs import Kubectl
 from tests.waiting import block_until
 
@@ -29,7 +29,7 @@ def test_kube_scheduler_binds_pods_and_reports(kubeconfig, namespace, tmp_path):
         "profiles": [{"schedulerName": "second"}],
     }
     for name, node in (("fits", "n2"), ("waits", "none")):
-        document = yaml.safe_load(pod())
+        document = yaml.safe_load(pod_manifest())
         document["metadata"]["name"] = name
         document["spec"] |= {"schedulerName": "second", "nodeSelector": {"kubernetes.io/hostname": node}}
         kubectl("create -f -", json.dumps(document))

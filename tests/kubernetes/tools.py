@@ -79,7 +79,7 @@ def control_plane() -> Path:
     return cached("control-plane-1.34", install)
 
 
-def node() -> Path:
+def node_js() -> Path:
     """Node.js, with `@kubernetes/client-node` in `node_modules` beside it."""
     return cached(f"client-node-{_NODE_CLIENT}", _install_node_client) / "node"
 

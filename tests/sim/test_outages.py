@@ -34,7 +34,9 @@ TIES = {
 
 
 async def cordon(cluster, name, *, is_on=True):
-    await cluster.edit(node(cluster, name), lambda stored: setattr(stored.spec, "unschedulable", is_on))
+    await cluster.edit(
+        stored_node(cluster, name), lambda stored: setattr(stored.spec, "unschedulable", is_on)
+    )
 
 
 async def fill_n1(cluster, *others):
@@ -55,7 +57,7 @@ def uids(cluster):
     }
 
 
-def node(cluster, name):
+def stored_node(cluster, name):
     return next(each for each in cluster.objects(Node) if each.metadata.name == name)
 
 
@@ -65,7 +67,7 @@ def pod_of(cluster, app):
 
 
 def is_ready(cluster, name):
-    return conditions.is_true(node(cluster, name).status.conditions, "Ready")
+    return conditions.is_true(stored_node(cluster, name).status.conditions, "Ready")
 
 
 def kill_processes(cluster, *apps):
@@ -93,11 +95,14 @@ def test_pods_that_work_outlast_the_engine_and_new_ones_go_elsewhere():
         await asyncio.sleep(120)
         assert is_ready(cluster, "n1")
         assert serving(cluster)["new", "n2"] == 4
-        assert "container runtime is not responding" in of_node(node(cluster, "n1"), snapshot_of([])).cause
+        assert (
+            "container runtime is not responding"
+            in of_node(stored_node(cluster, "n1"), snapshot_of([])).cause
+        )
         start_engine(cluster)
         await cluster.rest()
         assert {app: pod_of(cluster, app).status for app in before} == statuses
-        assert of_node(node(cluster, "n1"), snapshot_of([])).level == "ok"
+        assert of_node(stored_node(cluster, "n1"), snapshot_of([])).level == "ok"
 
     simulate(story, NODES)
 
@@ -152,13 +157,15 @@ def test_a_pod_that_stays_goes_when_another_node_can_run_it_or_a_person_says_so(
         before = await fill_n1(cluster)
         await cluster.power_off("n1")
         await cluster.rest()
-        await cluster.edit(node(cluster, "n2"), lambda stored: stored.metadata.labels.update(disk="hdd"))
+        await cluster.edit(
+            stored_node(cluster, "n2"), lambda stored: stored.metadata.labels.update(disk="hdd")
+        )
         await until(lambda: serving(cluster)["affinity", "n2"], seconds=5)
         await cluster.admin.commit([operations.evict(pod_of(cluster, "selector"))])
         await cluster.rest(5)
         assert [app for app in TIES if uids(cluster)[app] == before[app]] == ["claim", "named"]
         await cluster.edit(
-            node(cluster, "n1"), lambda stored: stored.spec.taints.add(key="go", effect="NoExecute")
+            stored_node(cluster, "n1"), lambda stored: stored.spec.taints.add(key="go", effect="NoExecute")
         )
         await cluster.rest(5)
         assert not set(uids(cluster).values()) & set(before.values())
@@ -183,7 +190,7 @@ def test_a_pod_without_an_owner_waits_for_the_engine(survivors):
 def test_a_drain_guard_troubles_nobody_and_goes_with_the_cordon():
     async def story(cluster):
         await cordon(cluster, "n1")
-        guard = new_drain_guard(node(cluster, "n1"))
+        guard = new_drain_guard(stored_node(cluster, "n1"))
         plan = await cluster.admin.plan([operations.create(guard)], without_nodes=["n1"])
         assert not any(each.pods or said(each).get("n1") for each in (plan.change, *plan.losses))
         await cluster.admin.commit([operations.create(guard), operations.update_status(guard)])

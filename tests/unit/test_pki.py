@@ -91,18 +91,18 @@ def handshake(tmp_path, *, server, server_ca, client, client_ca, name=pki.APISER
     return seen["client"], seen["server"]
 
 
-def node(ca, **kwargs):
+def node_credential(ca, **kwargs):
     return pki.issue(ca, common_name="n1", organization=pki.ROLE_NODE, **kwargs)
 
 
 def test_both_sides_accept_each_other(ca, server, tmp_path):
-    seen = handshake(tmp_path, server=server, server_ca=ca, client=node(ca), client_ca=ca)
+    seen = handshake(tmp_path, server=server, server_ca=ca, client=node_credential(ca), client_ca=ca)
     assert seen == (None, None)
 
 
 def test_a_certificate_that_has_ended_is_refused(ca, server, tmp_path):
     shift = -400 * DAY
-    old = node(ca, clock=ShiftedClock(shift))
+    old = node_credential(ca, clock=ShiftedClock(shift))
     _, refusal = handshake(tmp_path, server=server, server_ca=ca, client=old, client_ca=ca)
     assert isinstance(refusal, ssl.SSLCertVerificationError)
     old_server = pki.issue(
@@ -113,39 +113,46 @@ def test_a_certificate_that_has_ended_is_refused(ca, server, tmp_path):
         server=True,
         clock=ShiftedClock(shift),
     )
-    refusal, _ = handshake(tmp_path, server=old_server, server_ca=ca, client=node(ca), client_ca=ca)
+    refusal, _ = handshake(
+        tmp_path, server=old_server, server_ca=ca, client=node_credential(ca), client_ca=ca
+    )
     assert isinstance(refusal, ssl.SSLCertVerificationError)
 
 
 @pytest.mark.parametrize("shift", [300, 20 * 365 * DAY, -50 * 365 * DAY])
 def test_the_clock_of_who_signs_may_be_wrong(ca, server, tmp_path, shift):
     """A certificate is good at once, and for some time."""
-    fresh = node(ca, days=600, clock=ShiftedClock(shift))
+    fresh = node_credential(ca, days=600, clock=ShiftedClock(shift))
     seen = handshake(tmp_path, server=server, server_ca=ca, client=fresh, client_ca=ca)
     assert seen == (None, None)
 
 
 def test_a_certificate_of_another_ca_is_refused(ca, server, tmp_path):
     other = pki.create_ca("test-ca")
-    _, refusal = handshake(tmp_path, server=server, server_ca=ca, client=node(other), client_ca=ca)
+    _, refusal = handshake(tmp_path, server=server, server_ca=ca, client=node_credential(other), client_ca=ca)
     assert isinstance(refusal, ssl.SSLCertVerificationError)
 
 
 def test_a_server_under_another_name_is_refused(ca, server, tmp_path):
     refusal, _ = handshake(
-        tmp_path, server=server, server_ca=ca, client=node(ca), client_ca=ca, name=pki.HOWBELET_NAME
+        tmp_path,
+        server=server,
+        server_ca=ca,
+        client=node_credential(ca),
+        client_ca=ca,
+        name=pki.HOWBELET_NAME,
     )
     assert isinstance(refusal, ssl.SSLCertVerificationError)
 
 
 def test_a_client_certificate_does_not_make_a_server(ca, tmp_path):
     pretender = pki.issue(ca, common_name="n1", organization=pki.ROLE_NODE, dns_names=[pki.APISERVER_NAME])
-    refusal, _ = handshake(tmp_path, server=pretender, server_ca=ca, client=node(ca), client_ca=ca)
+    refusal, _ = handshake(tmp_path, server=pretender, server_ca=ca, client=node_credential(ca), client_ca=ca)
     assert isinstance(refusal, ssl.SSLCertVerificationError)
 
 
 def test_a_leaf_certificate_does_not_make_a_ca(ca, server, tmp_path):
-    leaf = node(ca)
+    leaf = node_credential(ca)
     forged = pki.issue(leaf, common_name="me", organization=pki.ROLE_ADMIN)
     chained = pki.Credential(forged.certificate + leaf.certificate, forged.key)
     _, refusal = handshake(tmp_path, server=server, server_ca=ca, client=chained, client_ca=ca)

@@ -19,6 +19,7 @@ from h9s.config import ClientConfig
 from h9s.gateway.resources import RESOURCES
 from h9s.local_cluster.bring_up import open_client
 from h9s.local_cluster.layout import Layout
+from tests.builders.pods import pod_document
 from tests.kubernetes.faults import run_blocking
 
 TIMEOUT_MS = scaled(60_000)
@@ -178,8 +179,6 @@ def manifest(version: str, kind: str, name: str, **fields: Any) -> Document:
 
 
 def hello_pod(name: str, *containers: dict[str, Any]) -> dict[str, Any]:
-    spec = {
-        "terminationGracePeriodSeconds": 1,
-        "containers": [{"name": "main", "image": "h9s-hello:1"} | each for each in containers],
-    }
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+    """Return a pod whose containers run the image `h9s-hello`, with the given fields."""
+    complete = [{"name": "main", "image": "h9s-hello:1"} | each for each in containers]
+    return pod_document(name, *complete, terminationGracePeriodSeconds=1)

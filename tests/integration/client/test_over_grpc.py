@@ -6,7 +6,7 @@ import pytest
 
 from cluster.slowness import scaled
 from h9s import pki
-from h9s._pb import api_pb2, core_pb2, meta_pb2
+from h9s._pb import api_pb2, core_pb2
 from h9s.cli.session import open_client
 from h9s.client import BatchingClient, Client, RetryPolicy, operations
 from h9s.client.connection.transport import ClientClosedError, RefusedCertificateError, UntrustedServerError
@@ -16,6 +16,7 @@ from h9s.errors import (
     NotFoundError,
     UnavailableError,
 )
+from tests.builders.pods import pod
 from tests.integration.client.cluster import CA, CLIENT, Cluster
 from tests.waiting import TIMEOUT_SECONDS, expiring, until
 
@@ -30,10 +31,6 @@ ONE_LONG_ATTEMPT = RetryPolicy(
 async def cluster():
     async with Cluster() as running:
         yield running
-
-
-def pod(name):
-    return core_pb2.Pod(metadata=meta_pb2.ObjectMeta(name=name, namespace="default"))
 
 
 async def read_on(watching):

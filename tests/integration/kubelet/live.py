@@ -10,11 +10,12 @@ from tempfile import TemporaryFile
 from typing import Any
 
 from h9s import pki
-from h9s._pb import api_pb2, core_pb2, meta_pb2, network_pb2
+from h9s._pb import api_pb2, core_pb2, network_pb2
 from h9s.api.workloads import pods
 from h9s.client import Client
 from h9s.config import ClientConfig
 from h9s.errors import NotFoundError
+from tests.builders.pods import pod
 from tests.forked import Forked, start_forked
 from tests.integration.apiserver.serving import CA, Serving, serving
 from tests.integration.kubelet.drivers import provide_images
@@ -22,16 +23,10 @@ from tests.integration.ports import free_ports
 from tests.waiting import until
 
 
-def make_pod(name: str, *containers: core_pb2.Container, **spec: object) -> core_pb2.Pod:
-    return core_pb2.Pod(
-        metadata=meta_pb2.ObjectMeta(name=name, namespace="default"),
-        spec=core_pb2.PodSpec(
-            containers=containers,
-            node_name="n1",
-            termination_grace_period_seconds=1,
-            **spec,  # type: ignore[arg-type]
-        ),
-    )
+def pod_on_n1(name: str, *containers: core_pb2.Container, **spec: object) -> core_pb2.Pod:
+    """Return a pod for the howbelet of these tests, which has one second to stop."""
+    spec["termination_grace_period_seconds"] = 1
+    return pod(name, node="n1", containers=containers, spec=spec)
 
 
 def http_server(address: str, port: int, folder: str = ".") -> str:

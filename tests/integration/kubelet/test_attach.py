@@ -15,7 +15,7 @@ from h9s._pb import api_pb2, core_pb2
 from h9s.errors import NotFoundError, UnsupportedError
 from tests.integration.kubelet.conftest import BOTH
 from tests.integration.kubelet.drivers import IMAGE
-from tests.integration.kubelet.live import make_pod, outcome
+from tests.integration.kubelet.live import outcome, pod_on_n1
 from tests.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -68,7 +68,7 @@ async def placing(live):
 
 async def test_output_from_now_on_and_the_exit_code(live):
     script = "echo before; until [ -e go ]; do echo waiting; sleep 0.05; done; echo after; exit 3"
-    pod = make_pod("job", shell(script), restart_policy="Never")
+    pod = pod_on_n1("job", shell(script), restart_policy="Never")
     await live.run(pod)
 
     async def waits():
@@ -129,6 +129,6 @@ async def test_a_shell_on_a_terminal(live):
 async def test_errors_are_typed(live):
     with pytest.raises(NotFoundError):
         await attach(live, "nobody")
-    await live.run(make_pod("web", shell("sleep 1000")))
+    await live.run(pod_on_n1("web", shell("sleep 1000")))
     with pytest.raises(UnsupportedError):
         await attach(live, "web", stdin=b"x")

@@ -18,7 +18,7 @@ from h9s.client import Informer
 from h9s.clock import SystemClock
 from h9s.proxy.dns.cluster_dns import ClusterDns
 from tests.integration.kubelet.drivers import IMAGE
-from tests.integration.kubelet.live import living, make_pod
+from tests.integration.kubelet.live import living, pod_on_n1
 from tests.waiting import until
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root answers at port 53")
@@ -42,7 +42,7 @@ spec: { clusterIP: 127.78.0.70, ports: [{ port: 80 }] }
 def sleeper(**spec):
     container = core_pb2.Container(name="main", image=IMAGE, command=["sleep", "1000"])
     container.image_pull_policy = "IfNotPresent"
-    return make_pod("asking", container, **spec)
+    return pod_on_n1("asking", container, **spec)
 
 
 @asynccontextmanager

@@ -10,7 +10,7 @@ import pytest
 
 from h9s._pb import core_pb2
 from tests.integration.kubelet.drivers import IMAGE
-from tests.integration.kubelet.live import make_pod
+from tests.integration.kubelet.live import pod_on_n1
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -34,7 +34,7 @@ async def test_a_folder_goes_and_comes_back(live, tmp_path):
     (here / "script").write_text("#!/bin/sh\necho run\n")
     (here / "script").chmod(0o755)
     container = core_pb2.Container(name="main", image=IMAGE, command=["sleep", "1000"])
-    await live.run(make_pod("web", container))
+    await live.run(pod_on_n1("web", container))
     assert await cp(live, str(here), "web:there") == (0, "")
     assert await live.exec("web", "./there/script") == (b"run\n", b"", 0)
     assert await cp(live, "default/web:there", str(tmp_path / "back")) == (0, "")

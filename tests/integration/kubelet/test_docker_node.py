@@ -19,7 +19,7 @@ from h9s._pb import core_pb2
 from h9s.kubelet.docker import labels
 from h9s.machine_parts.images.engine import ensure_images
 from tests.integration.kubelet.drivers import IMAGE
-from tests.integration.kubelet.live import living, make_pod
+from tests.integration.kubelet.live import living, pod_on_n1
 from tests.integration.ports import free_ports
 from tests.waiting import until
 
@@ -64,7 +64,7 @@ async def test_limits_and_requests_are_the_engines(live, engine):
     container = busybox("sleep", "1000")
     container.resources.requests.update({"cpu": "250m", "memory": "16Mi"})
     container.resources.limits.update({"cpu": "500m", "memory": "32Mi"})
-    pod = await live.run(make_pod("limited", container))
+    pod = await live.run(pod_on_n1("limited", container))
     host = engine.inspect_container(container_id(pod))["HostConfig"]
     assert host["Memory"] == 32 << 20
     assert host["CpuQuota"] / host["CpuPeriod"] == 0.5
@@ -78,7 +78,7 @@ async def test_a_container_that_takes_too_much_memory_is_shown_as_killed_for_it(
     )
     container.resources.limits["memory"] = "16Mi"
     # containerd watches for OOM events only once the start has returned.
-    await live.run(make_pod("greedy", container, restart_policy="Never"))
+    await live.run(pod_on_n1("greedy", container, restart_policy="Never"))
     await live.exec("greedy", "touch", "/dev/shm/go")
     pod = await live.until_pod("greedy", lambda pod: pod.status.phase == "Failed")
     ended = pod.status.container_statuses[0].state.terminated
@@ -92,7 +92,7 @@ async def test_a_port_of_the_machine_leads_into_the_pod(live):
         image=NGINX,
         ports=[core_pb2.ContainerPort(container_port=80, host_port=port, host_ip="127.0.0.1")],
     )
-    await live.run(make_pod("exposed", container))
+    await live.run(pod_on_n1("exposed", container))
 
     def read():
         with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=scaled(2)) as answer:
@@ -117,8 +117,8 @@ async def test_a_port_that_is_taken_is_told_and_waited_for(live):
             ports=[core_pb2.ContainerPort(container_port=80, host_port=port, host_ip="127.0.0.1")],
         )
 
-    await live.run(make_pod("first", web()))
-    await live.client.create(make_pod("second", web()))
+    await live.run(pod_on_n1("first", web()))
+    await live.client.create(pod_on_n1("second", web()))
 
     def is_told(pod):
         statuses = pod.status.container_statuses
@@ -130,7 +130,7 @@ async def test_a_port_that_is_taken_is_told_and_waited_for(live):
 
 
 async def test_the_local_image_is_used_where_no_registry_is_reached_and_the_user_is_told(live):
-    pod = await live.run(make_pod("untagged", busybox("sleep", "1000", image=UNTAGGED)))
+    pod = await live.run(pod_on_n1("untagged", busybox("sleep", "1000", image=UNTAGGED)))
     assert pod.spec.containers[0].image_pull_policy == "Always"
 
     async def told():
@@ -147,7 +147,7 @@ async def test_the_local_image_is_used_where_no_registry_is_reached_and_the_user
 
 async def test_an_image_that_may_not_be_pulled_is_not(live):
     container = core_pb2.Container(name="main", image="no-such-image:1", image_pull_policy="Never")
-    await live.client.create(make_pod("never", container))
+    await live.client.create(pod_on_n1("never", container))
 
     def is_waiting(pod):
         statuses = pod.status.container_statuses
@@ -157,7 +157,7 @@ async def test_an_image_that_may_not_be_pulled_is_not(live):
 
 
 async def test_the_pods_name_is_the_host_name_and_containers_are_named_after_it(live, engine):
-    pod = await live.run(make_pod("named", busybox("sleep", "1000")))
+    pod = await live.run(pod_on_n1("named", busybox("sleep", "1000")))
     assert await live.exec("named", "hostname") == (b"named\n", b"", 0)
     inspected = engine.inspect_container(container_id(pod))
     assert inspected["Name"] == f"/h9s_main_named_default_{pod.metadata.uid[:8]}_0"
@@ -167,13 +167,13 @@ async def test_the_pods_name_is_the_host_name_and_containers_are_named_after_it(
 async def test_arguments_alone_leave_the_images_command_to_its_entrypoint(live):
     # The image has a CMD and no ENTRYPOINT: arguments take the CMD's place.
     container = core_pb2.Container(name="main", image=IMAGE, args=["echo", "from args"])
-    await live.client.create(make_pod("arguments", container, restart_policy="Never"))
+    await live.client.create(pod_on_n1("arguments", container, restart_policy="Never"))
     await live.until_pod("arguments", lambda pod: pod.status.phase == "Succeeded")
     assert await live.logs("arguments") == b"from args\n"
 
 
 async def test_pods_have_addresses_of_their_nodes_range_and_the_node_says_that_they_are_connected(live):
-    pod = await live.run(make_pod("addressed", busybox("sleep", "1000")))
+    pod = await live.run(pod_on_n1("addressed", busybox("sleep", "1000")))
     node = await live.client.get(core_pb2.Node, "n1")
     assert IPv4Address(pod.status.pod_ip) in IPv4Network(node.spec.pod_cidr)
     (condition,) = [one for one in node.status.conditions if one.type == "NetworkUnavailable"]
@@ -184,7 +184,7 @@ async def test_pods_have_addresses_of_their_nodes_range_and_the_node_says_that_t
 
 async def test_connections_outlive_a_restart_of_the_howbelet(live):
     script = "while true; do echo here | nc -l -p 9000; done"
-    pod = await live.run(make_pod("steady", busybox("sh", "-c", script)))
+    pod = await live.run(pod_on_n1("steady", busybox("sh", "-c", script)))
 
     def ask():
         with socket.create_connection((pod.status.pod_ip, 9000), timeout=scaled(2)) as connection:
@@ -213,7 +213,7 @@ async def test_a_device_is_usable_without_privileges_by_the_container_that_asks_
     device.chmod(0o660)
     asks = core_pb2.ResourceRequirements(limits={"h9s.io/serial": "1"})
     opens = ': <>"$H9S_DEVICE_SERIAL"'
-    pod = make_pod(
+    pod = pod_on_n1(
         "reader",
         busybox("sleep", "1000", resources=asks),
         busybox("sleep", "1000", name="other"),

@@ -8,7 +8,7 @@ import pytest_asyncio
 
 from h9s._pb import core_pb2, security_pb2
 from tests.integration.kubelet.drivers import IMAGE
-from tests.integration.kubelet.live import Live, living, make_pod
+from tests.integration.kubelet.live import Live, living, pod_on_n1
 from tests.waiting import until
 
 pytestmark = [pytest.mark.docker, pytest.mark.asyncio(loop_scope="module")]
@@ -39,7 +39,7 @@ async def test_user_groups_root_file_system_and_capabilities_are_as_asked_for(li
         capabilities=security_pb2.Capabilities(drop=["ALL"]),
     )
     shared = security_pb2.PodSecurityContext(run_as_group=55, supplemental_groups=[77], fs_group=88)
-    await live.run(make_pod("confined", container, security_context=shared))
+    await live.run(pod_on_n1("confined", container, security_context=shared))
     assert await told(live, "confined", "id", "-u") == "1234"
     groups = await told(live, "confined", "id", "-G")
     assert set(groups.split()) == {"55", "77", "88"}
@@ -51,7 +51,7 @@ async def test_user_groups_root_file_system_and_capabilities_are_as_asked_for(li
 
 
 async def test_a_container_that_must_not_be_root_waits_and_says_why(live):
-    await live.client.create(make_pod("rooted", sleeper(run_as_non_root=True)))
+    await live.client.create(pod_on_n1("rooted", sleeper(run_as_non_root=True)))
 
     def waits(pod):
         statuses = pod.status.container_statuses
@@ -62,7 +62,7 @@ async def test_a_container_that_must_not_be_root_waits_and_says_why(live):
 
 
 async def test_a_pod_in_the_machines_network_has_its_address_and_name(live):
-    pod = await live.run(make_pod("on-host", sleeper(), host_network=True, host_pid=True))
+    pod = await live.run(pod_on_n1("on-host", sleeper(), host_network=True, host_pid=True))
     assert pod.status.pod_ip == pod.status.host_ip
     assert await told(live, "on-host", "hostname") == socket.gethostname()
     first_process = Path("/proc/1/comm").read_text().strip()
@@ -73,7 +73,7 @@ async def test_containers_of_one_pod_may_share_their_processes(live):
     watched = core_pb2.Container(name="watched", image=IMAGE, command=["tail", "-f", "/dev/null"])
     look = "until pidof tail; do sleep 0.1; done; sleep 1000"
     watcher = core_pb2.Container(name="watcher", image=IMAGE, command=["sh", "-c", look])
-    await live.run(make_pod("sharing", watched, watcher, share_process_namespace=True))
+    await live.run(pod_on_n1("sharing", watched, watcher, share_process_namespace=True))
 
     async def seen() -> int:
         output: bytes = await live.logs("sharing", container="watcher")
@@ -86,7 +86,7 @@ async def test_kernel_settings_hold_in_the_pod(live):
     settings = security_pb2.PodSecurityContext(
         sysctls=[security_pb2.Sysctl(name="net.ipv4.ip_unprivileged_port_start", value="81")]
     )
-    await live.run(make_pod("tuned", sleeper(), security_context=settings))
+    await live.run(pod_on_n1("tuned", sleeper(), security_context=settings))
     assert await told(live, "tuned", "cat", "/proc/sys/net/ipv4/ip_unprivileged_port_start") == "81"
 
 
@@ -94,7 +94,7 @@ async def test_an_empty_volume_gets_the_files_and_mode_of_the_image_once(live, t
     for name in ("filling", "filled"):
         container = sleeper()
         container.volume_mounts.add(name="etc", mount_path="/etc")
-        pod = make_pod(name, container)
+        pod = pod_on_n1(name, container)
         pod.spec.volumes.add(name="etc").host_path.path = str(tmp_path)
         pod.metadata.annotations.update({"h9s.io/fill-from-image": "/etc", "h9s.io/user": "root:55"})
         await live.run(pod)
@@ -111,7 +111,7 @@ async def test_annotations_give_limits_devices_groups_a_gateway_and_a_tmpfs_that
     script = "test -e /kept/ran && exec sleep 1000; touch /kept/ran /fresh/ran"
     container = sleeper(run_as_user=5, run_as_group=5)
     container.command[:] = ["sh", "-c", script]
-    pod = make_pod("extras", container)
+    pod = pod_on_n1("extras", container)
     for name in ("kept", "fresh"):
         pod.spec.volumes.add(name=name).empty_dir.SetInParent()
         pod.spec.containers[0].volume_mounts.add(name=name, mount_path=f"/{name}")

@@ -19,7 +19,7 @@ from h9s.api.cluster.components import RUNTIME_READY, RUNTIME_UNAVAILABLE
 from h9s.api.stacks import stack_labels
 from h9s.api.workloads.pods import is_ready
 from tests.integration.kubelet.drivers import IMAGE
-from tests.integration.kubelet.live import living, make_pod
+from tests.integration.kubelet.live import living, pod_on_n1
 from tests.integration.kubelet.own_engine import own_engine
 from tests.waiting import until
 
@@ -37,7 +37,7 @@ def checked_pod(name: str) -> core_pb2.Pod:
     probe = container.liveness_probe
     probe.period_seconds, probe.timeout_seconds, probe.failure_threshold = 1, 4, 1
     probe.exec.command.extend(["sleep", "0.5"])
-    pod = make_pod(name, container)
+    pod = pod_on_n1(name, container)
     pod.metadata.annotations[stack_labels.HEALTH_CHECK] = "image,interval=1,timeout=4,retries=1,restart=1"
     return pod
 

@@ -11,7 +11,7 @@ from cluster.slowness import scaled
 from h9s._pb import core_pb2, probes_pb2
 from h9s.api.workloads.pods import is_ready
 from tests.integration.kubelet.drivers import IMAGE
-from tests.integration.kubelet.live import living, make_pod
+from tests.integration.kubelet.live import living, pod_on_n1
 from tests.integration.kubelet.own_engine import own_engine
 from tests.waiting import until
 
@@ -47,7 +47,7 @@ async def test_pods_outlive_a_restart_of_the_engine_or_start_again(tmp_path):
         living("docker", tmp_path, engine=engine.address) as live,
     ):
         await asyncio.to_thread(engine.provide_image)
-        pod = await live.run(make_pod("web", server()))
+        pod = await live.run(pod_on_n1("web", server()))
 
         async def answers() -> bytes:
             return await asyncio.to_thread(ask, pod.status.pod_ip)

@@ -7,7 +7,7 @@ import pytest
 from h9s._pb import api_pb2, config_pb2, core_pb2, meta_pb2
 from h9s.api.workloads import pods
 from tests.integration.kubelet.drivers import IMAGE
-from tests.integration.kubelet.live import make_pod, outcome
+from tests.integration.kubelet.live import outcome, pod_on_n1
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -20,7 +20,7 @@ async def test_a_pod_is_debugged_through_a_restart_of_its_howbelet(live):
     metadata = meta_pb2.ObjectMeta(name="debugging", namespace="default")
     await live.client.create(config_pb2.Secret(metadata=metadata, data={"WORD": b"hello"}))
     pod = await live.run(
-        make_pod("app", core_pb2.Container(name="main", image=IMAGE, command=["sleep", "4711"]))
+        pod_on_n1("app", core_pb2.Container(name="main", image=IMAGE, command=["sleep", "4711"]))
     )
     pod.metadata.resource_version = ""
     has_input = live.runtime == "docker"
@@ -40,7 +40,9 @@ async def test_a_pod_is_debugged_through_a_restart_of_its_howbelet(live):
     await live.kill()
     await live.start()
     # When a new pod runs, the new howbelet knows all pods.
-    await live.run(make_pod("later", core_pb2.Container(name="main", image=IMAGE, command=["sleep", "4711"])))
+    await live.run(
+        pod_on_n1("later", core_pb2.Container(name="main", image=IMAGE, command=["sleep", "4711"]))
+    )
     call = await live.client.attach(
         api_pb2.ExecRequest.Start(
             namespace="default", pod="app", container="debug", stdin=has_input, logs=True

@@ -20,7 +20,7 @@ from h9s.client.connection.grpc_transport import open_channel
 from h9s.kubelet.process.records import ContainerId, PodDirectory, read_json
 from h9s.machine_parts.images.recipes import HELLO_IMAGE
 from tests.integration.kubelet.drivers import IMAGE
-from tests.integration.kubelet.live import Live, make_pod
+from tests.integration.kubelet.live import Live, pod_on_n1
 from tests.waiting import TIMEOUT_SECONDS, until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -66,14 +66,14 @@ async def fetch(address: str) -> str:
 
 async def test_a_server_answers_at_the_pods_address(live):
     container = core_pb2.Container(name="web", image=HELLO_IMAGE, image_pull_policy="IfNotPresent")
-    pod = await live.run(make_pod("hello", container))
+    pod = await live.run(pod_on_n1("hello", container))
     assert pod.status.host_ip == "127.0.0.1"
     assert "Hello from hello" in await fetch(f"http://{pod.status.pod_ip}:8080/")
 
 
 async def test_logs_and_commands_go_through_the_apiserver(live):
     script = "echo one; echo two >&2; read line; exit 3"
-    await live.run(make_pod("talker", busybox("sh", "-c", script, stdin=True)))
+    await live.run(pod_on_n1("talker", busybox("sh", "-c", script, stdin=True)))
 
     async def written():
         return len((await live.logs("talker")).splitlines()) == 2
@@ -103,7 +103,7 @@ async def test_logs_and_commands_go_through_the_apiserver(live):
 
 
 async def test_a_crashing_container_backs_off_and_says_so(live):
-    await live.client.create(make_pod("crasher", busybox("sh", "-c", "echo dying; exit 9")))
+    await live.client.create(pod_on_n1("crasher", busybox("sh", "-c", "echo dying; exit 9")))
 
     def is_waiting(pod):
         statuses = pod.status.container_statuses
@@ -128,7 +128,7 @@ async def test_a_crashing_container_backs_off_and_says_so(live):
 
 
 async def test_a_job_like_pod_ends(live):
-    pod = make_pod("job", busybox("sh", "-c", "echo done"), restart_policy="Never")
+    pod = pod_on_n1("job", busybox("sh", "-c", "echo done"), restart_policy="Never")
     await live.client.create(pod)
     found = await live.until_pod("job", lambda pod: pod.status.phase == "Succeeded")
     assert found.status.container_statuses[0].state.terminated.reason == "Completed"
@@ -137,7 +137,7 @@ async def test_a_job_like_pod_ends(live):
 
 async def test_an_image_that_cannot_be_had_says_why(live):
     container = core_pb2.Container(name="main", image="registry.invalid/no/such:1")
-    await live.client.create(make_pod("pending", container))
+    await live.client.create(pod_on_n1("pending", container))
 
     def is_waiting(pod):
         statuses = pod.status.container_statuses
@@ -152,7 +152,7 @@ async def test_containers_of_a_pod_share_one_address(live):
     variable = core_pb2.EnvVar(name="IP")
     variable.value_from.field_ref.field_path = "status.podIP"
     pod = await live.run(
-        make_pod(
+        pod_on_n1(
             "pair",
             busybox("sh", "-c", show, env=[variable], name="one"),
             busybox("sh", "-c", show, env=[variable], name="two"),
@@ -167,7 +167,7 @@ async def test_containers_of_a_pod_share_one_address(live):
 
 
 async def test_a_deleted_pod_is_stopped_and_forgotten(live):
-    pod = await live.run(make_pod("brief", busybox("sleep", "1000")))
+    pod = await live.run(pod_on_n1("brief", busybox("sleep", "1000")))
     deleted = await live.client.delete(core_pb2.Pod, "brief")
     assert deleted.metadata.HasField("deletion_timestamp")
     await live.gone("brief")
@@ -185,12 +185,12 @@ def kill_behind_its_back_or_fail(live: Live, pod: core_pb2.Pod) -> None:
 @pytest.mark.parametrize("how", ["stop", "kill"])
 async def test_a_howbelet_that_comes_back_takes_up_its_pods(live, how):
     steady, late = f"steady-{how}", f"late-{how}"
-    pod = await live.run(make_pod(steady, busybox("sleep", "1000")))
+    pod = await live.run(pod_on_n1(steady, busybox("sleep", "1000")))
     if how == "stop":
         assert await live.stop() == 0
     else:
         await live.kill()
-    await live.client.create(make_pod(late, busybox("sleep", "1000")))
+    await live.client.create(pod_on_n1(late, busybox("sleep", "1000")))
     await live.start()
     await live.until_pod(late, lambda found: found.status.phase == "Running")
     again = await live.pod(steady)
@@ -200,8 +200,8 @@ async def test_a_howbelet_that_comes_back_takes_up_its_pods(live, how):
 
 
 async def test_what_happened_while_the_howbelet_was_away_is_made_good(live):
-    pod = await live.run(make_pod("wanted", busybox("sleep", "1000")))
-    await live.run(make_pod("unwanted", busybox("sleep", "1000")))
+    pod = await live.run(pod_on_n1("wanted", busybox("sleep", "1000")))
+    await live.run(pod_on_n1("unwanted", busybox("sleep", "1000")))
     await live.stop()
     kill_behind_its_back(live, pod)
     await live.client.delete(core_pb2.Pod, "unwanted")
@@ -211,7 +211,7 @@ async def test_what_happened_while_the_howbelet_was_away_is_made_good(live):
 
 
 async def test_only_replicas_and_administrators_reach_into_containers(live):
-    await live.run(make_pod("guarded", busybox("sleep", "99")))
+    await live.run(pod_on_n1("guarded", busybox("sleep", "99")))
     request = api_pb2.LogsRequest(namespace="default", pod="guarded")
 
     async def read(role):
@@ -231,7 +231,7 @@ async def test_only_replicas_and_administrators_reach_into_containers(live):
 
 
 async def test_metrics_are_served(live):
-    await live.run(make_pod("measured", busybox("sleep", "99")))
+    await live.run(pod_on_n1("measured", busybox("sleep", "99")))
     metrics = await fetch(f"http://127.0.0.1:{live.metrics_port}/metrics")
     assert re.search(r"^h9s_kubelet_pod_start_seconds_count [1-9]", metrics, re.MULTILINE)
     assert "h9s_kubelet_runtime_operation_seconds_bucket" in metrics

@@ -14,7 +14,7 @@ from h9s.client import BatchingClient
 from h9s.controllers.manager import ControllerManager, Settings
 from h9s.kubelet.containers.service_lister import ServicesFile
 from tests.integration.kubelet.drivers import IMAGE
-from tests.integration.kubelet.live import Live, living, make_pod
+from tests.integration.kubelet.live import Live, living, pod_on_n1
 from tests.waiting import until
 
 SERVICE = """
@@ -56,7 +56,7 @@ async def test_a_pod_runs_until_the_last_proxy_has_let_it_go(tmp_path):
         stored = await live.client.create(service)
         assert isinstance(stored, services_pb2.Service)
         command = core_pb2.Container(name="main", image=IMAGE, command=["sleep", "1000"])
-        pod = make_pod("web", command)
+        pod = pod_on_n1("web", command)
         pod.metadata.labels["app"] = "web"
         pod.spec.termination_grace_period_seconds = 30
         await live.run(pod)
@@ -109,7 +109,7 @@ async def test_variables_of_services_are_there(tmp_path):
         # As in Kubernetes, Services and pods reach a node in no particular order.
         await until(is_known)
         await live.run(
-            make_pod("web", core_pb2.Container(name="main", image=IMAGE, command=["sleep", "1000"]))
+            pod_on_n1("web", core_pb2.Container(name="main", image=IMAGE, command=["sleep", "1000"]))
         )
         output, _, code = await live.exec("web", "printenv", "REDIS_LEADER_PORT")
         assert (output.decode().strip(), code) == (f"tcp://{stored.spec.cluster_ip}:6379", 0)

@@ -12,7 +12,7 @@ from h9s.api import conditions
 from h9s.errors import UnavailableError
 from h9s.kubelet.docker import labels
 from tests.integration.kubelet.drivers import IMAGE
-from tests.integration.kubelet.live import Live, living, make_pod
+from tests.integration.kubelet.live import Live, living, pod_on_n1
 from tests.waiting import until
 
 pytestmark = pytest.mark.docker
@@ -40,7 +40,7 @@ async def is_serving(live: Live) -> bool:
 async def test_a_restart_leaves_pods_alone_and_a_shutdown_ends_them(tmp_path):
     engine = docker.APIClient()
     async with living("docker", tmp_path) as live:
-        pod = make_pod("web", sleeper())
+        pod = pod_on_n1("web", sleeper())
         # On a busy machine, one second may not be enough to end with 0.
         pod.spec.termination_grace_period_seconds = 20
         pod = await live.run(pod)
@@ -62,7 +62,7 @@ async def test_a_restart_leaves_pods_alone_and_a_shutdown_ends_them(tmp_path):
         assert await ready_reason(live) == "False NodeShutdown"
 
         # The scheduler did not know it yet.
-        await live.client.create(make_pod("new", sleeper()))
+        await live.client.create(pod_on_n1("new", sleeper()))
         await live.start()
         await live.until_pod("new", lambda pod: pod.status.phase == "Running")
 

@@ -10,7 +10,7 @@ from h9s.api import conditions
 from h9s.api.workloads import pods
 from h9s.errors import UnavailableError
 from tests.integration.kubelet.drivers import IMAGE
-from tests.integration.kubelet.live import http_server, make_pod
+from tests.integration.kubelet.live import http_server, pod_on_n1
 from tests.waiting import expiring, until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -59,7 +59,7 @@ async def events_of(live, name, reason):
 
 async def test_init_containers_run_in_order_and_once(live):
     waits = "until [ -e go ]; do sleep 0.1; done; echo one"
-    pod = make_pod(
+    pod = pod_on_n1(
         "prepared",
         shell("sleep 1000"),
         init_containers=[shell(waits, "one"), shell("sleep 1.2; echo two", "two")],
@@ -78,7 +78,7 @@ async def test_init_containers_run_in_order_and_once(live):
 
 
 async def test_init_containers_do_not_run_again_when_the_work_restarts(live):
-    pod = make_pod("once", shell("sleep 0.5; exit 1"), init_containers=[shell("echo ran", "first")])
+    pod = pod_on_n1("once", shell("sleep 0.5; exit 1"), init_containers=[shell("echo ran", "first")])
     await live.client.create(pod)
     again = await live.until_pod(
         "once", lambda pod: bool(pod.status.container_statuses) and status_of(pod).restart_count >= 2
@@ -88,7 +88,7 @@ async def test_init_containers_do_not_run_again_when_the_work_restarts(live):
 
 
 async def test_a_failing_init_container_is_tried_again_and_holds_the_pod_up(live):
-    pod = make_pod("stuck", shell("sleep 1000"), init_containers=[shell("exit 3", "first")])
+    pod = pod_on_n1("stuck", shell("sleep 1000"), init_containers=[shell("exit 3", "first")])
     await live.client.create(pod)
     stuck = await live.until_pod(
         "stuck",
@@ -109,7 +109,7 @@ async def test_a_sidecar_starts_before_the_work_and_ends_after_it(live):
         restart_policy="Always",
     )
     ask(proxy.startup_probe, "test", "-f", "up", failure_threshold=30)
-    pod = make_pod("served", shell("sleep 0.5"), init_containers=[proxy], restart_policy="Never")
+    pod = pod_on_n1("served", shell("sleep 0.5"), init_containers=[proxy], restart_policy="Never")
     pod.spec.termination_grace_period_seconds = 10
     await live.client.create(pod)
     over = await live.until_pod("served", lambda pod: pod.status.phase == "Succeeded")
@@ -122,7 +122,7 @@ async def test_a_sidecar_starts_before_the_work_and_ends_after_it(live):
 async def test_a_failing_liveness_probe_restarts(live):
     container = shell("touch healthy; sleep 1; rm healthy; sleep 1000")
     ask(container.liveness_probe, "cat", "healthy", initial_delay_seconds=1, failure_threshold=2)
-    await live.client.create(make_pod("sick", container))
+    await live.client.create(pod_on_n1("sick", container))
     again = await live.until_pod(
         "sick", lambda pod: bool(pod.status.container_statuses) and status_of(pod).restart_count >= 1
     )
@@ -137,7 +137,7 @@ async def test_a_failing_liveness_probe_restarts(live):
 async def test_readiness_comes_and_goes_with_its_probe(live):
     container = shell("sleep 1000")
     ask(container.readiness_probe, "test", "-f", "ready", failure_threshold=1)
-    await live.client.create(make_pod("gated", container))
+    await live.client.create(pod_on_n1("gated", container))
     waiting = await live.until_pod("gated", runs)
     assert not pods.is_ready(waiting)
     assert status_of(waiting).started
@@ -155,7 +155,7 @@ async def test_a_command_that_hangs_is_ended_before_the_next(live):
     container = shell("sleep 1000")
     # Only this container's commands are counted: by a number that no other test has.
     ask(container.readiness_probe, "sleep", "86399", timeout_seconds=round(expiring(1)))
-    await live.client.create(make_pod("hanging", container))
+    await live.client.create(pod_on_n1("hanging", container))
 
     async def told():
         events = (await live.client.list(core_pb2.Event, "default")).items
@@ -180,7 +180,7 @@ async def test_a_startup_probe_holds_the_others_back(live):
     # Without the startup probe it would be restarted at once, and ready at once.
     ask(container.liveness_probe, "test", "-f", "up", failure_threshold=1)
     ask(container.readiness_probe, "true")
-    await live.client.create(make_pod("slow", container))
+    await live.client.create(pod_on_n1("slow", container))
     starting = await live.until_pod("slow", runs)
     assert not status_of(starting).started
     assert not pods.is_ready(starting)
@@ -201,7 +201,7 @@ async def test_a_pod_is_asked_over_its_network(live, kind):
     else:
         probe.tcp_socket.port.int_value = 8080
     name = f"asked-{kind}"
-    await live.client.create(make_pod(name, container))
+    await live.client.create(pod_on_n1(name, container))
     await live.until_pod(name, pods.is_ready)
 
 
@@ -210,7 +210,7 @@ async def test_a_bad_http_status_is_no_readiness(live):
     container.readiness_probe.period_seconds = 1
     container.readiness_probe.http_get.path = "/missing.html"
     container.readiness_probe.http_get.port.int_value = 8080
-    await live.client.create(make_pod("lost", container))
+    await live.client.create(pod_on_n1("lost", container))
 
     async def told():
         return [text for text in await events_of(live, "lost", "Unhealthy") if "404" in text]
@@ -223,7 +223,7 @@ async def test_the_pre_stop_hook_runs_before_the_signal(live):
     container = shell("trap 'cat order; echo term; exit 0' TERM; echo up >order; while :; do sleep 0.1; done")
     container.lifecycle.pre_stop.exec.command.extend(["sh", "-c", "sleep 0.5; echo hook >>order"])
     ask(container.liveness_probe, "test", "!", "-f", "ill", failure_threshold=1)
-    pod = make_pod("polite", container)
+    pod = pod_on_n1("polite", container)
     pod.spec.termination_grace_period_seconds = 20
     await live.run(pod)
     await live.exec("polite", "touch", "ill")
@@ -239,7 +239,7 @@ async def test_a_container_may_ask_for_another_signal(live):
     container = shell("trap 'echo usr1; exit 0' USR1; while :; do sleep 0.1; done")
     container.lifecycle.stop_signal = "SIGUSR1"
     ask(container.liveness_probe, "test", "!", "-f", "ill", failure_threshold=1)
-    pod = make_pod("signalled", container)
+    pod = pod_on_n1("signalled", container)
     pod.spec.termination_grace_period_seconds = 20
     await live.run(pod)
     await live.exec("signalled", "touch", "ill")
@@ -254,11 +254,11 @@ async def test_a_container_may_ask_for_another_signal(live):
 async def test_a_post_start_hook_runs_and_its_failure_restarts(live):
     good = shell("sleep 1000")
     good.lifecycle.post_start.exec.command.extend(["touch", "hooked"])
-    await live.run(make_pod("hooked", good))
+    await live.run(pod_on_n1("hooked", good))
     assert (await live.exec("hooked", "test", "-f", "hooked"))[2] == 0
     bad = shell("sleep 1000")
     bad.lifecycle.post_start.exec.command.append("false")
-    await live.client.create(make_pod("unhooked", bad))
+    await live.client.create(pod_on_n1("unhooked", bad))
     await live.until_pod(
         "unhooked",
         lambda pod: bool(pod.status.container_statuses) and status_of(pod).restart_count >= 1,
@@ -267,7 +267,7 @@ async def test_a_post_start_hook_runs_and_its_failure_restarts(live):
 
 
 async def test_a_pod_past_its_deadline_fails(live):
-    await live.client.create(make_pod("late", shell("sleep 1000"), active_deadline_seconds=2))
+    await live.client.create(pod_on_n1("late", shell("sleep 1000"), active_deadline_seconds=2))
     over = await live.until_pod("late", lambda pod: pod.status.phase == "Failed")
     assert over.status.reason == "DeadlineExceeded"
     assert not runs(over)
@@ -276,7 +276,7 @@ async def test_a_pod_past_its_deadline_fails(live):
 async def test_a_restart_of_the_howbelet_keeps_the_pods_ready(live):
     container = shell("touch ready; sleep 1000")
     ask(container.readiness_probe, "test", "-f", "ready")
-    pod = await live.run(make_pod("kept", container))
+    pod = await live.run(pod_on_n1("kept", container))
     since = conditions.get(pod.status.conditions, "Ready")
     assert since is not None
     await live.stop()
@@ -300,7 +300,7 @@ async def test_a_restart_of_the_howbelet_keeps_the_pods_ready(live):
 async def test_the_end_of_the_output_explains_a_failure(live):
     container = shell("echo first; echo the reason; exit 4")
     container.termination_message_policy = "FallbackToLogsOnError"
-    await live.client.create(make_pod("explained", container, restart_policy="Never"))
+    await live.client.create(pod_on_n1("explained", container, restart_policy="Never"))
     over = await live.until_pod("explained", lambda pod: pod.status.phase == "Failed")
     assert status_of(over).state.terminated.message == "first\nthe reason\n"
 
@@ -309,7 +309,7 @@ async def test_a_container_may_leave_a_message(live):
     if live.runtime == "process":
         pytest.skip("processes have no files of their own")
     container = shell("echo done at last >/tmp/end", termination_message_path="/tmp/end")
-    await live.client.create(make_pod("parting", container, restart_policy="Never"))
+    await live.client.create(pod_on_n1("parting", container, restart_policy="Never"))
     over = await live.until_pod("parting", lambda pod: pod.status.phase == "Succeeded")
     assert status_of(over).state.terminated.message == "done at last\n"
 
@@ -320,7 +320,7 @@ async def test_running_out_of_memory_is_shown_as_such(live):
     container = shell("until [ -e /dev/shm/go ]; do sleep 0.1; done; exec tail /dev/zero")
     container.resources.limits["memory"] = "16Mi"
     # containerd watches for OOM events only once the start has returned.
-    await live.run(make_pod("greedy", container, restart_policy="Never"))
+    await live.run(pod_on_n1("greedy", container, restart_policy="Never"))
     await live.exec("greedy", "touch", "/dev/shm/go")
     over = await live.until_pod("greedy", lambda pod: pod.status.phase == "Failed")
     ended = status_of(over).state.terminated

@@ -16,7 +16,7 @@ from h9s.errors import NotFoundError, RefusedError
 from h9s.syntax import int_or_string
 from tests.integration.kubelet.conftest import BOTH
 from tests.integration.kubelet.drivers import IMAGE
-from tests.integration.kubelet.live import http_server, living, make_pod
+from tests.integration.kubelet.live import http_server, living, pod_on_n1
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -69,7 +69,7 @@ async def echo(live):
     container.readiness_probe.tcp_socket.port.int_value = 7000
     container.readiness_probe.period_seconds = 1
     container.ports.add(name="echo", container_port=7000)
-    pod = make_pod("echo", container, python("source", _SOURCE))
+    pod = pod_on_n1("echo", container, python("source", _SOURCE))
     pod.metadata.labels["app"] = "echo"
     service = services_pb2.Service()
     service.metadata.name, service.metadata.namespace = "echo", "default"
@@ -176,7 +176,7 @@ async def test_an_interrupt_ends_it_well(live, echo):
 
 
 async def test_it_ends_with_its_pod(live):
-    await live.run(make_pod("short", python("main", _ECHO)))
+    await live.run(pod_on_n1("short", python("main", _ECHO)))
     async with forwarding(live, "short", ":7000") as (forward, _):
         await live.client.delete(core_pb2.Pod, "short")
         assert await forward.process.wait() == 1
@@ -199,7 +199,7 @@ async def test_who_listens_on_the_pods_loopback_alone_is_reached_where_it_has_on
     container = core_pb2.Container(name="web", image=IMAGE, command=["sh", "-c", script])
     async with living(kind, tmp_path) as live:
         live.cluster.config().save(live.folder / "howbectl.yaml")
-        await live.run(make_pod("web", container))
+        await live.run(pod_on_n1("web", container))
         async with forwarding(live, "web", ":8099") as (_, port):
 
             async def answer():

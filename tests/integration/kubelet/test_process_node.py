@@ -15,7 +15,7 @@ from h9s.kubelet.process import images, shim
 from h9s.kubelet.process.records import ContainerId, PodDirectory, read_json
 from h9s.kubelet.runtime import RuntimeFailureError
 from tests.integration.kubelet.drivers import Bench, Driver
-from tests.integration.kubelet.live import living, make_pod
+from tests.integration.kubelet.live import living, pod_on_n1
 from tests.integration.ports import free_ports
 from tests.waiting import until
 
@@ -57,7 +57,7 @@ async def events_of(live, name, reason):
 
 
 async def test_a_second_shim_does_not_start_the_program_again(live):
-    pod = await live.run(make_pod("single", shell("echo started; sleep 1000")))
+    pod = await live.run(pod_on_n1("single", shell("echo started; sleep 1000")))
 
     async def has_said_it():
         return await live.logs("single") == b"started\n"
@@ -73,7 +73,7 @@ async def test_a_second_shim_does_not_start_the_program_again(live):
 
 async def test_pods_have_working_directories_of_their_own(live):
     for name in ("one", "two"):
-        await live.run(make_pod(f"dir-{name}", shell(f"cat note; echo {name} >note; sleep 1000")))
+        await live.run(pod_on_n1(f"dir-{name}", shell(f"cat note; echo {name} >note; sleep 1000")))
 
     async def said():
         return [await live.logs(f"dir-{name}") for name in ("one", "two")]
@@ -86,7 +86,7 @@ async def test_pods_have_working_directories_of_their_own(live):
 async def test_what_is_not_enforced_is_told(live):
     container = shell("sleep 1000", ports=[core_pb2.ContainerPort(container_port=80, host_port=18099)])
     container.resources.limits["memory"] = "1Gi"
-    await live.run(make_pod("limited", container))
+    await live.run(pod_on_n1("limited", container))
 
     async def told():
         return len(await events_of(live, "limited", "NotEnforced")) == 2
@@ -96,7 +96,7 @@ async def test_what_is_not_enforced_is_told(live):
 
 async def test_an_image_nobody_knows_runs_the_containers_command_and_says_so(live):
     container = core_pb2.Container(name="main", image="nginx:1", command=["sleep", "1000"])
-    await live.run(make_pod("strange", container))
+    await live.run(pod_on_n1("strange", container))
 
     async def told():
         return await events_of(live, "strange", "ImageNotPulled")
@@ -106,7 +106,7 @@ async def test_an_image_nobody_knows_runs_the_containers_command_and_says_so(liv
 
 
 async def test_a_command_whose_caller_leaves_is_ended(live):
-    pod = await live.run(make_pod("left", shell("sleep 1000")))
+    pod = await live.run(pod_on_n1("left", shell("sleep 1000")))
     start = api_pb2.ExecRequest.Start(
         namespace="default", pod=pod.metadata.name, command=["sh", "-c", "echo $$; sleep 1000"]
     )
@@ -124,7 +124,7 @@ async def test_a_command_whose_caller_leaves_is_ended(live):
 
 
 async def test_a_restart_of_the_machine_is_survived(live):
-    pod = await live.run(make_pod("rebooted", shell("sleep 1000")))
+    pod = await live.run(pod_on_n1("rebooted", shell("sleep 1000")))
     await live.kill()
     # Nothing of the pod runs any more, and nobody could note how it ended.
     for name in ("shim.json", "start.json"):
@@ -154,7 +154,7 @@ async def test_a_program_that_insists_on_all_addresses_and_collides_is_shown_as_
     def server():
         return core_pb2.Container(name="main", image="python", command=["python3", "-c", program])
 
-    await live.run(make_pod("early", server()))
+    await live.run(pod_on_n1("early", server()))
 
     async def listens():
         try:
@@ -165,7 +165,7 @@ async def test_a_program_that_insists_on_all_addresses_and_collides_is_shown_as_
         return True
 
     await until(listens)
-    await live.client.create(make_pod("late", server()))
+    await live.client.create(pod_on_n1("late", server()))
 
     async def told():
         return await events_of(live, "late", "AddressInUse")

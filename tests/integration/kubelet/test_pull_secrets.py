@@ -13,7 +13,7 @@ import pytest_asyncio
 from h9s._pb import config_pb2, core_pb2, meta_pb2
 from h9s.api.workloads import pods
 from tests.integration.kubelet.drivers import IMAGE
-from tests.integration.kubelet.live import living, make_pod
+from tests.integration.kubelet.live import living, pod_on_n1
 from tests.integration.kubelet.registry import PASSWORD, USER, serving_registry
 from tests.waiting import until
 
@@ -51,7 +51,7 @@ def private_pod(name, image):
     container = core_pb2.Container(
         name="main", image=image, command=["sleep", "1000"], image_pull_policy="Always"
     )
-    return make_pod(name, container, image_pull_secrets=[meta_pb2.LocalObjectReference(name="pull")])
+    return pod_on_n1(name, container, image_pull_secrets=[meta_pb2.LocalObjectReference(name="pull")])
 
 
 async def test_an_image_is_pulled_as_the_pods_secret_says_and_not_run_once_that_is_refused(live, registry):

@@ -12,7 +12,7 @@ from h9s.api import conditions
 from h9s.api.workloads import resize
 from h9s.client import operations
 from tests.integration.kubelet.drivers import IMAGE
-from tests.integration.kubelet.live import make_pod
+from tests.integration.kubelet.live import pod_on_n1
 from tests.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -66,7 +66,7 @@ def restarts(pod):
 async def test_a_resize_acts_on_running_containers_and_outlives_the_howbelet(live):
     policy = [{"resource_name": "memory", "restart_policy": "RestartContainer"}]
     strict = container("strict", resources=size("100m", "32Mi"), resize_policy=policy)
-    await live.run(make_pod("resized", container(resources=size("100m", "32Mi")), strict))
+    await live.run(pod_on_n1("resized", container(resources=size("100m", "32Mi")), strict))
     assert restarts(await resized(live, "resized", "200m", "32Mi")) == [0, 0]
     await live.stop()
     await live.start()
@@ -87,7 +87,7 @@ async def test_the_containers_of_a_pod_share_its_limit(live):
     """Each alone stays below it."""
     holds = "dd if=/dev/zero bs=40M count=1 | sleep 1000"
     both = [container(name, holds if live.runtime == "docker" else "exec sleep 1000") for name in "ab"]
-    pod = await live.client.create(make_pod("shared", *both, resources=size("500m", "64Mi")))
+    pod = await live.client.create(pod_on_n1("shared", *both, resources=size("500m", "64Mi")))
     if live.runtime == "process" or os.geteuid():
         assert await until(lambda: warnings(live, "shared"))
         return

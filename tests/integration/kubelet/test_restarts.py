@@ -16,7 +16,7 @@ from h9s.kubelet.docker import labels
 from h9s.kubelet.pods.observed import PodIdentity
 from h9s.kubelet.process import records
 from tests.integration.kubelet.drivers import IMAGE
-from tests.integration.kubelet.live import living, make_pod
+from tests.integration.kubelet.live import living, pod_on_n1
 from tests.waiting import TIMEOUT_SECONDS, until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -80,7 +80,7 @@ def last_end(pod):
 
 
 async def test_a_killed_program_comes_back(process_node):
-    pod = await process_node.run(make_pod("killed", sleeper()))
+    pod = await process_node.run(pod_on_n1("killed", sleeper()))
     os.kill(record(process_node, pod, "start.json")["pid"], signal.SIGKILL)
     again = await restarted(process_node, pod)
     assert again.status.pod_ip == pod.status.pod_ip
@@ -88,7 +88,7 @@ async def test_a_killed_program_comes_back(process_node):
 
 
 async def test_a_killed_shim_takes_its_program_along_and_both_are_replaced(process_node):
-    pod = await process_node.run(make_pod("orphan", sleeper()))
+    pod = await process_node.run(pod_on_n1("orphan", sleeper()))
     program = record(process_node, pod, "start.json")
     os.kill(record(process_node, pod, "shim.json")["pid"], signal.SIGKILL)
     ended = last_end(await restarted(process_node, pod))
@@ -99,7 +99,7 @@ async def test_a_killed_shim_takes_its_program_along_and_both_are_replaced(proce
 
 @pytest.mark.docker
 async def test_a_killed_container_comes_back(docker_node, engine):
-    pod = await docker_node.run(make_pod("killed", sleeper()))
+    pod = await docker_node.run(pod_on_n1("killed", sleeper()))
     await asyncio.to_thread(engine.kill, container_id(pod))
     again = await restarted(docker_node, pod)
     assert again.status.pod_ip == pod.status.pod_ip
@@ -108,7 +108,7 @@ async def test_a_killed_container_comes_back(docker_node, engine):
 
 @pytest.mark.docker
 async def test_a_removed_container_comes_back(docker_node, engine):
-    pod = await docker_node.run(make_pod("removed", sleeper()))
+    pod = await docker_node.run(pod_on_n1("removed", sleeper()))
     await asyncio.to_thread(engine.remove_container, container_id(pod), force=True)
     assert (await restarted(docker_node, pod)).status.pod_ip == pod.status.pod_ip
 
@@ -117,7 +117,7 @@ async def test_a_removed_container_comes_back(docker_node, engine):
 @pytest.mark.parametrize("how", ["kill", "remove"])
 async def test_a_dead_sandbox_is_replaced_with_all_containers(docker_node, engine, how):
     end = engine.kill if how == "kill" else lambda found: engine.remove_container(found, force=True)
-    pod = await docker_node.run(make_pod(f"sandbox-{how}", sleeper(), sleeper("two")))
+    pod = await docker_node.run(pod_on_n1(f"sandbox-{how}", sleeper(), sleeper("two")))
     (old,) = sandboxes_of(engine, pod)
     await asyncio.to_thread(end, old)
     await restarted(docker_node, pod)

@@ -16,6 +16,7 @@ from functools import partial
 from cluster.slowness import scaled
 from h9s._pb import core_pb2, network_pb2, services_pb2
 from h9s.testing.namespaces import NetworkNamespace
+from tests.builders.nodes import node
 from tests.integration.proxy import crowd
 from tests.waiting import TIMEOUT_SECONDS
 
@@ -123,12 +124,9 @@ def datagrams(namespace: NetworkNamespace, address: str, port: int) -> Connectio
     return Connection(namespace.call(make))
 
 
-def node() -> core_pb2.Node:
-    made = core_pb2.Node()
-    made.metadata.name = "n1"
-    made.spec.pod_cidr = OWN_RANGE
-    made.status.addresses.add(type="InternalIP", address=NODE_ADDRESS)
-    return made
+def own_node() -> core_pb2.Node:
+    """Return the node of the machine."""
+    return node(addresses={"InternalIP": NODE_ADDRESS}, spec={"pod_cidr": OWN_RANGE})
 
 
 def network() -> network_pb2.ClusterNetwork:

@@ -15,6 +15,7 @@ from h9s.network.managed_table import ManagedTable
 from h9s.network.nftables import Nftables
 from h9s.proxy.policy.state import PolicyState
 from h9s.testing.namespaces import NetworkNamespace
+from tests.builders.pods import container, pod
 from tests.integration.proxy.hosts import (
     OWN_RANGE,
     Machine,
@@ -87,14 +88,18 @@ def namespace(name: str, **labels: str) -> core_pb2.Namespace:
     return core_pb2.Namespace(metadata=meta_pb2.ObjectMeta(name=name, labels=labels))
 
 
-def pod(number: int, *, namespace: str = "default", **labels: str) -> core_pb2.Pod:
-    made = core_pb2.Pod()
-    made.metadata.namespace, made.metadata.name = namespace, f"p{number}"
-    made.metadata.labels.update(labels)
-    made.spec.node_name = NODE
-    made.spec.containers.add(name="main").ports.add(name="http", container_port=8080, protocol="TCP")
-    made.status.phase, made.status.pod_ip = "Running", pod_address(number)
-    return made
+def numbered_pod(number: int, *, namespace: str = "default", **labels: str) -> core_pb2.Pod:
+    """Return the object of one of the machine's pods, with the port `http`."""
+    main = container(ports=[{"name": "http", "container_port": 8080, "protocol": "TCP"}])
+    return pod(
+        f"p{number}",
+        namespace,
+        node=NODE,
+        containers=[main],
+        phase="Running",
+        ip=pod_address(number),
+        labels=labels,
+    )
 
 
 def policy(spec: str, name: str = "p", namespace: str = "default") -> networking_pb2.NetworkPolicy:

@@ -34,7 +34,7 @@ from tests.integration.proxy.hosts import (
     datagrams,
     endpoint_slice,
     network,
-    node,
+    own_node,
     pod_address,
     service,
 )
@@ -55,7 +55,7 @@ class Proxy:
         self.state = ProxyState(["n1"])
         self.backend = self._make()
         self._known: dict[str, Any] = {}
-        self.state.node_changed(None, node())
+        self.state.node_changed(None, own_node())
         self.state.network_changed(None, network())
 
     def _make(self) -> NftablesBackend:
@@ -82,7 +82,7 @@ class Proxy:
         self.stop()
         self.backend = self._make()
         self.state = ProxyState(["n1"])
-        self.state.node_changed(None, node())
+        self.state.node_changed(None, own_node())
         self.state.network_changed(None, network())
         objects, self._known = list(self._known.values()), {}
         self.set(*objects)
@@ -145,9 +145,9 @@ def test_the_dns_address_is_never_used_as_a_source_address(proxy, machine):
 
 
 def test_the_route_to_services_returns_and_is_never_from_a_virtual_address(proxy, machine):
-    virtual = node()
+    virtual = own_node()
     virtual.status.addresses.add(type="ExternalIP", address="10.0.0.240")
-    proxy.state.node_changed(node(), virtual)
+    proxy.state.node_changed(own_node(), virtual)
     proxy.set(service(type="ClusterIP"))
     machine.host.run("ip", "route", "delete", SERVICE_RANGE)
     block_until(lambda: f"src {NODE_ADDRESS}" in machine.host.run("ip", "route", "show", SERVICE_RANGE))
@@ -192,9 +192,9 @@ def test_a_node_port_masquerades_external_clients(proxy, machine):
 
 
 def test_published_ports_answer_at_a_virtual_address_that_comes_later(proxy, machine):
-    shared = node()
+    shared = own_node()
     shared.status.addresses.add(type="ExternalIP", address="192.168.50.240")
-    proxy.state.node_changed(node(), shared)
+    proxy.state.node_changed(own_node(), shared)
     balanced = service(type="LoadBalancer")
     balanced.status.load_balancer.ingress.add(ip="192.168.50.240", ip_mode="VIP")
     proxy.set(balanced, endpoint_slice([0]))
@@ -413,9 +413,9 @@ def test_cleanup_disables_route_localnet_with_the_last_table(proxy, machine):
         return bool(machine.host.run("sysctl", "-n", "net.ipv4.conf.all.route_localnet").strip() == "1")
 
     other = "h9s-services-other"
-    local = node()
+    local = own_node()
     local.status.addresses[0].address = "127.0.0.1"
-    proxy.state.node_changed(node(), local)
+    proxy.state.node_changed(own_node(), local)
     proxy.set(service(type="ClusterIP"))
     assert is_open()
     proxy.stop()
@@ -467,7 +467,7 @@ def test_many_concurrent_connections_succeed_while_endpoints_change(proxy, machi
 
 
 def test_pods_reach_endpoints_at_the_machines_loopback_address_where_its_node_is_at_one(proxy, machine):
-    local = node()
+    local = own_node()
     local.status.addresses[0].address = "127.0.0.1"
     proxy.state.node_changed(None, local)
     api = endpoint_slice([0])
@@ -479,7 +479,7 @@ def test_pods_reach_endpoints_at_the_machines_loopback_address_where_its_node_is
 
 
 def test_node_ports_of_a_node_at_a_loopback_address_answer_the_machine_itself(proxy, machine):
-    local = node()
+    local = own_node()
     local.status.addresses[0].address = "127.0.0.1"
     proxy.state.node_changed(None, local)
     proxy.set(service(type="NodePort", external_traffic_policy="Cluster"), endpoint_slice([0, 1]))
@@ -497,7 +497,7 @@ def test_loopback_addresses_stay_unreachable_from_outside_where_node_ports_answe
         # Without the guard they can be reached as soon as the kernel is told to route them.
         machine.host.run("sysctl", "-qw", "net.ipv4.conf.all.route_localnet=1")
         connect(machine.external, "127.0.0.1", 9999).close()
-        local = node()
+        local = own_node()
         local.status.addresses[0].address = "127.0.0.1"
         proxy.state.node_changed(None, local)
         proxy.set(service(type="NodePort", external_traffic_policy="Cluster"), endpoint_slice([0, 1]))

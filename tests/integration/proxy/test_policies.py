@@ -37,7 +37,7 @@ from tests.integration.proxy.hosts import (
     datagrams,
     endpoint_slice,
     network,
-    node,
+    own_node,
     pod_address,
     service,
 )
@@ -48,7 +48,7 @@ from tests.integration.proxy.policies import (
     is_refused,
     is_refused_udp,
     namespace,
-    pod,
+    numbered_pod,
     policy,
     reaches,
     reaches_udp,
@@ -79,7 +79,11 @@ def policies(machine: Machine) -> Iterator[Policies]:
     with machine.host.loop() as run:
         made = Policies(run)
         made.set(namespace("default", team="x"), namespace("other", team="y"))
-        made.set(pod(0, app="web"), pod(1, app="client"), pod(2, namespace="other", app="client"))
+        made.set(
+            numbered_pod(0, app="web"),
+            numbered_pod(1, app="client"),
+            numbered_pod(2, namespace="other", app="client"),
+        )
         yield made
         made.stop()
 
@@ -124,12 +128,12 @@ def test_a_restored_copy_reaches_only_the_dns_and_the_api_on_its_machine(policie
     assert reaches(machine.host, pod_address(0))
     assert reaches(machine.pods[2], own, 80), "other policies leave the machine open"
 
-    starting = pod(0)
+    starting = numbered_pod(0)
     starting.status.ClearField("pod_ip")
     policies.set(starting)
     assert is_refused(copy, own, 80)
     assert reaches(machine.host, own, 80)
-    policies.set(pod(0))
+    policies.set(numbered_pod(0))
     policies.delete(guard)
     assert reaches(copy, own, 80)
 
@@ -209,7 +213,7 @@ def test_several_policies_are_additive(policies, machine):
             f"podSelector: {{matchLabels: {{who: {app}}}}}}}]}}]}}"
         )
 
-    policies.set(pod(1, app="client", who="a"), pod(2, namespace="other", who="b"))
+    policies.set(numbered_pod(1, app="client", who="a"), numbered_pod(2, namespace="other", who="b"))
     policies.set(policy(only("a"), "a"))
     check_pods(machine, {1: True, 2: False})
     policies.set(policy(only("b"), "b"))
@@ -221,7 +225,7 @@ def test_several_policies_are_additive(policies, machine):
 def test_policies_apply_to_the_endpoints_of_a_service(policies, machine):
     async def lead() -> NftablesBackend:
         state = ProxyState([NODE])
-        state.node_changed(None, node())
+        state.node_changed(None, own_node())
         state.network_changed(None, network())
         state.service_changed(None, service(type="ClusterIP"))
         state.slice_changed(None, endpoint_slice([0]))
@@ -263,10 +267,10 @@ def test_a_changed_pod_changes_only_a_few_elements(policies, machine):
     assert is_refused(machine.pods[2], pod_address(0))
     made = policies.table.restores
     # The address now is another pod's.
-    policies.delete(pod(2, namespace="other"))
-    policies.set(pod(2, app="new"))
+    policies.delete(numbered_pod(2, namespace="other"))
+    policies.set(numbered_pod(2, app="new"))
     assert reaches(machine.pods[2], pod_address(0))
-    ended = pod(2, app="new")
+    ended = numbered_pod(2, app="new")
     ended.status.phase = "Succeeded"
     policies.set(ended)
     assert is_refused(machine.pods[2], pod_address(0))
@@ -275,19 +279,19 @@ def test_a_changed_pod_changes_only_a_few_elements(policies, machine):
 
 def test_a_pod_with_an_unknown_address_is_protected(policies, machine):
     policies.set(policy("{podSelector: {matchLabels: {app: new}}, policyTypes: [Ingress, Egress]}"))
-    policies.delete(pod(2, namespace="other"))
+    policies.delete(numbered_pod(2, namespace="other"))
     # Nobody is waited for.
     assert reaches(machine.pods[1], pod_address(2))
-    starting = pod(2, app="new")
+    starting = numbered_pod(2, app="new")
     starting.status.ClearField("pod_ip")
     policies.set(starting)
     assert is_refused(machine.pods[1], pod_address(2))
     assert is_refused(machine.pods[2], pod_address(1))
     assert reaches(machine.host, pod_address(2))
     assert reaches(machine.external, pod_address(1))
-    policies.set(pod(2, app="another"))
+    policies.set(numbered_pod(2, app="another"))
     policies.delete(starting)
-    policies.set(pod(2, app="another"))
+    policies.set(numbered_pod(2, app="another"))
     assert reaches(machine.pods[1], pod_address(2))
 
 
@@ -384,7 +388,7 @@ def test_incremental_changes_lead_to_the_same_table_as_a_full_ruleset(alone, his
 
 def test_with_many_pods_a_change_costs_a_fraction_of_the_whole_table(alone):
     def far(number: int) -> core_pb2.Pod:
-        made = pod(0, app="client")
+        made = numbered_pod(0, app="client")
         made.metadata.name, made.spec.node_name = f"far-{number}", "n2"
         made.status.pod_ip = f"10.{10 + number // 65536}.{number // 256 % 256}.{number % 256}"
         return made
@@ -395,7 +399,7 @@ def test_with_many_pods_a_change_costs_a_fraction_of_the_whole_table(alone):
         table = ManagedTable("many", whole=lambda: state.table.full_ruleset("many"))
         state.namespace_changed(None, namespace("default"))
         for number in range(60):
-            local = pod(number, app="web")
+            local = numbered_pod(number, app="web")
             local.metadata.name = f"near-{number}"
             state.pod_changed(None, local)
         for number in range(10_000):

@@ -35,7 +35,7 @@ def template(**container):
     }
 
 
-def pod(**container) -> str:
+def pod_manifest(**container) -> str:
     return manifest("v1", "Pod", "web", spec=template(**container)["spec"])
 
 

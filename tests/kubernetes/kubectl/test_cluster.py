@@ -9,7 +9,7 @@ import yaml
 from h9s import pki
 from h9s.api.access.certificate_requests import CLIENT_SIGNER
 from tests.kubernetes.kubectl.cases import case
-from tests.kubernetes.kubectl.manifests import config_map, manifest, pod
+from tests.kubernetes.kubectl.manifests import config_map, manifest, pod_manifest
 from tests.waiting import TIMEOUT_SECONDS, block_until
 
 
@@ -40,7 +40,7 @@ def test_uncordon(kubectl):
 
 @case("drain")
 def test_drain(kubectl):
-    kubectl("create -f -", pod())
+    kubectl("create -f -", pod_manifest())
     kubectl(f"label pod web drained={kubectl.namespace}")
     kubectl(f"wait pod web --for=condition=Ready --timeout={TIMEOUT_SECONDS:.0f}s")
     kubectl("create pdb web --selector=app=web --min-available=1")

@@ -6,7 +6,7 @@ import re
 import yaml
 
 from tests.kubernetes.kubectl.cases import case
-from tests.kubernetes.kubectl.manifests import IMAGE, config_map, deployment, manifest, pod, template
+from tests.kubernetes.kubectl.manifests import IMAGE, config_map, deployment, manifest, pod_manifest, template
 from tests.waiting import block_until
 
 CONTAINER = ".spec.template.spec.containers[0]"
@@ -172,7 +172,7 @@ def test_edit(kubectl):
 
 @case("delete")
 def test_delete(kubectl):
-    kubectl("create -f -", "".join(map(config_map, "abcd")) + deployment() + pod())
+    kubectl("create -f -", "".join(map(config_map, "abcd")) + deployment() + pod_manifest())
     kubectl("delete cm a none --ignore-not-found")
     kubectl("delete cm -l app=b")
     kubectl("delete -f - --wait=false", config_map("c"))

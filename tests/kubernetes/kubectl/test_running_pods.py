@@ -8,7 +8,7 @@ from contextlib import closing
 import pytest
 
 from tests.kubernetes.kubectl.cases import case
-from tests.kubernetes.kubectl.manifests import RUNNING, pod
+from tests.kubernetes.kubectl.manifests import RUNNING, pod_manifest
 from tests.waiting import TIMEOUT_SECONDS, block_until
 
 pytestmark = pytest.mark.usefixtures("running")
@@ -56,7 +56,7 @@ def test_events(kubectl):
 
 @case("logs")
 def test_logs(kubectl):
-    kubectl("create -f -", pod(command=["sh", "-c", "echo crashed; exit 1"]))
+    kubectl("create -f -", pod_manifest(command=["sh", "-c", "echo crashed; exit 1"]))
     name = running_pod(kubectl)
     block_until(lambda: kubectl(f"logs {name} -c main").startswith("one\ntwo\n"))
     assert kubectl("logs deploy/web --limit-bytes=2 --since=1h") == "on"

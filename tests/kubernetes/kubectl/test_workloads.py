@@ -3,7 +3,7 @@
 import re
 
 from tests.kubernetes.kubectl.cases import case
-from tests.kubernetes.kubectl.manifests import IMAGE, config_map, deployment, manifest, pod, template
+from tests.kubernetes.kubectl.manifests import IMAGE, config_map, deployment, manifest, pod_manifest, template
 from tests.waiting import TIMEOUT_SECONDS, block_until
 
 
@@ -100,7 +100,7 @@ def test_expose(kubectl):
 
 @case("wait")
 def test_wait(kubectl):
-    kubectl("create -f -", pod())
+    kubectl("create -f -", pod_manifest())
     kubectl(f"wait pod -l app=web --for=condition=Ready --timeout={TIMEOUT_SECONDS:.0f}s")
     assert kubectl.field("pod web", ".status.phase") == "Running"
     assert re.search("timed out|deadline", kubectl.fails("wait pod web --for=condition=Never --timeout=1s"))
@@ -113,7 +113,9 @@ def test_wait(kubectl):
 
 @case("attach")
 def test_attach(kubectl):
-    kubectl("create -f -", pod(command=["sh", "-c", "read a; echo got $a"], stdin=True, stdinOnce=True))
+    kubectl(
+        "create -f -", pod_manifest(command=["sh", "-c", "read a; echo got $a"], stdin=True, stdinOnce=True)
+    )
     kubectl(f"wait pod web --for=condition=Ready --timeout={TIMEOUT_SECONDS:.0f}s")
     assert "got this" in kubectl("attach web -c main -i", "this\n")
 
@@ -122,7 +124,7 @@ def test_attach(kubectl):
     "debug", "1.20 can only copy pods: it adds ephemeral containers in a form that Kubernetes 1.22 dropped."
 )
 def test_debug(kubectl):
-    kubectl("create -f -", pod())
+    kubectl("create -f -", pod_manifest())
     kubectl(f"debug web --copy-to=copy --image={IMAGE} -c look -- echo copied")
     block_until(lambda: "copied" in kubectl.run("logs copy -c look").stdout)
     if kubectl.is_new:

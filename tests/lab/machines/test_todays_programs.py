@@ -11,6 +11,7 @@ import pytest
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.slowness import scaled
 from tests.backup_targets import PASSWORD, quick_target
+from tests.builders.pods import pod_document
 from tests.lab.machines import notes
 from tests.lab.machines.objects import wait_for
 from tests.lab.machines.support import installed_laboratory
@@ -49,9 +50,9 @@ def lab() -> Iterator[BareLaboratory]:
         lab.run(HOST, "sh", "-ec", SETUP, timeout=TIMEOUT_SECONDS)
         lab.run(HOST, "h9s", "server", "--install", "--ingress", timeout=scaled(180))
         pods = [
-            pod("idle", "ulimit -n; echo $CAME_THROUGH; sleep 86400", {"nvidia.com/gpu": 1}),
-            pod("chatty", f"seq {LINES} | sed 's/^/{'x' * 44}/'"),
-            pod(
+            script_pod("idle", "ulimit -n; echo $CAME_THROUGH; sleep 86400", {"nvidia.com/gpu": 1}),
+            script_pod("chatty", f"seq {LINES} | sed 's/^/{'x' * 44}/'"),
+            script_pod(
                 "survivor",
                 "(echo 1000 >/proc/self/oom_score_adj; exec tail /dev/zero); echo $?; sleep 1",
                 {"memory": "32Mi"},
@@ -62,15 +63,15 @@ def lab() -> Iterator[BareLaboratory]:
         yield lab
 
 
-def pod(name: str, script: str, limits: dict[str, Any] | None = None) -> dict[str, Any]:
+def script_pod(name: str, script: str, limits: dict[str, Any] | None = None) -> dict[str, Any]:
     container = {
         "name": "main",
         "image": "busybox",
         "imagePullPolicy": "Never",
         "command": ["sh", "-c", script],
+        "resources": {"limits": limits or {}},
     }
-    spec = {"restartPolicy": "Never", "containers": [container | {"resources": {"limits": limits or {}}}]}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+    return pod_document(name, container, restartPolicy="Never")
 
 
 def howbectl(lab: BareLaboratory, *words: str) -> str:

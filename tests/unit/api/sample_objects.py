@@ -47,7 +47,7 @@ def complete(text: str) -> Any:
     return message
 
 
-def pod() -> core_pb2.Pod:
+def sample_pod() -> core_pb2.Pod:
     message = complete(POD)
     assert isinstance(message, core_pb2.Pod)
     return message

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from h9s.api.manifests.codec import from_dict, load_manifests, to_dict
 from h9s.errors import FieldError, InvalidError
-from tests.unit.api.sample_objects import DEPLOYMENT, deployment, pod
+from tests.unit.api.sample_objects import DEPLOYMENT, deployment, sample_pod
 
 
 def message_of(text: str, source: str = "web.yaml") -> str:
@@ -228,7 +228,7 @@ def fixed_objects(value: Any, path: str = "") -> Iterator[tuple[str, dict[str, A
             yield from fixed_objects(item, f"{path}[{index}]")
 
 
-MANIFESTS = [to_dict(pod()), to_dict(deployment())]
+MANIFESTS = [to_dict(sample_pod()), to_dict(deployment())]
 
 
 @given(st.sampled_from(MANIFESTS), st.data())

@@ -10,18 +10,18 @@ from h9s._pb import apps_pb2
 from h9s.api.defaults import set_defaults
 from h9s.api.rules.pod_defaults import default_pull_policy
 from tests.unit.api.messages import any_objects
-from tests.unit.api.sample_objects import DEPLOYMENT, POD, complete, deployment, load, pod, replica_set
+from tests.unit.api.sample_objects import DEPLOYMENT, POD, complete, deployment, load, replica_set, sample_pod
 
 
 def test_a_pod_restarts_and_gets_thirty_seconds_to_end():
-    spec = pod().spec
+    spec = sample_pod().spec
     assert spec.restart_policy == "Always"
     assert spec.termination_grace_period_seconds == 30
     assert spec.containers[0].ports[0].protocol == "TCP"
 
 
 def test_a_pod_starts_pending_with_its_quality_of_service():
-    status = pod().status
+    status = sample_pod().status
     assert (status.phase, status.qos_class) == ("Pending", "Guaranteed")
 
 

@@ -8,11 +8,11 @@ from h9s._pb import core_pb2, meta_pb2
 from h9s.api.fields import FieldRequirement, FieldSelector, scalar_paths
 from h9s.api.kinds import find_kind
 from h9s.errors import InvalidError
-from tests.unit.api.sample_objects import pod
+from tests.unit.api.sample_objects import sample_pod
 
 
 def bound_pod() -> core_pb2.Pod:
-    message = pod()
+    message = sample_pod()
     message.spec.node_name = "n1"
     message.status.phase = "Running"
     message.status.pod_ip = "10.0.0.7"

@@ -33,7 +33,7 @@ def deployment(**spec: Any) -> Json:
     return config("Deployment", spec=spec)
 
 
-def pod(**container: Any) -> Json:
+def pod_config(**container: Any) -> Json:
     return config("Pod", spec={"containers": [{"name": "app", **container}]})
 
 
@@ -66,7 +66,7 @@ def test_an_update_takes_what_it_changes_and_frees_what_it_removes() -> None:
 
 
 def test_a_replacement_without_defaults_changes_no_entry() -> None:
-    document = pod(resources={"limits": {"cpu": "1000m"}})
+    document = pod_config(resources={"limits": {"cpu": "1000m"}})
     live, new = updated(None, document), from_dict(document)
     record_update(new, live, manager="other", now=9)
     assert new.metadata.managed_fields == live.metadata.managed_fields
@@ -141,18 +141,18 @@ def test_a_shared_field_goes_with_its_last_manager() -> None:
 
 def test_keys_have_defaults() -> None:
     live = applied(
-        None, pod(ports=[{"containerPort": 53, "name": "a"}, {"containerPort": 53, "protocol": "UDP"}])
+        None, pod_config(ports=[{"containerPort": 53, "name": "a"}, {"containerPort": 53, "protocol": "UDP"}])
     )
     with pytest.raises(ApplyConflictError) as caught:
-        applied(live, pod(ports=[{"containerPort": 53, "protocol": "TCP", "name": "b"}]), "b")
+        applied(live, pod_config(ports=[{"containerPort": 53, "protocol": "TCP", "name": "b"}]), "b")
     path = '.spec.containers[name="app"].ports[containerPort=53,protocol="TCP"].name'
     assert caught.value.field_errors == (FieldError(path, 'conflict with "a"'),)
 
 
 def test_another_spelling_is_no_conflict() -> None:
     env = [{"name": "IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}]
-    live = applied(None, pod(env=env, resources={"limits": {"cpu": "0.5"}}))
-    shared = owners(applied(live, pod(env=env, resources={"limits": {"cpu": 0.5}}), "b"))
+    live = applied(None, pod_config(env=env, resources={"limits": {"cpu": "0.5"}}))
+    shared = owners(applied(live, pod_config(env=env, resources={"limits": {"cpu": 0.5}}), "b"))
     assert shared["a"] == shared["b"]
 
 
@@ -164,8 +164,8 @@ def test_a_selector_is_one_value() -> None:
 
 
 def test_a_struct_goes_with_its_defaults() -> None:
-    live = applied(None, pod(readinessProbe={"tcpSocket": {"port": 80}}))
-    assert applied(live, pod()) == applied(None, pod())
+    live = applied(None, pod_config(readinessProbe={"tcpSocket": {"port": 80}}))
+    assert applied(live, pod_config()) == applied(None, pod_config())
 
 
 def test_what_controllers_add_without_recording_stays() -> None:
@@ -197,7 +197,7 @@ def test_a_subresource_writes_only_its_part() -> None:
         result = applied(live, document, subresource=subresource)
         assert (result.spec.replicas, result.spec.paused, result.status.replicas) == expected
     debug = config("Pod", spec={"hostname": "x", "ephemeralContainers": [{"name": "debug"}]})
-    spec = applied(applied(None, pod()), debug, subresource="ephemeralcontainers").spec
+    spec = applied(applied(None, pod_config()), debug, subresource="ephemeralcontainers").spec
     assert (spec.hostname, len(spec.containers), len(spec.ephemeral_containers)) == ("", 1, 1)
 
 
@@ -222,9 +222,9 @@ def test_an_unreadable_annotation_counts_as_none(text: str) -> None:
 @pytest.mark.parametrize(
     ("document", "message"),
     [
-        (pod(env=[{"name": "A"}, {"name": "A"}]), "duplicate entries for key"),
-        (pod(env={"name": "A"}), "expected a list"),
-        (pod(colour="red"), "unknown field"),
+        (pod_config(env=[{"name": "A"}, {"name": "A"}]), "duplicate entries for key"),
+        (pod_config(env={"name": "A"}), "expected a list"),
+        (pod_config(colour="red"), "unknown field"),
         (config("Pod", metadata={"managedFields": [{}]}), "must be nil"),
     ],
 )
@@ -240,7 +240,7 @@ _NAMES = st.lists(st.sampled_from("ABCDE"), unique=True)
 def test_a_list_has_what_its_managers_apply(first: list[str], theirs: list[str], second: list[str]) -> None:
     live = None
     for manager, names in (("a", first), ("b", theirs), ("a", second)):
-        document = pod(env=[{"name": name, "value": "1"} for name in names])
+        document = pod_config(env=[{"name": name, "value": "1"} for name in names])
         live = applied(live, document, manager)
         assert applied(live, document, manager, now=9) == live
     assert live is not None

@@ -21,7 +21,7 @@ from h9s.api.objects import (
 )
 from h9s.errors import InvalidError
 from tests.unit.api.messages import any_objects
-from tests.unit.api.sample_objects import pod
+from tests.unit.api.sample_objects import sample_pod
 
 names = st.from_regex(r"[a-z0-9][-a-z0-9.]{0,9}", fullmatch=True)
 
@@ -61,7 +61,7 @@ def test_an_object_comes_back_from_its_bytes_with_its_revision(message):
 
 
 def test_the_stored_bytes_do_not_hold_the_revision_and_encoding_changes_nothing():
-    message = pod()
+    message = sample_pod()
     plain = encode(message)
     message.metadata.resource_version = "12"
     assert encode(message) == plain
@@ -79,7 +79,7 @@ def test_equal_maps_give_equal_bytes_in_whatever_order_they_were_filled():
 
 
 def test_an_object_travels_as_any_with_the_revision_it_was_read_at():
-    message = pod()
+    message = sample_pod()
     message.metadata.resource_version = "5"
     wrapped = to_any(message)
     assert wrapped.type_url == "type.googleapis.com/h9s.v1.Pod"
@@ -89,7 +89,7 @@ def test_an_object_travels_as_any_with_the_revision_it_was_read_at():
 
 def test_an_answer_carries_its_revision_into_the_object():
     stored = api_pb2.Object(
-        value=PbAny(type_url="type.googleapis.com/h9s.v1.Pod", value=encode(pod())), mod_revision=9
+        value=PbAny(type_url="type.googleapis.com/h9s.v1.Pod", value=encode(sample_pod())), mod_revision=9
     )
     assert from_object(stored).metadata.resource_version == "9"
 
@@ -108,7 +108,7 @@ def test_broken_or_unknown_bytes_are_refused(value):
 
 
 def test_a_reference_names_the_object_as_it_is_now():
-    message = pod()
+    message = sample_pod()
     message.metadata.uid, message.metadata.resource_version = "u1", "4"
     assert object_reference(message) == meta_pb2.ObjectReference(
         api_version="v1", kind="Pod", namespace="default", name="web-1", uid="u1", resource_version="4"

@@ -24,7 +24,7 @@ _VALUES = st.recursive(
 _DOCUMENTS = st.dictionaries(st.sampled_from("abcd"), _VALUES, max_size=4)
 
 
-def pod(patch: Json, *, extended: bool = False, **spec: Any) -> Any:
+def patched_spec(patch: Json, *, extended: bool = False, **spec: Any) -> Any:
     return strategic_merge_patch(spec, patch, core_pb2.PodSpec.DESCRIPTOR, extended=extended)
 
 
@@ -51,7 +51,7 @@ def test_a_strategic_patch_without_lists_is_a_merge_patch(one: Json, patch: Json
 
 
 def test_list_items_are_patched_by_merge_key() -> None:
-    patched = pod(
+    patched = patched_spec(
         {"containers": [{"name": "b", "image": "new"}, {"name": "c", "image": "c"}]},
         containers=[{"name": "a", "image": "a"}, {"name": "b", "image": "old", "tty": True}],
     )
@@ -64,16 +64,16 @@ def test_list_items_are_patched_by_merge_key() -> None:
 
 def test_items_can_be_deleted_and_lists_replaced() -> None:
     containers = [{"name": "a"}, {"name": "b"}]
-    assert pod({"containers": [{"name": "a", "$patch": "delete"}]}, containers=containers) == {
+    assert patched_spec({"containers": [{"name": "a", "$patch": "delete"}]}, containers=containers) == {
         "containers": [{"name": "b"}]
     }
-    replaced = pod({"containers": [{"$patch": "replace"}, {"name": "c"}]}, containers=containers)
+    replaced = patched_spec({"containers": [{"$patch": "replace"}, {"name": "c"}]}, containers=containers)
     assert replaced == {"containers": [{"name": "c"}]}
 
 
 def test_maps_can_be_replaced_and_fields_removed() -> None:
     patch = {"nodeSelector": {"$patch": "replace", "a": "1"}, "hostname": None}
-    assert pod(patch, nodeSelector={"b": "2"}, hostname="h") == {"nodeSelector": {"a": "1"}}
+    assert patched_spec(patch, nodeSelector={"b": "2"}, hostname="h") == {"nodeSelector": {"a": "1"}}
 
 
 def test_howbectl_replaces_unions() -> None:
@@ -82,7 +82,7 @@ def test_howbectl_replaces_unions() -> None:
         spec, {"strategy": {"type": "Recreate"}}, apps_pb2.DeploymentSpec.DESCRIPTOR, extended=True
     )
     assert patched == {"strategy": {"type": "Recreate"}}
-    volume = pod(
+    volume = patched_spec(
         {"volumes": [{"name": "v", "hostPath": {"path": "/"}}]},
         extended=True,
         volumes=[{"name": "v", "emptyDir": {}}],
@@ -97,7 +97,7 @@ def test_list_directives() -> None:
     assert strategic_merge_patch(metadata, {"$deleteFromPrimitiveList/finalizers": ["a"]}, shape) == {
         "finalizers": ["b"]
     }
-    ordered = pod(
+    ordered = patched_spec(
         {"$setElementOrder/containers": [{"name": "b"}, {"name": "a"}]},
         containers=[{"name": "a"}, {"name": "b"}, {"name": "c"}],
     )
@@ -108,7 +108,7 @@ def test_list_directives() -> None:
 def test_invalid_directives_are_refused() -> None:
     for patch in ({"$patch": "burn"}, {"containers": [{"image": "x"}]}, {"$retainKeys": 1}):
         with pytest.raises(InvalidError):
-            pod(patch, containers=[{"name": "a"}])
+            patched_spec(patch, containers=[{"name": "a"}])
 
 
 @pytest.mark.parametrize(
@@ -185,7 +185,7 @@ def test_a_deep_patch_is_refused() -> None:
     with pytest.raises(InvalidError, match="nested too deeply"):
         merge_patch({}, patch)
     with pytest.raises(InvalidError, match="nested too deeply"):
-        pod(patch)
+        patched_spec(patch)
 
 
 def _named(names: str) -> list[Json]:
@@ -201,16 +201,16 @@ def _named(names: str) -> list[Json]:
 )
 def test_items_come_in_kubernetes_order(live: str, items: str, order: str, result: str) -> None:
     patch = {"containers": _named(items)} | ({"$setElementOrder/containers": _named(order)} if order else {})
-    assert pod(patch, containers=_named(live)) == {"containers": _named(result)}
+    assert patched_spec(patch, containers=_named(live)) == {"containers": _named(result)}
 
 
 def test_a_patch_must_agree_with_its_directives() -> None:
     with pytest.raises(InvalidError, match="setElementOrder"):
-        pod({"containers": _named("ab"), "$setElementOrder/containers": _named("ba")})
+        patched_spec({"containers": _named("ab"), "$setElementOrder/containers": _named("ba")})
     with pytest.raises(InvalidError, match="retainKeys"):
-        pod({"hostname": "a", "$retainKeys": ["containers"]})
+        patched_spec({"hostname": "a", "$retainKeys": ["containers"]})
     with pytest.raises(InvalidError, match="items with the same name"):
-        pod({"containers": _named("a" * 17)}, containers=_named("a"))
+        patched_spec({"containers": _named("a" * 17)}, containers=_named("a"))
 
 
 def test_only_howbectl_tells_ports_apart_by_protocol() -> None:
@@ -226,7 +226,7 @@ def test_only_howbectl_tells_ports_apart_by_protocol() -> None:
 def test_a_long_list_is_patched() -> None:
     items = [{"name": str(number)} for number in range(20_000)]
     patch = {"containers": items[::-1], "$setElementOrder/containers": items[::-1]}
-    assert pod(patch, containers=items) == {"containers": items[::-1]}
+    assert patched_spec(patch, containers=items) == {"containers": items[::-1]}
 
 
 _WORDS = st.sampled_from(
@@ -256,6 +256,6 @@ _OPERATIONS = st.fixed_dictionaries(
 @given(st.dictionaries(_WORDS, _NONSENSE, max_size=3), _OPERATIONS)
 def test_nonsense_gives_an_object_or_is_refused(patch: Json, operation: Json) -> None:
     with contextlib.suppress(InvalidError):
-        assert isinstance(pod(patch, containers=_named("ab")), dict)
+        assert isinstance(patched_spec(patch, containers=_named("ab")), dict)
     with contextlib.suppress(InvalidError):
         assert isinstance(json_patch({"a": ["text"]}, [operation]), dict)

@@ -7,7 +7,7 @@ import pytest
 
 from h9s.api.kinds import KINDS, find_kind
 from h9s.api.validation import validate_create, validate_name, validate_update
-from tests.unit.api.sample_objects import POD, complete, deployment, pod, replica_set
+from tests.unit.api.sample_objects import POD, complete, deployment, replica_set, sample_pod
 
 LEASE = "{kind: Lease, metadata: {name: a, namespace: default}, spec: {leaseDurationSeconds: 15}}"
 NAMESPACE = "{kind: Namespace, metadata: {name: shop}}"
@@ -162,7 +162,7 @@ def updated(old: Any, change: Any) -> list[str]:
 
 
 def stored_pod() -> Any:
-    message = pod()
+    message = sample_pod()
     message.metadata.uid, message.metadata.resource_version = "u1", "5"
     message.metadata.creation_timestamp.seconds = 100
     return message

@@ -7,7 +7,7 @@ from h9s.api.validation import validate_create, validate_update
 from tests.unit.api.sample_objects import complete
 
 
-def pod(spec: str = "", container: str = "") -> str:
+def pod_manifest(spec: str = "", container: str = "") -> str:
     more = f", {container}" if container else ""
     fields = f"{spec}, " if spec else ""
     return (
@@ -40,7 +40,7 @@ VALID_SPECS = [
 
 @pytest.mark.parametrize("spec", VALID_SPECS)
 def test_valid_objects_are_accepted(spec):
-    assert errors(pod(spec)) == []
+    assert errors(pod_manifest(spec)) == []
 
 
 @pytest.mark.parametrize(
@@ -106,7 +106,7 @@ def test_valid_objects_are_accepted(spec):
     ],
 )
 def test_errors_of_a_pod_are_reported_with_their_path(spec, error):
-    (found,) = errors(pod(spec))
+    (found,) = errors(pod_manifest(spec))
     assert found.startswith("spec.")
     assert error in found
 
@@ -127,7 +127,7 @@ def test_errors_of_a_pod_are_reported_with_their_path(spec, error):
     ],
 )
 def test_valid_containers_are_accepted(container):
-    assert errors(pod(container=container)) == []
+    assert errors(pod_manifest(container=container)) == []
 
 
 @pytest.mark.parametrize(
@@ -170,19 +170,19 @@ def test_valid_containers_are_accepted(container):
     ],
 )
 def test_errors_of_a_container_are_reported_with_their_path(container, error):
-    (found,) = errors(pod(container=container))
+    (found,) = errors(pod_manifest(container=container))
     assert found.startswith("spec.containers[0].")
     assert error in found
 
 
 @pytest.mark.parametrize("name", ["SIGIOT", "SIGRTMIN+15", "SIGRTMAX-14"])
 def test_a_stop_signal_may_be_an_alias_or_a_real_time_one(name):
-    assert errors(pod("os: {name: linux}", f"lifecycle: {{stopSignal: {name}}}")) == []
+    assert errors(pod_manifest("os: {name: linux}", f"lifecycle: {{stopSignal: {name}}}")) == []
 
 
 def test_mounts_are_of_the_pods_volumes_and_no_two_at_one_place():
     mounts = "volumeMounts: [{name: v, mountPath: /x}, {name: v, mountPath: /x, subPath: ../y}]"
-    found = errors(pod("volumes: [{name: v}]", mounts))
+    found = errors(pod_manifest("volumes: [{name: v}]", mounts))
     assert [error.partition("volumeMounts[1].")[2] for error in found] == [
         "mountPath: duplicate value: '/x'",
         "subPath: '../y' must not contain '..'",
@@ -190,8 +190,8 @@ def test_mounts_are_of_the_pods_volumes_and_no_two_at_one_place():
 
 
 def test_in_the_hosts_network_ports_are_the_hosts():
-    assert errors(pod("hostNetwork: true", "ports: [{containerPort: 80}]")) == []
-    (found,) = errors(pod("hostNetwork: true", "ports: [{containerPort: 80, hostPort: 8080}]"))
+    assert errors(pod_manifest("hostNetwork: true", "ports: [{containerPort: 80}]")) == []
+    (found,) = errors(pod_manifest("hostNetwork: true", "ports: [{containerPort: 80, hostPort: 8080}]"))
     assert "hostPort: must be the containerPort" in found
 
 
@@ -207,17 +207,17 @@ def test_in_the_hosts_network_ports_are_the_hosts():
     ],
 )
 def test_what_may_change_in_a_pod(before, after):
-    old, new = complete(pod(before)), complete(pod(after))
+    old, new = complete(pod_manifest(before)), complete(pod_manifest(after))
     assert validate_update(new, old) == []
     assert validate_update(old, new) != [] or "image" in before
 
 
 def test_a_pod_that_an_older_version_stored_can_be_updated():
-    old = complete(pod())
+    old = complete(pod_manifest())
     for field in ("dns_policy", "scheduler_name", "enable_service_links"):
         old.spec.ClearField(field)
     old.spec.containers[0].ClearField("termination_message_path")
-    new = complete(pod())
+    new = complete(pod_manifest())
     new.CopyFrom(old)
     new.spec.node_name = "n1"
     set_defaults(new)
@@ -233,5 +233,5 @@ def test_a_pod_that_an_older_version_stored_can_be_updated():
     ],
 )
 def test_a_resource_without_a_domain_gets_advice(name, advice):
-    (error,) = errors(pod(container=f"resources: {{limits: {{{name}: 1}}}}"))
+    (error,) = errors(pod_manifest(container=f"resources: {{limits: {{{name}: 1}}}}"))
     assert error.endswith(advice)

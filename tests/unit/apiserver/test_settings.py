@@ -9,7 +9,7 @@ from h9s.apiserver.data import data_dir
 from h9s.apiserver.settings import AuditSettings, Settings, Timings
 from h9s.errors import UsageError
 from h9s.raft.settings import HistorySettings
-from tests.builders.machines import GOOD, apiserver_settings
+from tests.builders.machines import APISERVER_SETTINGS, apiserver_settings
 
 
 def load(tmp_path, document):
@@ -30,7 +30,9 @@ def test_a_whole_file_is_understood(tmp_path):
 
 
 def test_the_audit_log_is_beside_the_data_unless_it_is_moved_or_turned_off(tmp_path):
-    assert load(tmp_path, GOOD).audit == AuditSettings(tmp_path / "data" / "audit" / "audit.log")
+    assert load(tmp_path, APISERVER_SETTINGS).audit == AuditSettings(
+        tmp_path / "data" / "audit" / "audit.log"
+    )
     moved = apiserver_settings(audit={"enabled": True, "path": "a.log", "maxBytes": 1000, "maxFiles": 2})
     assert load(tmp_path, moved).audit == AuditSettings(tmp_path / "a.log", 1000, 2)
     assert load(tmp_path, apiserver_settings(audit={"enabled": False})).audit is None
@@ -39,7 +41,7 @@ def test_the_audit_log_is_beside_the_data_unless_it_is_moved_or_turned_off(tmp_p
 
 
 def test_what_is_optional_may_be_missing(tmp_path):
-    document = {k: v for k, v in GOOD.items() if k not in ("metricsAddress", "joinAddress")}
+    document = {k: v for k, v in APISERVER_SETTINGS.items() if k not in ("metricsAddress", "joinAddress")}
     settings = load(tmp_path, document)
     assert (settings.metrics_address, settings.join_address, settings.timings) == ("", "", Timings())
 
@@ -60,7 +62,7 @@ def test_an_apiserver_may_listen_at_other_addresses_than_its_own(tmp_path, bind_
 def test_how_much_history_is_kept_can_be_chosen(tmp_path):
     history = load(tmp_path, apiserver_settings(historyMaxBytes=1000, historyMaxAgeSeconds=60)).history
     assert (history.max_bytes, history.max_age) == (1000, 60.0)
-    assert load(tmp_path, GOOD).history == HistorySettings()
+    assert load(tmp_path, APISERVER_SETTINGS).history == HistorySettings()
 
 
 @pytest.mark.parametrize(
@@ -72,7 +74,7 @@ def test_how_much_history_is_kept_can_be_chosen(tmp_path):
         (apiserver_settings(secretKeys=""), "secretKeys: is empty"),
         (apiserver_settings(bindAddress="eth0"), "bindAddress: 'eth0' is not an IP address"),
         (
-            apiserver_settings(replicas=[{**GOOD["replicas"][0], "joinAddress": ""}]),
+            apiserver_settings(replicas=[{**APISERVER_SETTINGS["replicas"][0], "joinAddress": ""}]),
             r"replicas\[0\]\.joinAddress: is empty",
         ),
         (apiserver_settings(apiAddress="localhost"), "apiAddress: 'localhost' is not of the form host:port"),
@@ -80,7 +82,10 @@ def test_how_much_history_is_kept_can_be_chosen(tmp_path):
         (apiserver_settings(replicas=[]), "replicaId: 'r1' is not among replicas: none"),
         (apiserver_settings(replicas={}), "replicas: expected a list, got an object"),
         (apiserver_settings(replicas=["r1"]), r"replicas\[0\]: expected an object, got the string 'r1'"),
-        (apiserver_settings(replicas=[*GOOD["replicas"], GOOD["replicas"][0]]), "an id is given twice"),
+        (
+            apiserver_settings(replicas=[*APISERVER_SETTINGS["replicas"], APISERVER_SETTINGS["replicas"][0]]),
+            "an id is given twice",
+        ),
         (apiserver_settings(replicaId="r9"), "replicaId: 'r9' is not among replicas: r1, r2"),
         (apiserver_settings(pki={"ca": "x"}), r"pki\.caKey: is missing"),
         (
@@ -126,7 +131,9 @@ def test_all_problems_are_named_at_once(tmp_path):
 @pytest.mark.parametrize("newline", ["\n", "\r\n"])
 def test_files_as_editors_save_them(tmp_path, encoding, newline):
     path = tmp_path / "apiserver.yaml"
-    text = "# Réplique 1\n" + yaml.safe_dump(GOOD).replace("clusterId: c1", "clusterId: c1  # a\tcomment")
+    text = "# Réplique 1\n" + yaml.safe_dump(APISERVER_SETTINGS).replace(
+        "clusterId: c1", "clusterId: c1  # a\tcomment"
+    )
     path.write_bytes(text.replace("\n", newline).encode(encoding))
     settings = Settings.load(path)
     assert (settings.cluster_id, len(settings.replicas)) == ("c1", 2)
@@ -173,7 +180,7 @@ class TestDataDir:
 
 
 def test_the_network_of_a_new_cluster_is_written_as_in_a_manifest(tmp_path):
-    assert load(tmp_path, GOOD).network.spec.pod_cidr == "10.244.0.0/16"
+    assert load(tmp_path, APISERVER_SETTINGS).network.spec.pod_cidr == "10.244.0.0/16"
     given = {
         "podCIDR": "10.9.0.0/16",
         "serviceCIDR": "10.8.0.0/20",

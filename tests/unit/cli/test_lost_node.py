@@ -21,7 +21,7 @@ from h9s.controllers.replication.summary import summary
 from h9s.diagnosis.reading import Reader
 from h9s.notifier.observer import _waiting_volumes
 from tests.builders.metadata import named
-from tests.builders.replicated_volumes import EARLIER, apart, resyncing, stale
+from tests.builders.replicated_volumes import EARLIER, disconnected_record, resyncing_record, stale_record
 from tests.unit.cli.fake_cluster import FakeCluster, with_client
 from tests.unit.cli.stored_volumes import store
 
@@ -29,13 +29,13 @@ COMMAND = "volume promote --lost-node n1"
 
 
 def former_primary() -> ReplicatedVolume:
-    record = apart("", "rebooted")
+    record = disconnected_record("", "rebooted")
     record.status.primary = "n2"
     return record
 
 
 def works() -> ReplicatedVolume:
-    record = records.taken_over(apart("n2"), EARLIER)
+    record = records.taken_over(disconnected_record("n2"), EARLIER)
     record.status.copies[1].report.mounted = True
     return record
 
@@ -64,7 +64,9 @@ def mount(cluster: FakeCluster, name: str) -> None:
 
 
 def test_it_shows_what_could_be_lost_asks_and_promotes_both_kinds_of_survivor(cluster, howbectl):
-    store_all(cluster, a=apart("n2", "rebooted"), b=former_primary(), old=stale(), well=works())
+    store_all(
+        cluster, a=disconnected_record("n2", "rebooted"), b=former_primary(), old=stale_record(), well=works()
+    )
     declined = howbectl(COMMAND, stdin="n\n")
     assert declined.exit_code == 1
     for words in (
@@ -89,9 +91,9 @@ def test_it_shows_what_could_be_lost_asks_and_promotes_both_kinds_of_survivor(cl
 
 
 def test_copies_that_may_be_damaged_or_never_had_the_data_are_left_out(cluster, howbectl):
-    new = stale()
+    new = stale_record()
     new.status.copies[1].state = "New"
-    store_all(cluster, a=former_primary(), half=resyncing(), new=new)
+    store_all(cluster, a=former_primary(), half=resyncing_record(), new=new)
     cluster.while_watched(lambda: mount(cluster, "a"))
     done = howbectl(f"{COMMAND} --yes")
     assert (done.exit_code, done.lines) == (1, ["persistentvolumeclaim a/db promoted on n2"])
@@ -130,7 +132,12 @@ def test_refusals(cluster, howbectl, line, words):
 
 @pytest.mark.parametrize(
     ("record", "waits"),
-    [(apart("n2", "rebooted"), True), (former_primary(), True), (apart("n2"), False), (works(), False)],
+    [
+        (disconnected_record("n2", "rebooted"), True),
+        (former_primary(), True),
+        (disconnected_record("n2"), False),
+        (works(), False),
+    ],
     ids=["second copy", "primary", "about to take over", "taken over"],
 )
 def test_why_and_the_notification_name_the_command(cluster, howbectl, record, waits):

@@ -11,13 +11,14 @@ import pytest
 
 from h9s._pb import cluster_pb2
 from h9s._pb.apps_pb2 import Deployment
-from h9s._pb.core_pb2 import Namespace, Node
+from h9s._pb.core_pb2 import Namespace
 from h9s._pb.images_pb2 import LoadedImage
 from h9s.api.images.loaded_images import object_name
 from h9s.api.kinds import APPLICATIONS_LEVEL
 from h9s.cli.errors import CommandError
 from h9s.cli.stacks import images
 from h9s.client.client import Client
+from tests.builders.nodes import node
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
 
@@ -34,13 +35,6 @@ DEPLOY = "stack deploy -d -c - shop"
 WEB = "services: {web: {build: .}}"
 
 
-def node(ready: str) -> Node:
-    made = Node()
-    made.metadata.name = "n1"
-    made.status.conditions.add(type="Ready", status=ready)
-    return made
-
-
 @pytest.fixture(autouse=True)
 def loads(cluster: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
     """The archives that were loaded."""
@@ -50,7 +44,7 @@ def loads(cluster: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     for server in cluster.servers:
         cluster.statuses[server] = cluster_pb2.ClusterStatusResponse(feature_level=APPLICATIONS_LEVEL)
-    cluster.put(node("True"))
+    cluster.put(node(ready="True"))
     archives: list[bytes] = []
 
     async def load(
@@ -100,7 +94,7 @@ def test_an_unchanged_build_is_loaded_again_if_its_nodes_are_lost(
     howbectl: Howbectl, cluster: FakeCluster, loads: list[bytes]
 ) -> None:
     howbectl(DEPLOY, stdin=WEB)
-    cluster.put(node("Unknown"))
+    cluster.put(node(ready="Unknown"))
     assert "deployment.apps/web unchanged" in howbectl(DEPLOY, stdin=WEB).lines
     assert loads == [b"one", b"one"]
 

@@ -20,7 +20,13 @@ from h9s.machine.checks.cluster_objects import object_checks
 from h9s.monitoring.exposition import Exposition
 from h9s.notifier.observer import Observer
 from tests.builders.metadata import START, named
-from tests.builders.replicated_volumes import EARLIER, apart, level, resyncing, stale
+from tests.builders.replicated_volumes import (
+    EARLIER,
+    connected_record,
+    disconnected_record,
+    resyncing_record,
+    stale_record,
+)
 from tests.builders.volumes import bound_claim
 from tests.scrapes import Scrape
 from tests.unit.cli.fake_cluster import FakeCluster, with_client
@@ -28,9 +34,9 @@ from tests.unit.cli.stored_volumes import store
 
 
 def restored(*reporters: str) -> ReplicatedVolume:
-    record = records.from_backup(level())
+    record = records.from_backup(connected_record())
     for name in reporters:
-        record.status.remembered[name].CopyFrom(records.memory_of(level(), 2**31))
+        record.status.remembered[name].CopyFrom(records.memory_of(connected_record(), 2**31))
     return record
 
 
@@ -53,7 +59,7 @@ def doctor(cluster: FakeCluster, *names: str) -> Any:
 
 
 def test_ls_has_volumes_and_snapshots_and_its_formats_for_scripts_only_snapshots(cluster, howbectl):
-    store(cluster, resyncing())
+    store(cluster, resyncing_record())
     cluster.put(named(ClaimSnapshot, "monday", "default", spec={"claim_name": "db"}))
     assert [" ".join(line.split()) for line in howbectl("volume ls").lines] == [
         "CLAIM CLASS SIZE STATUS AGE COPIES",
@@ -77,7 +83,7 @@ def test_ls_has_volumes_and_snapshots_and_its_formats_for_scripts_only_snapshots
 
 
 def test_the_report_of_a_node_that_is_not_ready_is_not_shown(cluster, howbectl):
-    store(cluster, resyncing(), ready="")
+    store(cluster, resyncing_record(), ready="")
     said = "".join(
         howbectl(line).stdout for line in ("volume ls", "volume describe db", "get replicatedvolumes")
     )
@@ -87,7 +93,7 @@ def test_the_report_of_a_node_that_is_not_ready_is_not_shown(cluster, howbectl):
 
 
 def test_roles_in_a_namespace_show_what_the_claim_says(cluster, howbectl):
-    store(cluster, stale())
+    store(cluster, stale_record())
     refuse(cluster, ForbiddenError("no"), Node, PersistentVolume, ReplicatedVolume)
     _, db, notes = howbectl("volume ls").lines
     assert db.endswith("one is current")
@@ -96,7 +102,7 @@ def test_roles_in_a_namespace_show_what_the_claim_says(cluster, howbectl):
 
 
 def test_an_older_apiserver_has_no_records(cluster, howbectl):
-    store(cluster, level())
+    store(cluster, connected_record())
     refuse(cluster, InvalidError("unknown kind 'ReplicatedVolume.h9s.io'"), ReplicatedVolume)
     assert "n2 (the only copy)" in howbectl("volume ls").stdout
     assert [each.cause for each in doctor(cluster, "n1", "n2")] == [
@@ -107,11 +113,14 @@ def test_an_older_apiserver_has_no_records(cluster, howbectl):
 @pytest.mark.parametrize(
     ("record", "words"),
     [
-        (stale(), "stale since Tue, 14 Nov 2023 22:08:20 +0000 (5m ago)"),
-        (records.retired(stale(), "n2", EARLIER), "stale since"),
-        (apart("n2", "rebooted"), "recorded as current, but cannot prove it"),
-        (resyncing(), "DANGER: a resync"),
-        (records.failed(apart(), "n2", "bad disk", EARLIER), "DANGER: the copy on n2 has failed (bad disk)"),
+        (stale_record(), "stale since Tue, 14 Nov 2023 22:08:20 +0000 (5m ago)"),
+        (records.retired(stale_record(), "n2", EARLIER), "stale since"),
+        (disconnected_record("n2", "rebooted"), "recorded as current, but cannot prove it"),
+        (resyncing_record(), "DANGER: a resync"),
+        (
+            records.failed(disconnected_record(), "n2", "bad disk", EARLIER),
+            "DANGER: the copy on n2 has failed (bad disk)",
+        ),
         (restored("n2"), "from a backup"),
     ],
 )
@@ -144,7 +153,7 @@ def test_promote_counts_only_in_the_epoch_that_was_shown(cluster, howbectl, monk
         cluster.put(changed)
         return True
 
-    store(cluster, stale(), ready="n2")
+    store(cluster, stale_record(), ready="n2")
     if moment == "question":
         monkeypatch.setattr(click, "confirm", change)
     else:
@@ -157,26 +166,31 @@ def test_promote_counts_only_in_the_epoch_that_was_shown(cluster, howbectl, monk
 @pytest.mark.parametrize(
     ("record", "ready", "line", "words"),
     [
-        (level(), "n2", "promote db --yes", "works on n1"),
-        (stale(), "n1 n2", "promote db --node n2 --yes", "works on n1"),
-        (apart("n2"), "n2", "promote db --yes", "n2 is about to take over"),
-        (records.taken_over(apart("n2"), EARLIER), "n1 n2", "promote db --node n1 --yes", "about to mount"),
-        (stale(), "", "promote db --yes", "start n1 or n2"),
-        (stale(), "n2", "promote db --node n1 --yes", "'n1' is not ready"),
-        (stale(), "n2", "promote db --node n3 --yes", "'n3' has no copy"),
+        (connected_record(), "n2", "promote db --yes", "works on n1"),
+        (stale_record(), "n1 n2", "promote db --node n2 --yes", "works on n1"),
+        (disconnected_record("n2"), "n2", "promote db --yes", "n2 is about to take over"),
+        (
+            records.taken_over(disconnected_record("n2"), EARLIER),
+            "n1 n2",
+            "promote db --node n1 --yes",
+            "about to mount",
+        ),
+        (stale_record(), "", "promote db --yes", "start n1 or n2"),
+        (stale_record(), "n2", "promote db --node n1 --yes", "'n1' is not ready"),
+        (stale_record(), "n2", "promote db --node n3 --yes", "'n3' has no copy"),
         (restored(), "n2", "promote db --yes", "has reported no copy"),
         (restored("n2"), "n1 n2", "promote db --yes", "choose one with --node"),
         (restored("n1", "n2"), "n2", "promote db --yes", "starts automatically"),
-        (level(), "n1 n2", "promote notes --yes", "has no replicated volume"),
-        (level(), "n1 n2", "discard db --node n2 --yes", "no comparison has found"),
-        (level(4096), "n2", "discard db --node n2 --yes", "on n1, must be current"),
+        (connected_record(), "n1 n2", "promote notes --yes", "has no replicated volume"),
+        (connected_record(), "n1 n2", "discard db --node n2 --yes", "no comparison has found"),
+        (connected_record(4096), "n2", "discard db --node n2 --yes", "on n1, must be current"),
         (
-            records.fenced(level(4096), EARLIER),
+            records.fenced(connected_record(4096), EARLIER),
             "n1 n2",
             "discard db --node n1 --yes",
             "on n2, must be current",
         ),
-        (stale(), "n1 n2", "compare db", "needs two current copies"),
+        (stale_record(), "n1 n2", "compare db", "needs two current copies"),
     ],
 )
 def test_a_refusal_names_its_cause_and_changes_nothing(cluster, howbectl, record, ready, line, words):
@@ -188,10 +202,14 @@ def test_a_refusal_names_its_cause_and_changes_nothing(cluster, howbectl, record
 
 @pytest.mark.parametrize(
     ("result", "code", "words"),
-    [(level(), 0, "the same"), (level(4096), 1, "differ in 4Ki"), (stale(), 1, "put off")],
+    [
+        (connected_record(), 0, "the same"),
+        (connected_record(4096), 1, "differ in 4Ki"),
+        (stale_record(), 1, "put off"),
+    ],
 )
 def test_compare_waits_for_the_result(cluster, howbectl, result, code, words):
-    store(cluster, level())
+    store(cluster, connected_record())
     asked = []
     result.status.comparison.time.seconds = 0 if words == "put off" else START
     cluster.while_watched(
@@ -203,7 +221,7 @@ def test_compare_waits_for_the_result(cluster, howbectl, result, code, words):
 
 
 def test_discard_gives_up_one_copy(cluster, howbectl):
-    store(cluster, level(4096))
+    store(cluster, connected_record(4096))
     assert "pods on n1 are killed" in howbectl("volume discard db --node n1", stdin="n\n").stderr
     assert howbectl("volume discard db --node n2", stdin="y\n").exit_code == 0
     assert "n1 (Current, primary), n2 (Failed)" in howbectl("volume ls").stdout
@@ -212,10 +230,10 @@ def test_discard_gives_up_one_copy(cluster, howbectl):
 @pytest.mark.parametrize(
     ("record", "ready", "notified", "found", "metrics"),
     [
-        (level(), "n1 n2", "", "", [2, 0, 0]),
-        (level(4096), "n1 n2", "differ in 4Ki", "differ in 4Ki", [2, 0, 4096]),
-        (resyncing(), "n1 n2", "Degraded: only", "only the copy on n1 is up to date", [1, 0.4, 0]),
-        (resyncing(), "", "Unavailable", "no copy is known", [1, 0, 0]),
+        (connected_record(), "n1 n2", "", "", [2, 0, 0]),
+        (connected_record(4096), "n1 n2", "differ in 4Ki", "differ in 4Ki", [2, 0, 4096]),
+        (resyncing_record(), "n1 n2", "Degraded: only", "only the copy on n1 is up to date", [1, 0.4, 0]),
+        (resyncing_record(), "", "Unavailable", "no copy is known", [1, 0, 0]),
         (restored(), "n1 n2", "from a backup", "from a backup", [0, 0, 0]),
     ],
 )

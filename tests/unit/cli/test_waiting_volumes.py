@@ -7,13 +7,13 @@ import pytest
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.replication_pb2 import CopyReport
 from tests.builders.metadata import START, named
-from tests.builders.replicated_volumes import level, resyncing
+from tests.builders.replicated_volumes import connected_record, resyncing_record
 from tests.builders.volumes import bound_claim
 from tests.unit.cli.stored_volumes import store
 
 
 def test_a_resync_that_waits(cluster, howbectl):
-    record = resyncing()
+    record = resyncing_record()
     source, target = (each.report for each in record.status.copies)
     source.connection = "PausedSyncS"
     target.MergeFrom(CopyReport(connection="PausedSyncT", waiting=True, bytes_left=300 << 20))
@@ -23,7 +23,7 @@ def test_a_resync_that_waits(cluster, howbectl):
 
 
 def test_a_comparison_that_waits_is_no_trouble(cluster, howbectl):
-    record = level()
+    record = connected_record()
     record.status.copies[0].report.waiting = True
     store(cluster, record)
     assert "n1 (Current, primary, comparison is queued)" in howbectl("volume ls").stdout

@@ -13,7 +13,7 @@ from h9s.cli.commands import rollout
 from h9s.cli.printers.verdicts import verdict_text
 from h9s.client.client import Client
 from h9s.errors import ForbiddenError
-from tests.unit.diagnosis.objects import asking, deployment, event, made, node, pending
+from tests.unit.diagnosis.objects import asking, deployment, event, made, pending, sized_node
 
 CAUSE = "  Cause:      Its pod finds no node: the only node has too little free cpu."
 STEP = "Lower the pod's cpu request from 500m to 200m (or free up 300m of cpu on n2); then it fits on n2."
@@ -28,7 +28,7 @@ def _crowded(cluster):
     other.status.phase = "Running"
     other.status.conditions.add(type="Ready", status="True")
     told = event("new", "Insufficient cpu", "FailedScheduling", text="the only node has too little free cpu")
-    for each in (web, *below, other, told, node("n2")):
+    for each in (web, *below, other, told, sized_node("n2")):
         cluster.put(each)
 
 

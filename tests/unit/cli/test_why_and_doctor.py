@@ -22,7 +22,7 @@ from h9s.machine.checks.control_plane import server_findings
 from h9s.machine.commands.doctor import has_failed
 from h9s.notifier.observer import Observer
 from tests.builders.metadata import named
-from tests.builders.replicated_volumes import level
+from tests.builders.replicated_volumes import connected_record
 from tests.unit.cli.fake_cluster import with_client
 from tests.unit.cli.stored_volumes import store
 from tests.unit.diagnosis.objects import NOBODY, SERVER, ingress
@@ -143,7 +143,7 @@ def test_doctor_warns_of_two_servers():
 
 def test_doctor_looks_at_backups(cluster, howbectl):
     assert doctor(cluster)["backups"] == "there is no backup target, and no volume that needs one"
-    store(cluster, level())
+    store(cluster, connected_record())
     assert doctor(cluster)["backups"] == ["volumes are not backed up"]
     cluster.put(named(BackupTarget, "away", status={"phase": "Ready"}))
     assert doctor(cluster)["backups"] == "away: last complete never, last proven never"

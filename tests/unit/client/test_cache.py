@@ -11,7 +11,8 @@ from h9s.client import operations
 from h9s.client.caches.cache import Cache
 from h9s.client.informer import Index
 from h9s.testing.fake_api import FakeApi
-from tests.unit.client.virtual import new_client, pod, until, virtual
+from tests.builders.pods import pod
+from tests.unit.client.virtual import new_client, until, virtual
 
 
 def replica_set(name: str) -> apps_pb2.ReplicaSet:
@@ -57,8 +58,8 @@ async def test_handlers_get_the_old_and_the_new_object():
 
     async with cached(api) as cache:
         cache.of(core_pb2.Pod).add_handler(note)
-        put(api, pod("a", v="1"))
-        put(api, pod("a", v="2"))
+        put(api, pod("a", labels={"v": "1"}))
+        put(api, pod("a", labels={"v": "2"}))
         api.objects.remove(pod("a"))
         api.notify()
         await until(lambda: len(seen) == 3)
@@ -110,7 +111,7 @@ async def test_a_broken_connection_loses_nothing():
 @virtual
 async def test_after_a_compaction_it_relists_and_reports_the_differences():
     api = FakeApi()
-    put(api, pod("stays"), pod("goes"), pod("changes", v="1"))
+    put(api, pod("stays"), pod("goes"), pod("changes", labels={"v": "1"}))
     changes = []
 
     def note(old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> None:
@@ -122,7 +123,7 @@ async def test_after_a_compaction_it_relists_and_reports_the_differences():
         for server in api.servers:
             api.kill(server)
         api.objects.remove(pod("goes"))
-        put(api, pod("changes", v="2"), pod("comes"))
+        put(api, pod("changes", labels={"v": "2"}), pod("comes"))
         api.objects.compact()
         cache.of(core_pb2.Pod).add_handler(note)
         changes.clear()
@@ -161,11 +162,11 @@ async def test_wait_for_returns_when_the_cluster_was_restored_to_an_earlier_stat
 @virtual
 async def test_an_index_follows_its_collection():
     api = FakeApi()
-    put(api, pod("a", app="web"), pod("b", app="db"))
+    put(api, pod("a", labels={"app": "web"}), pod("b", labels={"app": "db"}))
     async with cached(api) as cache:
         index = Index(cache.of(core_pb2.Pod), lambda p: [p.metadata.labels["app"]])
         assert [p.metadata.name for p in index.get("web")] == ["a"]
-        put(api, pod("b", app="web"))
+        put(api, pod("b", labels={"app": "web"}))
         api.objects.remove(pod("a"))
         api.notify()
         await cache.wait_for(api.objects.revision)
@@ -195,16 +196,16 @@ async def test_a_failing_handler_does_not_affect_the_others(caplog):
     def values_of(obj: core_pb2.Pod) -> list[int]:
         return [int(obj.metadata.labels["n"])]
 
-    put(api, pod("a", n="1"))
+    put(api, pod("a", labels={"n": "1"}))
     async with cached(api) as cache:
         pods = cache.of(core_pb2.Pod)
         pods.add_handler(fail)
         index = Index(pods, values_of)
         pods.add_handler(lambda old, new: seen.append(new.metadata.labels["n"] if new else "gone"))
-        put(api, pod("a", n="not a number"))
+        put(api, pod("a", labels={"n": "not a number"}))
         await until(lambda: len(seen) == 2)
         assert 1 not in index
-        put(api, pod("a", n="2"))
+        put(api, pod("a", labels={"n": "2"}))
         await until(lambda: len(seen) == 3)
         assert [obj.metadata.name for obj in index.get(2)] == ["a"]
     assert seen == ["1", "not a number", "2"]

@@ -18,7 +18,8 @@ from h9s.errors import (
     UnavailableError,
 )
 from h9s.testing.fake_api import FakeApi
-from tests.unit.client.virtual import new_client, pod, until, virtual
+from tests.builders.pods import pod
+from tests.unit.client.virtual import new_client, until, virtual
 
 BOTH = pytest.mark.parametrize("cls", [Client, BatchingClient])
 
@@ -31,7 +32,7 @@ def now() -> float:
 @virtual
 async def test_a_created_object_can_be_read(cls):
     async with new_client(FakeApi(), cls=cls) as client:
-        created = await client.create(pod("web", app="x"))
+        created = await client.create(pod("web", labels={"app": "x"}))
         assert created.metadata.resource_version == "1"
         assert await client.get(core_pb2.Pod, "web", "default") == created
         assert (await client.get(core_pb2.Pod, "web")).metadata.uid == created.metadata.uid
@@ -144,7 +145,7 @@ async def test_errors_that_are_not_retriable_are_raised_at_once(cls):
 @virtual
 async def test_delete_returns_the_last_state(cls):
     async with new_client(FakeApi(), cls=cls) as client:
-        created = await client.create(pod("web", app="x"))
+        created = await client.create(pod("web", labels={"app": "x"}))
         deleted = await client.delete(core_pb2.Pod, "web", uid=created.metadata.uid)
         assert deleted.metadata.labels == {"app": "x"}
 
@@ -338,7 +339,7 @@ async def test_a_list_is_read_page_by_page(monkeypatch):
     monkeypatch.setattr("h9s.client.client.PAGE_SIZE", 7)
     api = FakeApi()
     for number in range(20):
-        api.objects.put(pod(f"p{number:02}", "default", even=str(number % 2 == 0)))
+        api.objects.put(pod(f"p{number:02}", "default", labels={"even": str(number % 2 == 0)}))
     api.objects.put(pod("elsewhere", "other"))
     async with new_client(api) as client:
         listing = await client.list(core_pb2.Pod, "default")

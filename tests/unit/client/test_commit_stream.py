@@ -7,7 +7,8 @@ from h9s.client import BatchingClient, RetryPolicy, operations
 from h9s.errors import TimeoutExpiredError, TooLargeError, UnavailableError
 from h9s.monitoring.metrics import REGISTRY
 from h9s.testing.fake_api import FakeApi
-from tests.unit.client.virtual import new_batching_client, pod, until, virtual
+from tests.builders.pods import pod
+from tests.unit.client.virtual import new_batching_client, until, virtual
 
 
 def create(number: int | str):
@@ -52,7 +53,7 @@ async def test_a_message_is_bounded_in_number_and_size():
     async with new_batching_client(api) as client:
         await asyncio.gather(*(client.submit(create(number)) for number in range(1200)))
         assert sizes == [512, 512, 176]
-        big = [operations.create(pod(f"big{number}", note="x" * 400_000)) for number in range(5)]
+        big = [operations.create(pod(f"big{number}", labels={"note": "x" * 400_000})) for number in range(5)]
         await asyncio.gather(*(client.submit([operation]) for operation in big))
         assert sizes[3:] == [3, 2]
 
@@ -61,7 +62,7 @@ async def test_a_message_is_bounded_in_number_and_size():
 async def test_a_commit_that_is_too_large_fails_alone():
     api = FakeApi()
     async with new_batching_client(api) as client:
-        large = client.submit([operations.create(pod("large", note="x" * 20_000_000))])
+        large = client.submit([operations.create(pod("large", labels={"note": "x" * 20_000_000}))])
         small = client.submit(create("small"))
         with pytest.raises(TooLargeError):
             await large

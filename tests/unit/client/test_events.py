@@ -8,7 +8,8 @@ from h9s.client import EventRecorder, RetryPolicy
 from h9s.errors import InvalidError, NotFoundError, TimeoutExpiredError
 from h9s.monitoring.metrics import REGISTRY
 from h9s.testing.fake_api import FakeApi
-from tests.unit.client.virtual import new_client, pod, until, virtual
+from tests.builders.pods import pod
+from tests.unit.client.virtual import new_client, until, virtual
 
 
 def events(api):

@@ -12,7 +12,8 @@ from h9s.client.results import decode_batch
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.errors import TooLargeError, UnavailableError, UnsupportedError
 from h9s.testing.fake_api import FakeApi
-from tests.unit.client.virtual import Following, new_client, pod, reporting, until, virtual
+from tests.builders.pods import pod
+from tests.unit.client.virtual import Following, new_client, reporting, until, virtual
 
 
 class SilentCall:

@@ -9,7 +9,8 @@ import pytest
 from h9s._pb import core_pb2
 from h9s.errors import CompactedError, HistoryNotHeldError, UnavailableError
 from h9s.testing.fake_api import FakeApi
-from tests.unit.client.virtual import new_client, pod, virtual
+from tests.builders.pods import pod
+from tests.unit.client.virtual import new_client, virtual
 
 
 def lacking(api, *servers, down=()):

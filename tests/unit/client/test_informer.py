@@ -7,7 +7,8 @@ from h9s.client import Informer, RetryPolicy
 from h9s.errors import ForbiddenError
 from h9s.monitoring.metrics import REGISTRY
 from h9s.testing.fake_api import FakeApi
-from tests.unit.client.virtual import Following, names, new_client, pod, until, virtual
+from tests.builders.pods import pod
+from tests.unit.client.virtual import Following, names, new_client, until, virtual
 
 
 def agrees(informer, api):
@@ -28,7 +29,7 @@ async def test_it_has_the_existing_objects_and_then_every_change():
         assert a.metadata.resource_version == "1"
         assert informer.get("default", "b") is None
         following.changes.clear()
-        api.objects.put(pod("a", app="x"))
+        api.objects.put(pod("a", labels={"app": "x"}))
         api.objects.put(pod("c"))
         api.objects.remove(pod("b", "other"))
         api.notify()
@@ -74,7 +75,7 @@ async def test_after_a_compaction_it_relists_and_reports_the_differences():
         for server in api.servers:
             api.kill(server)
         api.objects.remove(pod("gone"))
-        api.objects.put(pod("changed", app="x"))
+        api.objects.put(pod("changed", labels={"app": "x"}))
         api.objects.put(pod("added"))
         api.objects.compact()
         await asyncio.sleep(1.0)
@@ -119,7 +120,7 @@ async def test_it_sees_every_change_through_many_failovers():
     async with new_client(api) as client, Following(client) as following:
         for number in range(100):
             await asyncio.sleep(0.01)
-            api.objects.put(pod(f"p{number % 17}", n=str(number)))
+            api.objects.put(pod(f"p{number % 17}", labels={"n": str(number)}))
             if number % 5 == 4:
                 api.objects.remove(pod(f"p{number % 17}"))
             api.notify()
@@ -135,9 +136,9 @@ async def test_it_sees_every_change_through_many_failovers():
 @virtual
 async def test_it_has_only_the_selected_objects():
     api = FakeApi()
-    api.objects.put(pod("a", app="x"))
-    api.objects.put(pod("b", app="y"))
-    api.objects.put(pod("c", "other", app="x"))
+    api.objects.put(pod("a", labels={"app": "x"}))
+    api.objects.put(pod("b", labels={"app": "y"}))
+    api.objects.put(pod("c", "other", labels={"app": "x"}))
     selection = {"namespace": "default", "label_selector": "app=x"}
     async with new_client(api) as client, Following(client, **selection) as following:
         assert list(following.informer.snapshot()) == [("default", "a")]

@@ -7,7 +7,8 @@ import pytest
 
 from h9s.client.retry import DEFAULT_POLICY
 from h9s.testing.fake_api import FakeApi
-from tests.unit.client.virtual import Following, new_client, pod, virtual
+from tests.builders.pods import pod
+from tests.unit.client.virtual import Following, new_client, virtual
 
 
 class RecordingApi(FakeApi):

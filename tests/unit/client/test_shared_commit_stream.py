@@ -12,7 +12,8 @@ from h9s.client.connection.transport import COMMIT_STREAM
 from h9s.clock import LoopClock
 from h9s.errors import NotLeaderError, TimeoutExpiredError, UnavailableError
 from h9s.testing.fake_api import FakeApi
-from tests.unit.client.virtual import pod, virtual
+from tests.builders.pods import pod
+from tests.unit.client.virtual import virtual
 
 
 class Commits:
@@ -31,7 +32,7 @@ class Commits:
     def request(self, number, note=""):
         request_id = api_pb2.RequestId(nonce=number.to_bytes(16, "big"), issued_at_ms=1)
         return api_pb2.CommitRequest(
-            request_id=request_id, operations=[operations.create(pod(f"p{number}", note=note))]
+            request_id=request_id, operations=[operations.create(pod(f"p{number}", labels={"note": note}))]
         )
 
     async def send(self, number, *, timeout=5.0):

@@ -15,7 +15,8 @@ from h9s.client import Informer
 from h9s.client.caches.shared_informers import CheckpointFile
 from h9s.errors import UsageError
 from h9s.testing.fake_api import FakeApi
-from tests.unit.client.virtual import new_client, pod, virtual
+from tests.builders.pods import pod
+from tests.unit.client.virtual import new_client, virtual
 
 
 @virtual

@@ -7,7 +7,8 @@ from h9s._pb import core_pb2
 from h9s.client import EventType, RetryPolicy
 from h9s.errors import CompactedError, ForbiddenError, TimeoutExpiredError
 from h9s.testing.fake_api import FakeApi
-from tests.unit.client.virtual import new_client, pod, until, virtual
+from tests.builders.pods import pod
+from tests.unit.client.virtual import new_client, until, virtual
 
 
 async def collect(client, seen, **kwargs):
@@ -22,7 +23,7 @@ async def test_changes_arrive_in_order_and_those_of_one_transaction_together():
     api.objects.put(pod("old"))
     async with new_client(api) as client, aclosing(client.watch(core_pb2.Pod, after_revision=1)) as batches:
         api.objects.put(pod("a"))
-        api.objects.put(pod("a", x="1"))
+        api.objects.put(pod("a", labels={"x": "1"}))
         api.objects.remove(pod("a"))
         api.notify()
         got = []
@@ -61,7 +62,7 @@ async def test_a_watch_has_only_the_selected_objects():
             ("one", "y", "c"),
             ("one", "x", "d"),
         ]:
-            api.objects.put(pod(name, namespace, app=app))
+            api.objects.put(pod(name, namespace, labels={"app": app}))
         await until(lambda: len(seen) == 2)
         watcher.cancel()
     assert [name for _, _, name in seen] == ["a", "d"]

@@ -9,7 +9,7 @@ import random
 from collections.abc import AsyncIterator, Callable, Coroutine
 from typing import Any
 
-from h9s._pb import core_pb2, meta_pb2
+from h9s._pb import core_pb2
 from h9s.client import BatchingClient, Client, Informer, RetryPolicy
 from h9s.client.nodes.proxies import ProxyReporter
 from h9s.client.retry import DEFAULT_POLICY
@@ -48,10 +48,6 @@ def new_batching_client(api: FakeApi, **kwargs: Any) -> BatchingClient:
     client = new_client(api, cls=BatchingClient, **kwargs)
     assert isinstance(client, BatchingClient)
     return client
-
-
-def pod(name: str, namespace: str = "default", **labels: str) -> core_pb2.Pod:
-    return core_pb2.Pod(metadata=meta_pb2.ObjectMeta(name=name, namespace=namespace, labels=labels))
 
 
 #: In virtual time a limit says something about the code, so it is a short one.

@@ -13,6 +13,7 @@ from h9s.controllers.endpoint_slice.decide import FROM_PODS, ObservedSlices, dec
 from h9s.controllers.endpoint_slice.endpoints import ObservedEndpoints, decide_endpoints
 from h9s.errors import AlreadyExistsError, ConflictError, NotFoundError
 from h9s.syntax import int_or_string
+from tests.builders.pods import pod
 from tests.unit.controllers.world import World, set_ready
 
 
@@ -27,7 +28,7 @@ def service(name: str = "web", *, ports: tuple[Any, ...] = (8080,), **spec: Any)
     return made
 
 
-def pod(
+def serving_pod(
     name: str,
     *,
     ready: bool = True,
@@ -37,18 +38,14 @@ def pod(
     labels: dict[str, str] | None = None,
     **spec: Any,
 ) -> core_pb2.Pod:
-    """`ports`: by name. Without `ip` it has one of its own."""
-    made = core_pb2.Pod(
-        metadata=meta_pb2.ObjectMeta(name=name, namespace="default", labels=labels or {"app": "web"}),
-        spec=core_pb2.PodSpec(node_name=node, containers=[core_pb2.Container(name="main")], **spec),
-    )
+    """Return a running pod of the app `web` with the named `ports`. Its name gives the default `ip`."""
+    if not ip:
+        digits = "".join(filter(str.isdigit, name))
+        ip = f"10.0.{sum(name.encode()) % 250}.{int(digits or 0) % 250}"
+    made = pod(name, node=node, phase="Running", ip=ip, spec=spec, labels=labels or {"app": "web"})
     for each, number in (ports or {}).items():
         made.spec.containers[0].ports.add(name=each, container_port=number, protocol="TCP")
-    made.status.phase = "Running"
-    made.status.pod_ip = (
-        ip or f"10.0.{sum(name.encode()) % 250}.{int(''.join(filter(str.isdigit, name)) or 0) % 250}"
-    )
-    made.status.pod_ips.add(ip=made.status.pod_ip)
+    made.status.pod_ips.add(ip=ip)
     set_ready(made, now=0, ready=ready)
     return made
 

@@ -6,7 +6,7 @@ import random
 from functools import partial
 from typing import Any
 
-from h9s._pb import api_pb2, core_pb2, meta_pb2
+from h9s._pb import api_pb2, core_pb2
 from h9s.client import Client
 from h9s.client.caches.cache import Cache
 from h9s.config import ClientConfig
@@ -17,6 +17,8 @@ from h9s.controllers.manager import Settings
 from h9s.controllers.node_evictions import ObservedNode
 from h9s.controllers.node_lifecycle import NodeLifecycleController
 from h9s.testing.fake_api import FakeApi
+from tests.builders.nodes import node
+from tests.builders.pods import pod
 
 Op = api_pb2.Operation
 
@@ -37,23 +39,16 @@ class TestClock:
 
 
 def heartbeat_node(name: str = "n1", *, ready: str = "True") -> core_pb2.Node:
-    condition = meta_pb2.Condition(
-        type="Ready", status=ready, message="" if ready == "True" else "no heartbeat"
-    )
-    return core_pb2.Node(
-        metadata=meta_pb2.ObjectMeta(name=name, uid=f"uid-{name}", resource_version="5"),
-        status=core_pb2.NodeStatus(conditions=[condition]),
-    )
+    """Return a stored node. If it is not ready, the cause is that its heartbeats have stopped."""
+    made = node(name, ready=ready, uid=f"uid-{name}", resource_version="5")
+    if ready != "True":
+        made.status.conditions[0].message = "no heartbeat"
+    return made
 
 
 def bound_pod(name: str, *, node: str = "n1", terminating: bool = False) -> core_pb2.Pod:
-    pod = core_pb2.Pod(
-        metadata=meta_pb2.ObjectMeta(name=name, namespace="default", uid=f"uid-{name}"),
-        spec=core_pb2.PodSpec(node_name=node),
-    )
-    if terminating:
-        pod.metadata.deletion_timestamp.seconds = 1
-    return pod
+    """Return a stored pod that is bound to a node."""
+    return pod(name, node=node, containers=(), uid=f"uid-{name}", deleted=1 if terminating else None)
 
 
 def make_observed(**fields) -> ObservedNode:

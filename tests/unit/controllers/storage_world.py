@@ -15,26 +15,25 @@ from h9s.controllers.volumes import claims, ephemeral, local_path, volumes
 from h9s.controllers.volumes.classes import local_path_class
 from h9s.controllers.volumes.snapshots import Surroundings
 from h9s.errors import AlreadyExistsError, ConflictError, NotFoundError
+from tests.builders.nodes import node
+from tests.builders.pods import pod
 from tests.builders.volumes import Claim, Volume, make_claim
 from tests.unit.controllers.world import World
 
 
-def make_pod(name: str, *claim_names: str, node: str = "") -> core_pb2.Pod:
-    pod = core_pb2.Pod(spec=core_pb2.PodSpec(node_name=node))
-    pod.metadata.name, pod.metadata.namespace = name, "default"
-    for claim_name in claim_names:
-        source = volumes_pb2.PersistentVolumeClaimVolumeSource(claim_name=claim_name)
-        pod.spec.volumes.add(name=claim_name).persistent_volume_claim.CopyFrom(source)
-    return pod
+def pod_using(name: str, *claim_names: str, node: str = "") -> core_pb2.Pod:
+    """Return a pod that uses these claims."""
+    return pod(name, node=node, containers=(), claims=claim_names)
 
 
-def make_node(name: str) -> core_pb2.Node:
-    node = core_pb2.Node()
-    node.metadata.name = name
-    node.metadata.labels[storage.HOSTNAME_LABEL] = name
-    node.metadata.annotations[storage.LOCAL_PATH_DIRECTORY] = "/data/local-path"
-    node.status.conditions.add(type="Ready", status="True")
-    return node
+def storage_node(name: str) -> core_pb2.Node:
+    """Return a ready node that provides local volumes."""
+    return node(
+        name,
+        ready="True",
+        labels={storage.HOSTNAME_LABEL: name},
+        annotations={storage.LOCAL_PATH_DIRECTORY: "/data/local-path"},
+    )
 
 
 class StorageWorld(World):
@@ -42,7 +41,7 @@ class StorageWorld(World):
 
     def __init__(self) -> None:
         super().__init__()
-        self.put(local_path_class(), make_node("n1"), make_node("n2"))
+        self.put(local_path_class(), storage_node("n1"), storage_node("n2"))
 
     def decide_claim(self, claim: Claim, *, at: int = -1) -> Decision:
         classes = {each.metadata.name: each for each in self.all(volumes_pb2.StorageClass, at=at)}
@@ -106,8 +105,8 @@ class StorageWorld(World):
                 self.carry_out(self.decide_claim(claim))
             for volume in self.all(Volume):
                 self.carry_out(self.decide_volume(volume))
-            for pod in self.all(core_pb2.Pod):
-                self.carry_out(self.decide_pod(pod))
+            for each in self.all(core_pb2.Pod):
+                self.carry_out(self.decide_pod(each))
             self.release_directories()
             if self.revision == before:
                 return
@@ -163,11 +162,11 @@ def told(world: StorageWorld, name: str = "data") -> list[tuple[str, str]]:
 
 def surroundings(*, lost: str = "", old: str = "") -> Surroundings:
     """The claim `data` with a volume on n1. `old`: a node with an earlier version."""
-    nodes = {name: make_node(name) for name in ("n1", "n2", "n3")}
-    for name, node in nodes.items():
-        node.status.conditions[0].status = "Unknown" if name in lost.split() else "True"
+    nodes = {name: storage_node(name) for name in ("n1", "n2", "n3")}
+    for name, each in nodes.items():
+        each.status.conditions[0].status = "Unknown" if name in lost.split() else "True"
         if name != old:
-            node.metadata.annotations[snapshots.NODE_SUPPORT] = "true"
+            each.metadata.annotations[snapshots.NODE_SUPPORT] = "true"
     claim = make_claim("data", cls="local-path", volume_name="pvc-1")
     claim.metadata.uid, claim.status.phase = "claim-uid", "Bound"
     claim.metadata.labels["h9s.io/stack"] = "shop"

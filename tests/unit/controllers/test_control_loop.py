@@ -24,7 +24,8 @@ from h9s.controllers.controller import (
 from h9s.controllers.decision import Decision, EventNote
 from h9s.errors import ForbiddenError, H9sError, InvalidError
 from h9s.testing.fake_api import FakeApi
-from tests.unit.client.virtual import new_client, pod, until, virtual
+from tests.builders.pods import pod
+from tests.unit.client.virtual import new_client, until, virtual
 
 
 class Toy(Controller[str]):
@@ -126,7 +127,7 @@ def count_up(_key: str, obj: core_pb2.Pod | None) -> Decision:
 
 @virtual
 async def test_every_decision_sees_the_last_commit_of_its_key():
-    async with running(count_up, pod("a", n="0")) as it:
+    async with running(count_up, pod("a", labels={"n": "0"})) as it:
         await until(lambda: it.labels("a")["n"] == "5")
         await asyncio.sleep(1)
         # Five commits and a look that finds nothing left to do: none was made on an old state.
@@ -144,7 +145,7 @@ async def test_all_existing_objects_are_reconciled_first():
 async def test_changes_enqueue_only_their_keys():
     async with running(lambda key, obj: Decision(), pod("a"), pod("b")) as it:
         await until(lambda: len(it.toy.decided) == 2)
-        it.put(pod("b", changed="yes"))
+        it.put(pod("b", labels={"changed": "yes"}))
         await until(lambda: len(it.toy.decided) == 3)
         await asyncio.sleep(10)
         assert it.toy.decided[2:] == ["b"]
@@ -175,7 +176,7 @@ async def test_after_a_conflict_the_controller_decides_again():
             return Decision()
         if not api_changed:
             api_changed = True
-            it.put(pod("a", user="was here"))
+            it.put(pod("a", labels={"user": "was here"}))
         return Decision((operations.update(labelled(obj, done="yes")),))
 
     async with running(label, pod("a")) as it:
@@ -199,7 +200,7 @@ async def test_a_success_resets_the_count_of_conflicts():
     async with running(step, pod("a")) as it:
         for number in range(1, 8):
             await looked(2 * number)
-            it.put(pod("a", n=str(number)))
+            it.put(pod("a", labels={"n": str(number)}))
         await looked(16)
     waits = [again - first for first, again in zip(looks[::2], looks[1::2], strict=True)]
     assert max(waits) < 2 * CONFLICT_SECONDS
@@ -251,7 +252,7 @@ async def test_a_refused_commit_is_reported_and_retried():
             refusals -= 1
             raise InvalidError("there is something wrong with it")
 
-    async with running(count_up, pod("a", n="4")) as it:
+    async with running(count_up, pod("a", labels={"n": "4"})) as it:
         it.api.intercept = refuse
         await until(lambda: it.labels("a")["n"] == "5")
         await until(lambda: bool(it.events()))
@@ -275,7 +276,7 @@ async def test_a_refused_commit_is_replaced_by_a_smaller_one_and_retried_later()
 
         return Decision((operations.update(labelled(obj, n="greedy")),), if_refused=less)
 
-    async with running(step, pod("a", n="0")) as it:
+    async with running(step, pod("a", labels={"n": "0"})) as it:
         it.api.intercept = refuse
         await until(lambda: it.labels("a")["n"] == "modest")
         await until(lambda: bool(it.events()))
@@ -288,7 +289,7 @@ async def test_a_refused_commit_is_replaced_by_a_smaller_one_and_retried_later()
 
 @virtual
 async def test_an_unavailable_apiserver_causes_retries_but_no_events():
-    async with running(count_up, pod("a", n="4")) as it:
+    async with running(count_up, pod("a", labels={"n": "4"})) as it:
         for server in it.api.servers:
             it.api.kill(server)
         await asyncio.sleep(100)
@@ -311,7 +312,7 @@ async def test_events_contain_the_names_of_created_objects():
         )
         return Decision(ops, (EventNote(obj, "Normal", "Created", "Created pod", range(1, 3)),))
 
-    async with running(create_two, pod("a", n="0")) as it:
+    async with running(create_two, pod("a", labels={"n": "0"})) as it:
         await until(lambda: bool(it.events()))
     assert it.events() == [("Created", "Created pods: b, c")]
 
@@ -365,7 +366,7 @@ async def test_a_standby_does_not_queue_keys():
 
 @virtual
 async def test_a_lost_response_causes_no_second_change():
-    async with running(count_up, pod("a", n="0")) as it:
+    async with running(count_up, pod("a", labels={"n": "0"})) as it:
         it.api.lost_answers = 3
         await until(lambda: it.labels("a")["n"] == "5")
         await asyncio.sleep(1)
@@ -379,7 +380,7 @@ async def test_an_error_in_one_decision_does_not_stop_other_keys():
             raise ZeroDivisionError
         return count_up(key, obj)
 
-    async with running(step, pod("bad"), pod("good", n="0")) as it:
+    async with running(step, pod("bad"), pod("good", labels={"n": "0"})) as it:
         await until(lambda: it.labels("good")["n"] == "5")
 
 
@@ -394,7 +395,7 @@ async def test_an_error_in_finding_keys_does_not_stop_other_objects():
                 raise ZeroDivisionError
             return (obj.metadata.name,)
 
-    async with running(count_up, pod("bad"), pod("good", n="0"), toy_class=Choosy) as it:
+    async with running(count_up, pod("bad"), pod("good", labels={"n": "0"}), toy_class=Choosy) as it:
         await until(lambda: it.labels("good")["n"] == "5")
         assert "bad" not in it.toy.decided
 
@@ -409,7 +410,7 @@ async def test_a_loop_that_regains_its_lease_soon_resumes():
         await until(lambda: len(it.toy.decided) == 3)
         await stopped(leading)
         it.toy.decided.clear()
-        it.put(pod("b", changed="meanwhile"))
+        it.put(pod("b", labels={"changed": "meanwhile"}))
         await asyncio.sleep(RESUME_SECONDS / 2)
         leading = asyncio.create_task(it.loop.run())
         await asyncio.sleep(1.0)

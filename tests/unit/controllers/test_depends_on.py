@@ -8,12 +8,12 @@ from h9s._pb import apps_pb2, batch_pb2, core_pb2
 from h9s.api.objects import from_any
 from h9s.api.stacks.stack_labels import COMPLETED, DEPENDS_ON, HEALTHY, SERVICE_LABEL, STARTED
 from h9s.controllers.depends_on import ObservedStack, decide
+from tests.builders.pods import pod
 
 
-def pod(service: str, state: str = "", *, waits: str = "", owner: str = "") -> core_pb2.Pod:
-    made = core_pb2.Pod()
-    made.metadata.name = made.metadata.uid = f"{service}-{state}"
-    made.metadata.labels[SERVICE_LABEL] = service
+def service_pod(service: str, state: str = "", *, waits: str = "", owner: str = "") -> core_pb2.Pod:
+    name = f"{service}-{state}"
+    made = pod(name, "", containers=(), uid=name, labels={SERVICE_LABEL: service})
     made.metadata.owner_references.add(uid=owner or service, controller=True)
     if waits:
         made.metadata.annotations[DEPENDS_ON] = waits
@@ -45,23 +45,25 @@ def starts(*pods: core_pb2.Pod, deployments=(), jobs=()) -> bool:
 )
 def test_each_condition_waits_for_its_state(state, met):
     conditions = (STARTED, HEALTHY, COMPLETED)
-    assert [c for c in conditions if starts(pod("web", waits=f"db={c}"), pod("db", state))] == met
+    assert [
+        c for c in conditions if starts(service_pod("web", waits=f"db={c}"), service_pod("db", state))
+    ] == met
 
 
 def test_all_dependencies_must_be_met():
-    web = pod("web", waits=f"cache={STARTED},db={HEALTHY}")
-    assert not starts(web, pod("db", "ready"))
-    assert starts(web, pod("db", "ready"), pod("cache", "running"))
+    web = service_pod("web", waits=f"cache={STARTED},db={HEALTHY}")
+    assert not starts(web, service_pod("db", "ready"))
+    assert starts(web, service_pod("db", "ready"), service_pod("cache", "running"))
 
 
 def test_only_the_newest_job_counts():
-    web = pod("web", waits=f"db={COMPLETED}")
+    web = service_pod("web", waits=f"db={COMPLETED}")
     assert starts(web, jobs=[job("Failed"), job("Complete", 5)])
     assert not starts(web, jobs=[job("Complete"), job("Running", 5)])
 
 
 def test_old_pods_do_not_stand_in_for_an_update_that_has_not_begun():
-    pods = pod("web", waits=f"db={HEALTHY}"), pod("db", "ready")
+    pods = service_pod("web", waits=f"db={HEALTHY}"), service_pod("db", "ready")
     db = apps_pb2.Deployment()
     db.metadata.labels[SERVICE_LABEL] = "db"
     db.metadata.generation, db.status.observed_generation, db.status.updated_replicas = 2, 1, 1
@@ -71,22 +73,22 @@ def test_old_pods_do_not_stand_in_for_an_update_that_has_not_begun():
 
 
 def test_a_replacement_does_not_wait_but_a_new_revision_does():
-    lost = pod("web", "leaving")
-    assert starts(lost, pod("web", waits=f"db={HEALTHY}"))
-    assert not starts(lost, pod("web", waits=f"db={HEALTHY}", owner="next"))
+    lost = service_pod("web", "leaving")
+    assert starts(lost, service_pod("web", waits=f"db={HEALTHY}"))
+    assert not starts(lost, service_pod("web", waits=f"db={HEALTHY}", owner="next"))
 
 
 def test_other_gates_stay():
-    web = pod("web", waits=f"db={STARTED}")
+    web = service_pod("web", waits=f"db={STARTED}")
     web.spec.scheduling_gates.add(name="example.com/other")
-    (operation,) = decide(ObservedStack([web, pod("db", "running")], (), (), {})).operations
+    (operation,) = decide(ObservedStack([web, service_pod("db", "running")], (), (), {})).operations
     written = from_any(operation.object)
     assert isinstance(written, core_pb2.Pod)
     assert [gate.name for gate in written.spec.scheduling_gates] == ["example.com/other"]
 
 
 def test_a_pod_is_told_once_why_it_waits():
-    web = pod("web", waits=f"db={COMPLETED}")
+    web = service_pod("web", waits=f"db={COMPLETED}")
     (note,) = decide(ObservedStack([web], (), [job("Failed")], {})).event_notes
     assert note.message == "waits until the service db has completed, but its Job db-1 has failed"
     assert not decide(ObservedStack([web], (), [job("Failed")], {web.metadata.uid: note.message})).event_notes

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from h9s._pb import core_pb2, services_pb2
 from h9s.controllers.endpoint_slice import packing
 from h9s.controllers.endpoint_slice.decide import decide_slices
-from tests.unit.controllers.endpoint_slice_world import SliceWorld, pod, service
+from tests.unit.controllers.endpoint_slice_world import SliceWorld, service, serving_pod
 
 NAMES = [f"p{number}" for number in range(8)]
 NAME = st.sampled_from(NAMES)
@@ -55,7 +55,7 @@ class Play:
     def come(self, argument) -> None:
         name, ready, number = argument
         if self.world.get(core_pb2.Pod, name) is None:
-            self.world.put(pod(name, ready=ready, ports={"http": number} if number else None))
+            self.world.put(serving_pod(name, ready=ready, ports={"http": number} if number else None))
 
     def ready(self, argument) -> None:
         name, ready = argument

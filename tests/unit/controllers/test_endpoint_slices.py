@@ -17,7 +17,7 @@ from h9s.controllers.cluster import Cluster
 from h9s.controllers.endpoint_slice.controller import EndpointSliceController
 from h9s.controllers.endpoint_slice.decide import decide_slices
 from h9s.testing.fake_api import FakeApi
-from tests.unit.controllers.endpoint_slice_world import SliceWorld, pod, service, world
+from tests.unit.controllers.endpoint_slice_world import SliceWorld, service, serving_pod, world
 
 Op = api_pb2.Operation
 
@@ -34,7 +34,9 @@ def endpoint(cluster: SliceWorld, name: str) -> services_pb2.Endpoint:
 
 
 def test_a_slice_has_all_fields_that_proxies_and_dns_need():
-    cluster = world(pod("a", hostname="first", subdomain="web"), pod("b", node="n2", ready=False))
+    cluster = world(
+        serving_pod("a", hostname="first", subdomain="web"), serving_pod("b", node="n2", ready=False)
+    )
     (only,) = cluster.kept()
     assert only.address_type == "IPv4"
     assert dict(only.metadata.labels) == {
@@ -59,7 +61,7 @@ def test_a_slice_has_all_fields_that_proxies_and_dns_need():
 
 
 def test_a_terminating_pod_is_serving_but_not_ready():
-    cluster = world(pod("a"))
+    cluster = world(serving_pod("a"))
     cluster.begin_deletion("a")
     cluster.settle()
     conditions = endpoint(cluster, "a").conditions
@@ -67,7 +69,7 @@ def test_a_terminating_pod_is_serving_but_not_ready():
 
 
 def test_pods_that_have_ended_or_have_no_address_are_no_endpoints():
-    over, failed, new = pod("over"), pod("failed"), pod("new")
+    over, failed, new = serving_pod("over"), serving_pod("failed"), serving_pod("new")
     over.status.phase, failed.status.phase = "Succeeded", "Failed"
     new.status.pod_ip = ""
     del new.status.pod_ips[:]
@@ -75,17 +77,17 @@ def test_pods_that_have_ended_or_have_no_address_are_no_endpoints():
 
 
 def test_publish_not_ready_addresses_lists_all_pods_as_ready():
-    cluster = world(pod("a", ready=False), publish_not_ready_addresses=True)
+    cluster = world(serving_pod("a", ready=False), publish_not_ready_addresses=True)
     conditions = endpoint(cluster, "a").conditions
     assert (conditions.ready, conditions.serving) == (True, False)
 
 
 def test_pods_whose_named_ports_differ_have_slices_of_their_own():
     cluster = world(
-        pod("a", ports={"http": 80}),
-        pod("b", ports={"http": 81}),
-        pod("c", ports={"http": 80}),
-        pod("d"),
+        serving_pod("a", ports={"http": 80}),
+        serving_pod("b", ports={"http": 81}),
+        serving_pod("c", ports={"http": 80}),
+        serving_pod("d"),
         ports=("http", 9090),
     )
     found = {
@@ -96,7 +98,7 @@ def test_pods_whose_named_ports_differ_have_slices_of_their_own():
 
 
 def test_a_named_port_of_a_sidecar_counts():
-    made = pod("a")
+    made = serving_pod("a")
     sidecar = core_pb2.Container(name="mesh", restart_policy="Always")
     sidecar.ports.add(name="http", container_port=15001, protocol="TCP")
     preparation = core_pb2.Container(name="prepare")
@@ -107,14 +109,14 @@ def test_a_named_port_of_a_sidecar_counts():
 
 
 def test_headless_services_are_marked_and_need_no_ports():
-    cluster = world(pod("a"), ports=(), cluster_ip="None")
+    cluster = world(serving_pod("a"), ports=(), cluster_ip="None")
     (only,) = cluster.kept()
     assert HEADLESS_LABEL in only.metadata.labels
     assert not only.ports
 
 
 def test_two_families_have_slices_of_their_own():
-    made = pod("a", ip="10.0.0.1")
+    made = serving_pod("a", ip="10.0.0.1")
     made.status.pod_ips.add(ip="fd00::1")
     cluster = world(made, ip_families=["IPv4", "IPv6"])
     found = {each.address_type: each.endpoints[0].addresses[0] for each in cluster.kept()}
@@ -122,14 +124,14 @@ def test_two_families_have_slices_of_their_own():
 
 
 def test_a_change_of_one_pod_is_a_change_of_one_slice():
-    cluster = world(*(pod(f"p{number:03}") for number in range(250)))
+    cluster = world(*(serving_pod(f"p{number:03}") for number in range(250)))
     assert sorted(len(each.endpoints) for each in cluster.kept()) == [50, 100, 100]
     for change in (
         lambda: cluster.make_ready("p007", ready=False),
         lambda: cluster.make_ready("p007"),
         lambda: cluster.begin_deletion("p107"),
         lambda: cluster.remove(cluster.pod("p107")),
-        lambda: cluster.put(pod("q1")),
+        lambda: cluster.put(serving_pod("q1")),
     ):
         change()
         assert len(written(cluster.step())) == 1
@@ -138,14 +140,14 @@ def test_a_change_of_one_pod_is_a_change_of_one_slice():
 
 
 def test_slices_without_endpoints_are_deleted():
-    cluster = world(pod("a"))
+    cluster = world(serving_pod("a"))
     cluster.remove(cluster.pod("a"))
     cluster.settle()
     assert cluster.kept() == []
 
 
 def test_a_pod_that_changes_its_address_stays_in_its_slice():
-    cluster = world(*(pod(f"p{number:03}") for number in range(150)))
+    cluster = world(*(serving_pod(f"p{number:03}") for number in range(150)))
     before = {e.target_ref.name: each.metadata.name for each in cluster.kept() for e in each.endpoints}
     moved = copy.deepcopy(cluster.pod("p003"))
     moved.status.pod_ip = moved.status.pod_ips[0].ip = "10.9.9.9"
@@ -157,7 +159,7 @@ def test_a_pod_that_changes_its_address_stays_in_its_slice():
 
 
 def test_other_ports_make_other_slices_in_one_commit():
-    cluster = world(pod("a"))
+    cluster = world(serving_pod("a"))
     changed = copy.deepcopy(cluster.service())
     changed.spec.ports[0].target_port.int_value = 9999
     cluster.put(changed)
@@ -167,7 +169,7 @@ def test_other_ports_make_other_slices_in_one_commit():
 
 
 def test_labels_of_the_service_are_passed_on():
-    cluster = world(pod("a"))
+    cluster = world(serving_pod("a"))
     changed = copy.deepcopy(cluster.service())
     changed.metadata.labels["team"] = "b"
     cluster.put(changed)
@@ -180,14 +182,14 @@ def test_slices_of_others_are_left_alone():
     foreign.metadata.name = "mine"
     foreign.metadata.labels[SERVICE_NAME_LABEL] = "web"
     foreign.endpoints.add(addresses=["10.1.1.1"])
-    cluster = world(foreign, pod("a"))
+    cluster = world(foreign, serving_pod("a"))
     cluster.remove(cluster.service())
     cluster.settle()
     assert [each.metadata.name for each in cluster.slices()] == ["mine"]
 
 
 def test_without_a_selector_there_are_no_slices_of_pods():
-    cluster = world(pod("a"))
+    cluster = world(serving_pod("a"))
     changed = copy.deepcopy(cluster.service())
     changed.spec.selector.clear()
     cluster.put(changed)
@@ -196,7 +198,7 @@ def test_without_a_selector_there_are_no_slices_of_pods():
 
 
 def test_a_service_that_was_made_anew_has_slices_of_its_own():
-    cluster = world(pod("a"))
+    cluster = world(serving_pod("a"))
     (before,) = cluster.kept()
     cluster.remove(cluster.service())
     cluster.put(service())
@@ -208,7 +210,7 @@ def test_a_service_that_was_made_anew_has_slices_of_its_own():
 
 def test_a_service_that_comes_to_very_many_ready_pods_gets_them_in_several_commits():
     cluster = SliceWorld()
-    cluster.put(service(), *(pod(f"p{n}", ip=f"10.1.{n // 250}.{n % 250 + 1}") for n in range(1100)))
+    cluster.put(service(), *(serving_pod(f"p{n}", ip=f"10.1.{n // 250}.{n % 250 + 1}") for n in range(1100)))
     sizes = []
     while operations := cluster.step().operations:
         sizes.append(len(operations))
@@ -218,7 +220,7 @@ def test_a_service_that_comes_to_very_many_ready_pods_gets_them_in_several_commi
 
 
 def test_a_pod_that_is_deleted_meanwhile_is_not_listed_as_ready():
-    cluster = world(pod("a", ready=False))
+    cluster = world(serving_pod("a", ready=False))
     cluster.make_ready("a")
     late = decide_slices(cluster.observe())
     cluster.begin_deletion("a")
@@ -229,7 +231,7 @@ def test_a_pod_that_is_deleted_meanwhile_is_not_listed_as_ready():
 
 def test_two_that_decide_on_the_same_state_make_one_slice():
     cluster = SliceWorld()
-    cluster.put(service(), pod("a"))
+    cluster.put(service(), serving_pod("a"))
     decisions = [decide_slices(cluster.observe()) for _ in range(2)]
     assert [cluster.try_commit(decision) for decision in decisions] == [True, False]
     cluster.settle()
@@ -238,7 +240,7 @@ def test_two_that_decide_on_the_same_state_make_one_slice():
 
 def test_a_slice_name_that_is_taken_is_skipped():
     cluster = SliceWorld()
-    cluster.put(service(), pod("a"))
+    cluster.put(service(), serving_pod("a"))
     (wanted,) = written(decide_slices(cluster.observe()))
     taken = services_pb2.EndpointSlice(address_type="IPv4")
     taken.metadata.name = wanted.metadata.name
@@ -258,7 +260,7 @@ async def test_one_pod_s_change_costs_little_among_a_thousand_services(monkeypat
     changed = None
     for number in range(10_000):
         labels = {"app": "shop", "part": f"{number % 1000}"}
-        changed = pod(f"p{number}", labels=labels)
+        changed = serving_pod(f"p{number}", labels=labels)
         changed.metadata.uid, changed.metadata.resource_version = changed.metadata.name, "1"
         cluster.pods.apply(("default", changed.metadata.name), changed)
     assert changed is not None

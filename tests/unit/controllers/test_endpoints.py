@@ -6,7 +6,7 @@ import copy
 
 from h9s._pb import meta_pb2, services_pb2
 from h9s.controllers.endpoint_slice.decide import FROM_ENDPOINTS
-from tests.unit.controllers.endpoint_slice_world import SliceWorld, pod, service, world
+from tests.unit.controllers.endpoint_slice_world import SliceWorld, service, serving_pod, world
 
 
 def endpoints(cluster: SliceWorld) -> services_pb2.Endpoints:
@@ -16,7 +16,11 @@ def endpoints(cluster: SliceWorld) -> services_pb2.Endpoints:
 
 
 def test_endpoints_list_ready_and_not_ready_addresses():
-    cluster = world(pod("a", ip="10.0.0.1"), pod("b", ip="10.0.0.2", ready=False), pod("c", ip="10.0.0.3"))
+    cluster = world(
+        serving_pod("a", ip="10.0.0.1"),
+        serving_pod("b", ip="10.0.0.2", ready=False),
+        serving_pod("c", ip="10.0.0.3"),
+    )
     cluster.begin_deletion("c")
     cluster.settle()
     (subset,) = endpoints(cluster).subsets
@@ -36,7 +40,7 @@ def test_endpoints_exist_without_pods_and_are_deleted_with_the_service():
 
 def test_endpoints_are_truncated_at_a_thousand_addresses():
     cluster = world(
-        *(pod(f"p{number:04}", ip=f"10.1.{number // 250}.{number % 250}") for number in range(1010))
+        *(serving_pod(f"p{number:04}", ip=f"10.1.{number // 250}.{number % 250}") for number in range(1010))
     )
     late = copy.deepcopy(cluster.pod("p0000"))
     late.status.conditions[0].status = "False"
@@ -59,7 +63,7 @@ def given_endpoints(**labels: str) -> services_pb2.Endpoints:
 
 def test_endpoints_of_users_are_mirrored_to_slices():
     cluster = SliceWorld()
-    cluster.put(service(selector={}), given_endpoints(team="db"), pod("a"))
+    cluster.put(service(selector={}), given_endpoints(team="db"), serving_pod("a"))
     cluster.settle()
     (only,) = cluster.kept(FROM_ENDPOINTS)
     assert only.metadata.labels["team"] == "db"

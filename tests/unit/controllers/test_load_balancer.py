@@ -21,6 +21,7 @@ from h9s.controllers.load_balancer import (
     decide,
 )
 from h9s.testing.fake_api import FakeApi
+from tests.builders.nodes import node
 
 NODES = ("192.0.2.10", "192.0.2.9")
 
@@ -44,12 +45,9 @@ def network(*pools: str) -> network_pb2.ClusterNetwork:
     return made
 
 
-def node(name: str = "n1", address: str = "192.0.2.9", *, ready: bool = True) -> core_pb2.Node:
-    made = core_pb2.Node(metadata=meta_pb2.ObjectMeta(name=name))
-    made.status.addresses.add(type="Hostname", address=name)
-    made.status.addresses.add(type="InternalIP", address=address)
-    made.status.conditions.add(type="Ready", status="True" if ready else "Unknown")
-    return made
+def addressed_node(name: str = "n1", address: str = "192.0.2.9", *, ready: bool = True) -> core_pb2.Node:
+    addresses = {"Hostname": name, "InternalIP": address}
+    return node(name, addresses=addresses, ready="True" if ready else "Unknown")
 
 
 def reached_at(made: services_pb2.Service, *pools: str) -> list[str] | None:
@@ -73,7 +71,7 @@ def test_without_pools_the_status_has_the_addresses_of_the_nodes():
 
 
 def test_the_address_that_servers_share_comes_first():
-    shared = node()
+    shared = addressed_node()
     shared.status.addresses.add(type="ExternalIP", address="192.0.2.240")
     assert address_of_node(shared, "ExternalIP") == "192.0.2.240"
     decision = decide(ObservedLoadBalancer(service(), network(), NODES, ("192.0.2.240", "192.0.2.240")))
@@ -107,12 +105,12 @@ def test_other_load_balancers_are_left_alone():
 
 
 def test_nodes_that_are_not_ready_or_excluded_are_skipped():
-    assert address_of_node(node()) == "192.0.2.9"
-    assert address_of_node(node(ready=False)) == ""
-    excluded = node()
+    assert address_of_node(addressed_node()) == "192.0.2.9"
+    assert address_of_node(addressed_node(ready=False)) == ""
+    excluded = addressed_node()
     excluded.metadata.labels[EXCLUDED_LABEL] = ""
     assert address_of_node(excluded) == ""
-    assert address_of_node(node(address="not-an-address")) == ""
+    assert address_of_node(addressed_node(address="not-an-address")) == ""
 
 
 async def test_a_new_or_deleted_node_enqueues_only_load_balancers():
@@ -126,12 +124,12 @@ async def test_a_new_or_deleted_node_enqueues_only_load_balancers():
 
     other = service("ClusterIP")
     other.metadata.name = "other"
-    for obj in (network(), service(), other, node()):
+    for obj in (network(), service(), other, addressed_node()):
         put(obj)
     wake = next(each for each in controller.watches() if each.collection is cluster.nodes)
-    assert list(wake.keys(None, node())) == [("default", "web")]
-    assert list(wake.keys(node(), node(ready=False))) == [("default", "web")]
-    assert list(wake.keys(node(), node())) == []
+    assert list(wake.keys(None, addressed_node())) == [("default", "web")]
+    assert list(wake.keys(addressed_node(), addressed_node(ready=False))) == [("default", "web")]
+    assert list(wake.keys(addressed_node(), addressed_node())) == []
     decision = await controller.decide(("default", "web"))
     written = from_any(decision.operations[0].object)
     assert isinstance(written, services_pb2.Service)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from h9s._pb import core_pb2, meta_pb2
+from h9s._pb import core_pb2
 from h9s.api.cluster.components import PRESSURE_FEATURE
 from h9s.controllers.node_pressure import decide
 from h9s.placement.filters import rejections
 from h9s.placement.node import observed_node
 from h9s.placement.pod_requirements import requirements_of
+from tests.builders.nodes import node
 
 
 def reporting(node: core_pb2.Node, **states: bool) -> core_pb2.Node:
@@ -21,11 +22,8 @@ def reporting(node: core_pb2.Node, **states: bool) -> core_pb2.Node:
     return node
 
 
-def new_node(**allocatable: str) -> core_pb2.Node:
-    node = core_pb2.Node(metadata=meta_pb2.ObjectMeta(name="n1"))
-    node.status.declared_features.append(PRESSURE_FEATURE)
-    node.status.allocatable.update({"cpu": "1", **allocatable})
-    return node
+def pressure_node(**allocatable: str) -> core_pb2.Node:
+    return node(features=[PRESSURE_FEATURE], allocatable={"cpu": "1", **allocatable})
 
 
 def keys(node: core_pb2.Node) -> list[str]:
@@ -39,7 +37,7 @@ def refusals(node: core_pb2.Node, **requests: str) -> list[str]:
 
 
 def test_taints_follow_the_conditions_and_others_stay():
-    node = new_node()
+    node = pressure_node()
     node.spec.taints.add(key="mine", effect="NoSchedule")
     node = reporting(node, MemoryPressure=True, DiskPressure=True, PIDPressure=False)
     assert keys(node) == ["mine", "disk-pressure", "memory-pressure"]
@@ -48,21 +46,21 @@ def test_taints_follow_the_conditions_and_others_stay():
 
 
 def test_the_last_conditions_of_a_downgraded_node_do_not_count():
-    node = reporting(new_node(), DiskPressure=True)
+    node = reporting(pressure_node(), DiskPressure=True)
     del node.status.declared_features[:]
     assert keys(reporting(node, DiskPressure=True)) == []
 
 
 def test_memory_pressure_keeps_only_best_effort_pods_away():
-    assert refusals(reporting(new_node(), MemoryPressure=True))
-    assert not refusals(reporting(new_node(), MemoryPressure=True), cpu="10m")
-    assert refusals(reporting(new_node(), DiskPressure=True), cpu="10m")
+    assert refusals(reporting(pressure_node(), MemoryPressure=True))
+    assert not refusals(reporting(pressure_node(), MemoryPressure=True), cpu="10m")
+    assert refusals(reporting(pressure_node(), DiskPressure=True), cpu="10m")
 
 
 def test_ephemeral_storage_is_scheduled_where_the_node_measures_it():
     request = {"ephemeral-storage": "20Gi"}
-    assert refusals(reporting(new_node(**{"ephemeral-storage": "15Gi"})), **request) == [
+    assert refusals(reporting(pressure_node(**{"ephemeral-storage": "15Gi"})), **request) == [
         "Insufficient ephemeral-storage: requested 20Gi, free 15Gi of 15Gi"
     ]
-    assert not refusals(reporting(new_node(**request)), **request)
-    assert not refusals(reporting(new_node()), **request)
+    assert not refusals(reporting(pressure_node(**request)), **request)
+    assert not refusals(reporting(pressure_node()), **request)

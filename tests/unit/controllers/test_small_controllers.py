@@ -8,6 +8,7 @@ from h9s._pb import api_pb2, config_pb2, core_pb2, meta_pb2
 from h9s.controllers import event_ttl, namespace, pod_gc, resource_quota, service_account
 from h9s.controllers.decision import BATCH_SIZE, Decision
 from h9s.controllers.manager import parse_seconds
+from tests.builders.pods import pod
 
 Op = api_pb2.Operation
 NOW = 1_700_000_000
@@ -25,22 +26,18 @@ def make_namespace() -> core_pb2.Namespace:
     return found
 
 
-def make_pod(name: str, *, created: int = 0, going: bool = False) -> core_pb2.Pod:
-    pod = core_pb2.Pod(metadata=meta_pb2.ObjectMeta(name=name, namespace="shop", uid=f"uid-{name}"))
-    pod.metadata.creation_timestamp.seconds = created
-    if going:
-        pod.metadata.deletion_timestamp.seconds = NOW
-    return pod
+def shop_pod(name: str, *, created: int = 0, going: bool = False) -> core_pb2.Pod:
+    return pod(name, "shop", uid=f"uid-{name}", created=created, deleted=NOW if going else None)
 
 
 def test_the_content_of_a_namespace_is_deleted_first():
-    decision = namespace.decide(make_namespace(), [make_pod("a"), make_pod("b", going=True)], now=NOW)
+    decision = namespace.decide(make_namespace(), [shop_pod("a"), shop_pod("b", going=True)], now=NOW)
     assert deleted(decision) == ["a"]
     assert decision.requeue_after == 1.0
 
 
 def test_a_namespace_waits_for_what_is_still_going():
-    held = make_pod("b", going=True)
+    held = shop_pod("b", going=True)
     held.metadata.finalizers.append("example.org/hold")
     (operation,) = namespace.decide(make_namespace(), [held], now=NOW).operations
     told = core_pb2.Namespace.FromString(operation.object.value)
@@ -65,16 +62,16 @@ def test_a_namespace_without_the_finalizer_is_left_to_others():
 
 
 def test_commits_about_large_pods_stay_within_what_a_commit_may_take():
-    large = [make_pod(str(i)) for i in range(BATCH_SIZE)]
-    for pod in large:
-        pod.metadata.annotations["event_notes"] = "x" * 20_000
+    large = [shop_pod(str(i)) for i in range(BATCH_SIZE)]
+    for each in large:
+        each.metadata.annotations["event_notes"] = "x" * 20_000
     decision = namespace.decide(make_namespace(), large, now=NOW)
     assert 10 < len(deleted(decision)) < 1_500_000 // 20_000
     assert decision.requeue_after == 0.0
 
 
 def test_a_large_namespace_is_emptied_in_several_commits():
-    decision = namespace.decide(make_namespace(), [make_pod(str(i)) for i in range(BATCH_SIZE + 1)], now=NOW)
+    decision = namespace.decide(make_namespace(), [shop_pod(str(i)) for i in range(BATCH_SIZE + 1)], now=NOW)
     assert len(deleted(decision)) == BATCH_SIZE
     assert decision.requeue_after == 0.0
 
@@ -117,7 +114,7 @@ def test_events_are_not_listed_again_before_one_is_old():
 
 
 def test_the_oldest_terminated_pods_are_deleted():
-    ended = [make_pod("c", created=3), make_pod("a", created=1), make_pod("b", created=2)]
+    ended = [shop_pod("c", created=3), shop_pod("a", created=1), shop_pod("b", created=2)]
     assert deleted(pod_gc.decide(ended, 1)) == ["a", "b"]
     assert deleted(pod_gc.decide(ended, 3)) == []
 

@@ -18,7 +18,7 @@ from h9s.controllers.volumes import moved_claims, restores, volumes
 from h9s.controllers.volumes.new_volumes import RestoreState
 from h9s.controllers.volumes.snapshots import Surroundings, decide
 from tests.builders.volumes import make_claim, make_volume, new_snapshot
-from tests.unit.controllers.storage_world import make_pod, surroundings, written
+from tests.unit.controllers.storage_world import pod_using, surroundings, written
 
 
 def ordered(around: Surroundings, **spec: Any) -> RestoreState:
@@ -154,8 +154,8 @@ def test_a_moved_claim_keeps_its_identity_and_its_pods_on_other_nodes_are_delete
     claim.metadata.annotations.clear()
     assert claim_update_errors(claim, around.claim)
 
-    candidates = [make_pod(f"on-{node}", "data", node=node) for node in ("n1", "n2", "n3", "")]
-    candidates += [make_pod("other", "other", node="n1"), make_pod("pinned", "data", node="n2")]
+    candidates = [pod_using(f"on-{node}", "data", node=node) for node in ("n1", "n2", "n3", "")]
+    candidates += [pod_using("other", "other", node="n1"), pod_using("pinned", "data", node="n2")]
     candidates[-1].metadata.creation_timestamp.seconds = 3600
     deletions = moved_claims.decide(volume, candidates, {"n2", "n3"}).operations
     is_forced = {each.key.name: each.HasField("grace_period_seconds") for each in deletions}

@@ -7,7 +7,7 @@ import pytest
 from h9s._pb import core_pb2
 from h9s.api.volumes import storage
 from tests.builders.volumes import Claim, Volume, make_claim, make_class, make_volume
-from tests.unit.controllers.storage_world import make_pod, settled, told
+from tests.unit.controllers.storage_world import pod_using, settled, told
 
 # Binding.
 
@@ -202,7 +202,7 @@ def test_the_status_says_that_a_volume_must_be_deleted_by_hand():
 
 def test_a_claim_in_use_stays_until_its_pod_is_gone():
     world = settled(
-        make_claim("data"), make_volume("v1"), make_pod("a", "data", node="n1"), make_pod("b", "data")
+        make_claim("data"), make_volume("v1"), pod_using("a", "data", node="n1"), pod_using("b", "data")
     )
     world.delete(world.claim())
     world.settle()
@@ -236,7 +236,7 @@ def test_a_volume_of_a_deleted_node_loses_the_finalizer_for_its_directory():
 
 
 def ephemeral_pod() -> core_pb2.Pod:
-    pod = make_pod("a")
+    pod = pod_using("a")
     template = pod.spec.volumes.add(name="scratch").ephemeral.volume_claim_template
     template.metadata.labels["app"] = "a"
     template.spec.CopyFrom(make_claim("x", cls="local-path").spec)

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from h9s._pb import core_pb2
 from h9s.api.volumes import storage
 from tests.builders.volumes import Claim, Volume, make_claim, make_volume
-from tests.unit.controllers.storage_world import StorageWorld, make_node, make_pod
+from tests.unit.controllers.storage_world import StorageWorld, pod_using, storage_node
 
 SIZES = ["1Gi", "2Gi", "3Gi"]
 CLASSES = ["manual", "", "local-path", None, "missing"]
@@ -56,7 +56,7 @@ class History:
             case 3 if volumes:
                 world.delete(rng.choice(volumes))
             case 4 if world.get(core_pb2.Pod, name) is None:
-                world.put(make_pod(name, rng.choice("abc"), node=rng.choice(["n1", ""])))
+                world.put(pod_using(name, rng.choice("abc"), node=rng.choice(["n1", ""])))
             case 5 if world.all(core_pb2.Pod):
                 world.remove(rng.choice(world.all(core_pb2.Pod)))
             case 6 if claims:
@@ -66,7 +66,7 @@ class History:
             case 7:
                 node = world.get(core_pb2.Node, "n2")
                 if node is None:
-                    world.put(make_node("n2"))
+                    world.put(storage_node("n2"))
                 else:
                     world.remove(node)
             case 8 if volumes:

@@ -14,7 +14,7 @@ from h9s.controllers.controller import Controller
 from h9s.controllers.volumes.claims import ClaimController
 from h9s.controllers.volumes.ephemeral import EphemeralVolumeController
 from tests.builders.volumes import make_claim, make_volume
-from tests.unit.controllers.storage_world import make_node, make_pod
+from tests.unit.controllers.storage_world import pod_using, storage_node
 from tests.unit.controllers.watches import see, seen_cluster, woken
 
 
@@ -36,7 +36,7 @@ class Harness:
 async def test_a_claim_is_provisioned_when_a_node_becomes_ready():
     at_once = volumes_pb2.StorageClass(provisioner=storage.LOCAL_PATH, volume_binding_mode="Immediate")
     at_once.metadata.name = "at-once"
-    ready = make_node("n1")
+    ready = storage_node("n1")
     new = copy.deepcopy(ready)
     new.status.conditions[0].status = "False"
     harness = Harness(at_once, new, make_claim("data", cls="at-once"))
@@ -62,7 +62,7 @@ async def test_a_claim_that_names_its_volume_is_bound_when_the_volume_is_created
 
 async def test_a_claim_and_its_pod_that_are_deleted_together_do_not_wait_for_each_other():
     """In the foreground a pod goes after what belongs to it: its ephemeral volumes."""
-    stopping = make_pod("a", "data", node="n1")
+    stopping = pod_using("a", "data", node="n1")
     stopping.metadata.finalizers.append("foregroundDeletion")
     stopping.metadata.deletion_timestamp.seconds = 1
     stopping.metadata.deletion_grace_period_seconds = 30
@@ -81,7 +81,7 @@ async def test_a_claim_and_its_pod_that_are_deleted_together_do_not_wait_for_eac
 
 
 async def test_a_pod_gets_its_ephemeral_volume_when_another_claim_of_that_name_is_deleted():
-    pod = make_pod("a")
+    pod = pod_using("a")
     pod.spec.volumes.add(name="scratch").ephemeral.volume_claim_template.SetInParent()
     somebodys = make_claim("a-scratch")
     harness = Harness(pod, somebodys)
@@ -90,7 +90,7 @@ async def test_a_pod_gets_its_ephemeral_volume_when_another_claim_of_that_name_i
 
 
 def test_other_changes_of_a_node_enqueue_no_claim():
-    node = make_node("n1")
+    node = storage_node("n1")
     reported = copy.deepcopy(node)
     reported.status.addresses.add(type="InternalIP", address="192.0.2.1")
     harness = Harness(node, make_claim("data"))

@@ -23,7 +23,7 @@ from h9s.controllers.volumes.new_volumes import RestoreState
 from h9s.controllers.volumes.restore_leftovers import settled_record
 from h9s.controllers.volumes.snapshots import decide
 from tests.builders.volumes import new_snapshot
-from tests.unit.controllers.storage_world import make_pod, surroundings, written
+from tests.unit.controllers.storage_world import pod_using, surroundings, written
 
 GI = 1 << 30
 
@@ -43,7 +43,7 @@ class Story:
         self.claim: Any = around.claim
         self.volume: Any = around.volume
         self.claim.metadata.labels.clear()
-        self.pod = make_pod("db", "data", node="n1")
+        self.pod = pod_using("db", "data", node="n1")
         self.pod.metadata.owner_references.add(uid="owner", controller=True)
         self.pinned: set[str] = set()
         self.records: dict[str, ReplicatedVolume] = {}
@@ -199,7 +199,7 @@ def test_a_replicated_volume_is_switched_over_unless_that_is_cancelled(story: St
     ("change", "message"),
     [
         (lambda s: s.pod.spec.node_selector.update(disk="ssd"), "pod 'db' cannot follow to node 'n2'"),
-        (lambda s: s.pod.spec.MergeFrom(make_pod("", "logs").spec), "its claim 'logs' is not there"),
+        (lambda s: s.pod.spec.MergeFrom(pod_using("", "logs").spec), "its claim 'logs' is not there"),
         (lambda s: s.pinned.add("owner"), "has a nodeName"),
         (lambda s: s.claim.spec.access_modes.append("ReadWriteMany"), "not ReadWriteMany"),
         (lambda s: s.nodes["n1"].status.declared_features.pop(), "cannot move volumes"),

@@ -24,9 +24,9 @@ from tests.unit.diagnosis.objects import (
     event,
     job,
     made,
-    node,
     pending,
-    pod,
+    shop_pod,
+    sized_node,
 )
 
 LONG_AGO = "2020-01-01T00:00:00Z"
@@ -74,7 +74,7 @@ UNBOUND = pending('persistentvolumeclaim "data" is not bound yet', volumes=VOLUM
 
 
 def unready(container, **spec):
-    return pod("a", "web-1", container=container, conditions=(), **spec)
+    return shop_pod("a", "web-1", container=container, conditions=(), **spec)
 
 
 def waiting(reason, message=""):
@@ -88,7 +88,7 @@ def failing(reason, fault, **details):
 
 
 def creating(seconds, owner="web-1"):
-    found = pod(
+    found = shop_pod(
         "a",
         owner,
         phase="Pending",
@@ -134,7 +134,7 @@ def refused(message):
 
 def guarded(*ports):
     policy = made(NetworkPolicy, "guard", spec={"ingress": [{"ports": [each]} for each in ports]})
-    return [SERVICE, SLICE, policy, pod("a", ports=[{"name": "http", "containerPort": 8080}])]
+    return [SERVICE, SLICE, policy, shop_pod("a", ports=[{"name": "http", "containerPort": 8080}])]
 
 
 def stranded():
@@ -146,7 +146,7 @@ def stranded():
 
 def with_local_volume(seconds, *, provisioner=storage.LOCAL_PATH, home="n1"):
     """A StatefulSet whose node has been away for so long. There are no events, as after their expiry."""
-    lost, silent = stranded(), node("n1", conditions=[SILENT])
+    lost, silent = stranded(), sized_node("n1", conditions=[SILENT])
     lost.spec.volumes.add().persistent_volume_claim.claim_name = "data"
     silent.status.conditions[0].last_transition_time.seconds = START - seconds
     volume = volume_on(home, namespace="shop", provisioner=provisioner)
@@ -159,7 +159,7 @@ def served_from(*nodes):
     piece = made(
         EndpointSlice, "shop-1", metadata={"labels": dict(SLICE.metadata.labels)}, endpoints=endpoints
     )
-    return [SERVICE, piece, node("n1", conditions=[SILENT]), node("n2")]
+    return [SERVICE, piece, sized_node("n1", conditions=[SILENT]), sized_node("n2")]
 
 
 def rolling(old, new):
@@ -183,21 +183,24 @@ ON_ITS_NODE = Details(text="its volume is there", advice="start n1")
 #: Objects, and what is said of the first: `level/label: cause => next step`.
 CASES = [
     (
-        [node("n1", conditions=[STOPPED])],
+        [sized_node("n1", conditions=[STOPPED])],
         r"error/Not ready: .* down for \d+[dy].*, but its machine is up => start h9s on n1",
     ),
     ([creating(119)], "busy/Starting:  => $"),
-    ([creating(120), node("n1")], "warning/Not started: the node n1 has not started it .* => .* doctor"),
+    (
+        [creating(120), sized_node("n1")],
+        "warning/Not started: the node n1 has not started it .* => .* doctor",
+    ),
     (deployment(creating(210)), "warning/Not started: its pod still waits"),
-    (deployment(creating(5), node("n1", conditions=[SILENT])), "error/Node lost: .* n1 is not ready"),
-    (deployment(pod("a", "web-1"), node("n1", conditions=[SILENT]), ready=1), "warning/Node lost"),
+    (deployment(creating(5), sized_node("n1", conditions=[SILENT])), "error/Node lost: .* n1 is not ready"),
+    (deployment(shop_pod("a", "web-1"), sized_node("n1", conditions=[SILENT]), ready=1), "warning/Node lost"),
     ([made(Job, "once", status={"active": 1}), creating(5, "once")], "busy/Starting"),
     (
-        [daemon_set(nodeSelector={"gpu": "yes"}), node("n1")],
+        [daemon_set(nodeSelector={"gpu": "yes"}), sized_node("n1")],
         "warning/No nodes: .* the only node lacks the label gpu=yes",
     ),
     (
-        [daemon_set(), node("n1", taints=[{"key": "db", "effect": "NoSchedule"}])],
+        [daemon_set(), sized_node("n1", taints=[{"key": "db", "effect": "NoSchedule"}])],
         "warning/No nodes: .* has the taint db",
     ),
     (
@@ -248,7 +251,7 @@ CASES = [
     ([unready(RUNS), event("a", "Health check failed: no db", "Unhealthy")], r"warning/.* failed: no db\)"),
     # The details of an earlier failure say nothing of this one.
     ([waiting("Other", "no device"), failing("Any", Fault.NOT_FOUND)[1]], "error/.* no device =>"),
-    ([pod("a", container=RUNS)], "ok/Running:  => $"),
+    ([shop_pod("a", container=RUNS)], "ok/Running:  => $"),
     (
         [unready(backing_off(reason="OOMKilled"), resources={"limits": {"memory": "16Mi"}})],
         "error/Out of memory: .* its limit of 16Mi => raise its memory limit",
@@ -294,21 +297,21 @@ CASES = [
         r"error/.* its liveness probe fails \(nothing listens on port 80\)",
     ),
     (
-        [pod("a", conditions=[LOST]), node("n1", conditions=[SILENT])],
+        [shop_pod("a", conditions=[LOST]), sized_node("n1", conditions=[SILENT])],
         "error/Node lost: the node n1 is not ready => start the machine",
     ),
     ([asking(nodeName="n9")], "error/.* the node n9 does not exist"),
     ([asking(schedulerName="mine")], "warning/.* the scheduler “mine”"),
     ([made(Pod, "a", status={"nominatedNodeName": "n2"})], "busy/.* make room for it on n2"),
-    ([pod("a", phase="Failed", conditions=[PREEMPTED])], "error/Preempted: .* => .* priorityClassName"),
+    ([shop_pod("a", phase="Failed", conditions=[PREEMPTED])], "error/Preempted: .* => .* priorityClassName"),
     (
-        [pending("1 Insufficient cpu", requests={"cpu": "3"}), node("n1")],
+        [pending("1 Insufficient cpu", requests={"cpu": "3"}), sized_node("n1")],
         "error/.* the only node has too little free cpu => lower .* from 3 to 2; then it fits on n1",
     ),
     (
         [
             pending("1 Too many pods"),
-            node("n1"),
+            sized_node("n1"),
             event("new", "full", "FailedScheduling", text="it is full of pods"),
         ],
         "error/.* of pods => it fits on n1 now",
@@ -318,11 +321,14 @@ CASES = [
         "error/Node lost: .* is not replaced => start n1 again; .* see docs/operating/machine-failure.md$",
     ),
     (
-        rolling(pod("b", "web-1"), waiting("InvalidImageName")),
+        rolling(shop_pod("b", "web-1"), waiting("InvalidImageName")),
         "warning/Rollout stuck: 1 of 2 pods cannot start: .* rollout undo deployment/web -n shop",
     ),
-    (rolling(waiting("InvalidImageName"), pod("b", "web-1")), "warning/No image: (?!.*undo)"),
-    (rolling(pod("b", "web-1"), pod("a", "web-1", conditions=[LOST])), "warning/Node lost: (?!.*undo)"),
+    (rolling(waiting("InvalidImageName"), shop_pod("b", "web-1")), "warning/No image: (?!.*undo)"),
+    (
+        rolling(shop_pod("b", "web-1"), shop_pod("a", "web-1", conditions=[LOST])),
+        "warning/Node lost: (?!.*undo)",
+    ),
     (
         [DB, initializing()],
         "warning/Not ready: .* init container wait has to finish first => .* logs -c wait",
@@ -356,9 +362,12 @@ CASES = [
     ),
     ([made(Deployment, "web", metadata={"generation": 1})], "warning/Not started: .* cluster status"),
     ([made(CronJob, "nightly"), job("one", "Failed", "nightly")], "warning/Last run failed"),
-    ([node("n1", conditions=[SILENT])], "error/Not ready: no heartbeat from its howbelet for 8 s"),
-    ([node("n1", conditions=[SILENT | {"lastTransitionTime": LONG_AGO}])], r"error/.* howbelet for \d+y"),
-    ([node("n1", conditions=[READY, TAKEN])], "warning/Ingress fails: port 80 is taken"),
+    ([sized_node("n1", conditions=[SILENT])], "error/Not ready: no heartbeat from its howbelet for 8 s"),
+    (
+        [sized_node("n1", conditions=[SILENT | {"lastTransitionTime": LONG_AGO}])],
+        r"error/.* howbelet for \d+y",
+    ),
+    ([sized_node("n1", conditions=[READY, TAKEN])], "warning/Ingress fails: port 80 is taken"),
     ([made(Secret, "any", metadata=HELD)], "warning/Terminating: .* the finalizer example.com/hold"),
     ([made(Namespace, "shop", metadata=GONE), CLAIM], "warning/.* contains PersistentVolumeClaim data"),
     ([made(PersistentVolumeClaim, "data", metadata=GONE), UNBOUND], "warning/.* still used by Pod new"),
@@ -373,7 +382,7 @@ CASES = [
     ([INGRESS, SERVICE, UNBOUND, CLAIM], "error/No endpoints: .* the StorageClass “ssd” does not exist"),
     ([made(Ingress, "front", spec={"ingressClassName": "nginx"})], "error/Not served"),
     ([INGRESS, SERVICE, SLICE], "warning/Not served: no ingress controller is running"),
-    ([INGRESS, SERVICE, SLICE, node("n1", conditions=[READY, TAKEN | {"status": "True"}])], "ok/Ready"),
+    ([INGRESS, SERVICE, SLICE, sized_node("n1", conditions=[READY, TAKEN | {"status": "True"}])], "ok/Ready"),
     ([SERVICE], "warning/.* no pod has the label app=web"),
     (guarded(), "warning/Blocked"),
     (guarded({"port": {"intValue": 80}}, {"protocol": "UDP"}), "warning/Blocked: .* port 8080/TCP"),

@@ -10,6 +10,8 @@ from h9s.api.ingress.ingress_secrets import NGINX_PREFIX
 from h9s.api.kinds import KINDS, kind_of
 from h9s.diagnosis.snapshot import Query, Snapshot
 from tests.builders.metadata import START
+from tests.builders.nodes import node
+from tests.builders.pods import pod
 
 READY = {"type": "Ready", "status": "True"}
 LOST = {"type": "Ready", "status": "False", "reason": "NodeNotReady"}
@@ -26,9 +28,11 @@ def made(cls, name, owner="", *, created=0, metadata=None, **parts):
     return found
 
 
-def node(name, *, conditions=(READY,), cpu="2", memory="1Gi", pods="110", **spec):
-    status = {"conditions": list(conditions), "allocatable": {"cpu": cpu, "memory": memory, "pods": pods}}
-    return made(core_pb2.Node, name, metadata={"labels": {"host": name}}, spec=spec, status=status)
+def sized_node(name, *, conditions=(READY,), cpu="2", memory="1Gi", pods="110", **spec):
+    """Return a node with room for pods. Its conditions and the fields of its spec are given in JSON."""
+    allocatable = {"cpu": cpu, "memory": memory, "pods": pods}
+    found = node(name, allocatable=allocatable, uid=name, created=0, labels={"host": name})
+    return ParseDict({"spec": spec, "status": {"conditions": list(conditions)}}, found)
 
 
 def asking(name="new", owner="", *, requests=None, ports=(), **spec):
@@ -38,17 +42,15 @@ def asking(name="new", owner="", *, requests=None, ports=(), **spec):
     return made(core_pb2.Pod, name, owner, metadata=labelled, spec={"containers": [container], **spec})
 
 
-def pod(name, owner="", *, container=None, phase="Running", conditions=(READY,), node="n1", **spec):
+def shop_pod(name, owner="", *, container=None, phase="Running", conditions=(READY,), node="n1", **spec):
+    """Return a pod of the app `web`. `container` is the status of its container in JSON."""
+    found = pod(name, "shop", node=node, containers=(), uid=name, created=0, labels={"app": "web"})
+    if owner:
+        found.metadata.owner_references.add(uid=owner, controller=True)
+    ParseDict({"name": "app", "image": "shop:2", **spec}, found.spec.containers.add())
     statuses = [{"name": "app", **container}] if container else []
-    status = {"phase": phase, "conditions": list(conditions), "containerStatuses": statuses}
-    return made(
-        core_pb2.Pod,
-        name,
-        owner,
-        metadata={"labels": {"app": "web"}},
-        spec={"nodeName": node, "containers": [{"name": "app", "image": "shop:2", **spec}]},
-        status=status,
-    )
+    ParseDict({"phase": phase, "conditions": list(conditions), "containerStatuses": statuses}, found.status)
+    return found
 
 
 def deployment(*its_pods, wanted=1, ready=0):
@@ -99,7 +101,7 @@ def pending(reasons, **details):
     return found
 
 
-SERVER = node("n1", conditions=[READY, WORKS])
+SERVER = sized_node("n1", conditions=[READY, WORKS])
 NOBODY = {"denylist-source-range": "0.0.0.0/0,::/0"}
 
 

@@ -19,8 +19,8 @@ from tests.unit.diagnosis.objects import (
     event,
     job,
     made,
-    node,
-    pod,
+    shop_pod,
+    sized_node,
     snapshot_of,
 )
 
@@ -34,9 +34,9 @@ def causes(workloads, *, now=START, warnings=None):
 
 
 def test_ready_workloads_and_those_without_replicas_are_well():
-    assert causes(deployment(pod("a", "web-1"), ready=1)) == {}
+    assert causes(deployment(shop_pod("a", "web-1"), ready=1)) == {}
     assert causes(deployment(wanted=0)) == {}
-    assert causes([pod("done", phase="Succeeded", conditions=())]) == {}
+    assert causes([shop_pod("done", phase="Succeeded", conditions=())]) == {}
 
 
 @pytest.mark.parametrize(
@@ -64,7 +64,7 @@ def test_ready_workloads_and_those_without_replicas_are_well():
     ],
 )
 def test_only_the_top_owner_has_the_problem_with_the_cause_of_its_pod(details, cause):
-    workloads = deployment(pod("a", "web-1", **{"conditions": (), **details}))
+    workloads = deployment(shop_pod("a", "web-1", **{"conditions": (), **details}))
     found = causes(workloads, warnings={"a": "Readiness probe failed: 500"})
     assert found == {"Deployment shop/web": f"0 of 1 pod is ready; {cause}"}
 
@@ -75,10 +75,10 @@ def test_pods_that_cannot_be_created_are_explained_by_the_event():
 
 
 def test_a_stuck_rollout_is_a_problem_while_the_old_pods_serve():
-    new = pod("b", "web-1", container=backing_off(exitCode=1), conditions=())
+    new = shop_pod("b", "web-1", container=backing_off(exitCode=1), conditions=())
     assert (
         "1 of 2 pods crashes: container app"
-        in causes(deployment(pod("a", "web-1"), new, ready=1)).popitem()[1]
+        in causes(deployment(shop_pod("a", "web-1"), new, ready=1)).popitem()[1]
     )
 
 
@@ -87,7 +87,7 @@ def test_a_stuck_rollout_is_a_problem_while_the_old_pods_serve():
     [(1, 59, False), (1, 60, True), (200, 399, False), (200, 400, True), (3600, 1, True)],
 )
 def test_a_container_that_keeps_crashing_is_not_well_in_between(last_run, runs_for, is_well):
-    running = pod("a", "web-1", container={"restartCount": 2})
+    running = shop_pod("a", "web-1", container={"restartCount": 2})
     status = running.status.container_statuses[0]
     status.state.running.started_at.seconds = START - runs_for
     status.last_state.terminated.finished_at.seconds = last_run
@@ -97,9 +97,9 @@ def test_a_container_that_keeps_crashing_is_not_well_in_between(last_run, runs_f
 def test_a_lost_node_is_not_reported_again_for_each_daemon_set():
     status = {"desiredNumberScheduled": 2, "numberReady": 1}
     daemon_set = made(apps_pb2.DaemonSet, "agent", status=status)
-    well = pod("a", "agent")
-    assert causes([daemon_set, well, pod("b", "agent", node="n2", conditions=[LOST])]) == {}
-    assert list(causes([daemon_set, well, pod("b", "agent", node="n2", conditions=())])) == [
+    well = shop_pod("a", "agent")
+    assert causes([daemon_set, well, shop_pod("b", "agent", node="n2", conditions=[LOST])]) == {}
+    assert list(causes([daemon_set, well, shop_pod("b", "agent", node="n2", conditions=())])) == [
         "DaemonSet shop/agent"
     ]
 
@@ -109,14 +109,17 @@ def test_a_daemon_set_that_matches_no_node_is_a_problem():
 
 
 def test_a_pod_on_a_lost_node_does_not_count_as_ready_whatever_its_status_says():
-    found = causes(deployment(pod("a", "web-1"), node("n1", conditions=[LOST]), ready=1))
+    found = causes(deployment(shop_pod("a", "web-1"), sized_node("n1", conditions=[LOST]), ready=1))
     assert found["Deployment shop/web"].startswith("0 of 1 pod is ready; its pod is out of reach")
 
 
 def test_a_cron_job_is_as_well_as_its_last_job():
     cron_job = made(batch_pb2.CronJob, "backup")
     ended = {"state": {"terminated": {"exitCode": 2}}}
-    failed = [job("one", "Failed", "backup", created=1), pod("p", "one", container=ended, phase="Failed")]
+    failed = [
+        job("one", "Failed", "backup", created=1),
+        shop_pod("p", "one", container=ended, phase="Failed"),
+    ]
     assert causes([cron_job, *failed]) == {
         "CronJob shop/backup": "Job one: it has failed: too many pods failed: "
         "container app exited with code 2"
@@ -145,9 +148,9 @@ def test_the_clusters_own_certificates_are_reported():
 
 
 def test_what_passes_by_itself_is_no_message():
-    restarting = node("n1", conditions=[{**READY, "reason": "HowbeletRestarting"}])
+    restarting = sized_node("n1", conditions=[{**READY, "reason": "HowbeletRestarting"}])
     retrying = made(batch_pb2.Job, "migrate", status={"failed": 1})
-    assert causes([restarting, node("n2", unschedulable=True), retrying]) == {}
+    assert causes([restarting, sized_node("n2", unschedulable=True), retrying]) == {}
 
 
 def test_an_object_that_cannot_be_judged_is_a_problem_and_hides_no_other():

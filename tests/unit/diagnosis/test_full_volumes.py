@@ -9,7 +9,7 @@ from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.api.volumes import replication
 from h9s.diagnosis.rules import diagnose
-from tests.unit.diagnosis.objects import backing_off, deployment, made, pod, snapshot_of
+from tests.unit.diagnosis.objects import backing_off, deployment, made, shop_pod, snapshot_of
 
 NOW, SAID = 10_000, "its volume ran full at a size of 1Gi"
 
@@ -57,7 +57,7 @@ def test_an_unavailable_volume_is_worse():
 
 @pytest.mark.parametrize("container", [None, backing_off(exitCode=1)], ids=["runs", "crashes"])
 def test_pods_and_their_workloads_name_it(container):
-    user = pod("web-1-a", "web-1", container=container)
+    user = shop_pod("web-1-a", "web-1", container=container)
     user.spec.volumes.add(name="data").persistent_volume_claim.claim_name = "db"
     objects = deployment(user, ready=int(container is None))
     snapshot = snapshot_of([*objects, claim(), ran_full()], now=NOW)

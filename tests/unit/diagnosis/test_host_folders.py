@@ -6,7 +6,7 @@ from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
 from h9s.api.volumes import host_folders
 from h9s.diagnosis.rules import diagnose
-from tests.unit.diagnosis.objects import deployment, event, made, pod, snapshot_of
+from tests.unit.diagnosis.objects import deployment, event, made, shop_pod, snapshot_of
 
 FOLDER = "/srv/shop"
 
@@ -17,7 +17,7 @@ def tie():
 
 
 def verdict_with(*others):
-    objects = deployment(pod("web-1-a", "web-1"), ready=1)
+    objects = deployment(shop_pod("web-1-a", "web-1"), ready=1)
     service = objects[0]
     service.status.updated_replicas = service.status.available_replicas = service.status.replicas = 1
     template = service.spec.template

@@ -11,7 +11,7 @@ from h9s.api.ingress.ingress_secrets import CLOSED_BECAUSE
 from h9s.diagnosis.alerts import problem_of
 from h9s.diagnosis.rules import diagnose
 from tests.unit.diagnosis.cases import SERVICE, SILENT, SLICE
-from tests.unit.diagnosis.objects import NOBODY, READY, SERVER, WORKS, ingress, made, node, snapshot_of
+from tests.unit.diagnosis.objects import NOBODY, READY, SERVER, WORKS, ingress, made, sized_node, snapshot_of
 
 OTHER_CLASS = made(IngressClass, "other", spec={"controller": "example.com/other"})
 PASSWORDS = {"auth-type": "basic", "auth-secret": "users"}
@@ -33,7 +33,7 @@ def judged(subject, *others, hidden=()):
     ],
 )
 def test_an_address_in_the_status_does_not_make_it_ready(conditions, label):
-    verdict = judged(ingress(), node("n1", conditions=conditions))
+    verdict = judged(ingress(), sized_node("n1", conditions=conditions))
     assert verdict.is_unwell
     assert ("may still serve outdated" in verdict.cause) == (label == "No controller")
     assert (verdict.label, verdict.evidence) == (
@@ -43,7 +43,7 @@ def test_an_address_in_the_status_does_not_make_it_ready(conditions, label):
 
 
 def test_only_the_controllers_of_its_own_class_count():
-    lost = node("n2", conditions=[SILENT, WORKS])
+    lost = sized_node("n2", conditions=[SILENT, WORKS])
     lost.metadata.annotations["h9s.io/ingress-classes-80"] = "inner"
     assert "last ran on n2" in judged(ingress(ingressClassName="inner"), SERVER, lost).cause
     assert judged(ingress(ingressClassName="howbe"), OTHER_CLASS).label == "Not served"
@@ -110,7 +110,7 @@ def test_without_an_address_it_is_not_called_ready_to_who_cannot_see_the_nodes()
 def test_every_server_that_can_hold_its_address_needs_the_ingress(worker, shared, label):
     settings = ClusterSettings(metadata=ObjectMeta(name="cluster"))
     settings.status.servers.add(name="n2", worker=worker, shared=shared)
-    starting = node("n2", conditions=[READY])
+    starting = sized_node("n2", conditions=[READY])
     verdict = judged(ingress(), SERVER, starting, settings)
     assert (verdict.label, "does not run the ingress controller: n2" in verdict.cause) == (
         label,
@@ -127,6 +127,8 @@ def test_a_guard_is_named_with_the_way_out():
 
 
 def test_a_controller_that_leaves_its_ports_to_a_proxy_says_so():
-    waiting = node("n1", conditions=[READY, WORKS | {"status": "False", "message": "a proxy has port 80"}])
+    waiting = sized_node(
+        "n1", conditions=[READY, WORKS | {"status": "False", "message": "a proxy has port 80"}]
+    )
     waiting.metadata.annotations["h9s.io/ingress-ports"] = "none"
     assert judged(ingress(), waiting).cause == "on n1, a proxy has port 80"

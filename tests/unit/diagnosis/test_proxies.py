@@ -6,11 +6,11 @@ from h9s._pb.apps_pb2 import Deployment
 from h9s.api.stacks.stack_labels import PROXIED, PROXY, ROUTING_LABEL
 from h9s.diagnosis.rules import diagnose
 from h9s.diagnosis.snapshot import Query
-from tests.unit.diagnosis.objects import deployment, pod, snapshot_of
+from tests.unit.diagnosis.objects import deployment, shop_pod, snapshot_of
 
 
 def proxied():
-    service, *others = deployment(pod("web-1-a", "web-1"), ready=1)
+    service, *others = deployment(shop_pod("web-1-a", "web-1"), ready=1)
     service.status.updated_replicas = service.status.available_replicas = service.status.replicas = 1
     service.metadata.labels[ROUTING_LABEL] = PROXIED
     return service, snapshot_of([service, *others])

@@ -45,9 +45,9 @@ from tests.unit.diagnosis.objects import (
     deployment,
     event,
     made,
-    node,
     pending,
-    pod,
+    shop_pod,
+    sized_node,
     snapshot_of,
 )
 
@@ -119,7 +119,11 @@ def test_a_snapshot_that_follows_changes_agrees_with_a_new_one():
 
 
 def test_a_change_outdates_only_what_depends_on_it():
-    objects = [*deployment(pod("a", "web-1"), pod("b", "web-1"), wanted=2, ready=2), pod("lone"), node("n1")]
+    objects = [
+        *deployment(shop_pod("a", "web-1"), shop_pod("b", "web-1"), wanted=2, ready=2),
+        shop_pod("lone"),
+        sized_node("n1"),
+    ]
     snapshot = snapshot_of(objects)
     for each in objects:
         diagnose(each, snapshot)
@@ -152,10 +156,10 @@ def test_a_change_outdates_only_what_depends_on_it():
     ],
 )
 def test_a_service_of_a_stack_is_up_only_if_the_node_of_its_pod_is_ready(cls, parts, ready, replicas):
-    workload, its_pod = made(cls, "web", **parts), pod("a", "web")
+    workload, its_pod = made(cls, "web", **parts), shop_pod("a", "web")
     for each in (workload, its_pod):
         each.metadata.labels.update({stack_labels.STACK_LABEL: "shop", stack_labels.SERVICE_LABEL: "web"})
-    snapshot = snapshot_of([workload, its_pod, node("n1", conditions=[ready])])
+    snapshot = snapshot_of([workload, its_pod, sized_node("n1", conditions=[ready])])
     state = service_state(workload, snapshot)
     assert is_up(workload, snapshot) == state.is_up == (ready is READY)
     assert state.replicas == replicas
@@ -168,7 +172,7 @@ def test_room_that_a_preempting_pod_holds_is_not_free():
         asking("high", requests={"cpu": "1500m"}),
     )
     high.status.nominated_node_name = "n1"
-    snapshot = snapshot_of([low, high, node("n1")])
+    snapshot = snapshot_of([low, high, sized_node("n1")])
     assert diagnose(low, snapshot).nodes == (("n1", ("cpu 500m short (1 requested, 500m of 2 free)",)),)
     snapshot.put(asking("high", requests={"cpu": "1500m"}))
     snapshot.advance(START)
@@ -196,7 +200,7 @@ def test_pods_of_one_owner_share_a_trial_only_if_they_ask_for_the_same():
         )
         for cpu in "34"
     ]
-    snapshot = snapshot_of([*objects, node("n1")])
+    snapshot = snapshot_of([*objects, sized_node("n1")])
     for each in objects:
         assert f"from {each.metadata.name} to 2" in diagnose(each, snapshot).next_step
 
@@ -226,7 +230,7 @@ def test_a_verdict_points_to_a_log_but_never_quotes_it(policy, is_quoted):
 
 
 def test_a_service_that_was_rolled_back_needs_attention_although_it_runs():
-    web, *rest = deployment(pod("a", "web-1"), ready=1)
+    web, *rest = deployment(shop_pod("a", "web-1"), ready=1)
     assert diagnose(web, snapshot_of([web, *rest])).level == "ok"
     web.metadata.annotations["h9s.io/rollback"] = "done: it crashed"
     verdict = diagnose(web, snapshot_of([web, *rest]))
@@ -234,7 +238,7 @@ def test_a_service_that_was_rolled_back_needs_attention_although_it_runs():
 
 
 def test_a_service_whose_only_pod_is_being_replaced_is_not_unhealthy():
-    web, replica_set, old = deployment(pod("a", "web-1"))
+    web, replica_set, old = deployment(shop_pod("a", "web-1"))
     web.spec.template.metadata.labels["app"] = "web"
     old.metadata.deletion_timestamp.seconds = int(START)
     service = made(Service, "web", spec={"selector": {"app": "web"}, "ports": [{"port": 80}]})
@@ -244,7 +248,7 @@ def test_a_service_whose_only_pod_is_being_replaced_is_not_unhealthy():
 
 def test_a_pod_that_waits_for_a_restored_volume_is_not_unhealthy():
     waiting = {"reason": "ContainerCreating", "message": "no"}
-    stuck = pod("a", container={"state": {"waiting": waiting}}, phase="Pending", conditions=())
+    stuck = shop_pod("a", container={"state": {"waiting": waiting}}, phase="Pending", conditions=())
     said = event("a", "no", fault="GettingVolume", name="db", waiting="ContainerCreating", container="app")
     verdict = diagnose(stuck, snapshot_of([stuck, said]))
     assert (verdict.level, verdict.cause) == ("busy", "the claim “db” is getting a new volume")

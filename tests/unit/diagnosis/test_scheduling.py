@@ -11,7 +11,7 @@ from h9s.api.scheduling.priorities import PREEMPT_LOWER
 from h9s.diagnosis.scheduling import change_after, failed_constraints
 from h9s.placement.state import SchedulingState
 from h9s.syntax.quantity import byte_count
-from tests.unit.diagnosis.objects import asking, node
+from tests.unit.diagnosis.objects import asking, sized_node
 
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 TERM = {"labelSelector": {"matchLabels": {"app": "web"}}, "topologyKey": "host"}
@@ -39,7 +39,7 @@ def state_of(*objects):
 
 
 def test_it_says_why_an_important_pod_preempts_nobody():
-    state = state_of(node("n1"), asking("old", requests={"cpu": "2"}, nodeName="n1"))
+    state = state_of(sized_node("n1"), asking("old", requests={"cpu": "2"}, nodeName="n1"))
     pod = asking(requests={"cpu": "1"})
     assert "preempt" not in smallest_change(pod, state)
     pod.spec.priority_class_name, pod.spec.priority, pod.spec.preemption_policy = "high", 5, PREEMPT_LOWER
@@ -52,7 +52,7 @@ def test_it_says_why_an_important_pod_preempts_nobody():
 
 def test_a_node_names_each_constraint_once():
     taints = tainted("node.kubernetes.io/unschedulable", "a", "b")
-    state = state_of(node("n1", unschedulable=True, taints=taints))
+    state = state_of(sized_node("n1", unschedulable=True, taints=taints))
     [rejection] = state.try_pod(asking(requests={"cpu": "2300m", "memory": "1100Mi"})).rejections
     assert failed_constraints(rejection) == (
         "unschedulable: the node is cordoned",
@@ -66,46 +66,62 @@ def test_a_node_names_each_constraint_once():
 @pytest.mark.parametrize(
     ("objects", "pod", "change"),
     [
-        ([node("n1")], asking(), "$"),
+        ([sized_node("n1")], asking(), "$"),
         ([], asking(), "add a node"),
         (
-            [node("n1", cpu="100m"), node("n2"), asking("old", requests={"cpu": "1800m"}, nodeName="n2")],
+            [
+                sized_node("n1", cpu="100m"),
+                sized_node("n2"),
+                asking("old", requests={"cpu": "1800m"}, nodeName="n2"),
+            ],
             asking(requests={"cpu": "500m"}),
             r"lower .* cpu request from 500m to 200m \(or free up 300m of cpu on n2\); then it fits on n2$",
         ),
         (
-            [node("n1", cpu="1"), node("n2", unschedulable=True)],
+            [sized_node("n1", cpu="1"), sized_node("n2", unschedulable=True)],
             asking(requests={"cpu": "2"}),
             "run `howbectl uncordon n2`;",
         ),
         (
-            [node("n1", conditions=SILENT, taints=tainted("node.kubernetes.io/unreachable"))],
+            [sized_node("n1", conditions=SILENT, taints=tainted("node.kubernetes.io/unreachable"))],
             asking(),
             "bring n1 back [^,]*;",
         ),
         (
-            [node("n1", taints=tainted("a", "b")), node("n2", taints=tainted("c"))],
+            [sized_node("n1", taints=tainted("a", "b")), sized_node("n2", taints=tainted("c"))],
             asking(),
             "give .* toleration .* c:NoS",
         ),
         (
-            [node("n1", taints=tainted("node.kubernetes.io/disk-pressure"))],
+            [sized_node("n1", taints=tainted("node.kubernetes.io/disk-pressure"))],
             asking(),
             "resolve the DiskPressure",
         ),
-        ([node("n1")], asking(nodeSelector={"host": "n1", "disk": "ssd"}), "remove disk=ssd from"),
-        ([node("n2")], asking(affinity=PINNED), "make the pod's node affinity preferred"),
-        ([node("n1")], asking(requests={"example.com/gpu": "1"}), "remove the pod's request for example"),
-        ([node("n1", pods="1"), asking("old", nodeName="n1")], asking(), "move 1 of its pods off n1;"),
-        ([node("n1"), asking("old", ports=PORTS, nodeName="n1")], asking(ports=PORTS), "give .* 80/TCP"),
+        ([sized_node("n1")], asking(nodeSelector={"host": "n1", "disk": "ssd"}), "remove disk=ssd from"),
+        ([sized_node("n2")], asking(affinity=PINNED), "make the pod's node affinity preferred"),
         (
-            [node("n1"), asking("old", nodeName="n1", affinity=APART)],
+            [sized_node("n1")],
+            asking(requests={"example.com/gpu": "1"}),
+            "remove the pod's request for example",
+        ),
+        ([sized_node("n1", pods="1"), asking("old", nodeName="n1")], asking(), "move 1 of its pods off n1;"),
+        (
+            [sized_node("n1"), asking("old", ports=PORTS, nodeName="n1")],
+            asking(ports=PORTS),
+            "give .* 80/TCP",
+        ),
+        (
+            [sized_node("n1"), asking("old", nodeName="n1", affinity=APART)],
             asking(affinity=APART),
             "make the pod's anti-affinity preferred .*, and relax",
         ),
-        ([node("n1")], asking(topologySpreadConstraints=[{**TERM, "topologyKey": "zone"}]), "set whenUn"),
         (
-            [node("n1")],
+            [sized_node("n1")],
+            asking(topologySpreadConstraints=[{**TERM, "topologyKey": "zone"}]),
+            "set whenUn",
+        ),
+        (
+            [sized_node("n1")],
             asking(volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]),
             'fix this first: persistentvolumeclaim "data" not found',
         ),
@@ -120,12 +136,14 @@ def test_the_smallest_change(objects, pod, change):
 def test_a_daemon_sets_pod_is_not_sent_to_another_node():
     pod = asking(owner="agent", affinity=PINNED)
     pod.metadata.owner_references[0].kind = "DaemonSet"
-    assert smallest_change(pod, state_of(node("n1", taints=tainted("a", "b")), node("n2"))).endswith("on n1")
+    assert smallest_change(
+        pod, state_of(sized_node("n1", taints=tainted("a", "b")), sized_node("n2"))
+    ).endswith("on n1")
 
 
 @given(st.lists(st.integers(1, 2**33), min_size=1, max_size=4))
 def test_the_advised_request_fits_and_a_mebibyte_more_does_not(sizes):
-    state = state_of(*(node(f"n{index}", memory=str(size)) for index, size in enumerate(sizes)))
+    state = state_of(*(sized_node(f"n{index}", memory=str(size)) for index, size in enumerate(sizes)))
     change = smallest_change(asking(requests={"memory": "9Gi"}), state)
     [(amount, chosen)] = re.findall(r" to (\w+); then it fits on (\w+)", change)
     assert state.try_pod(asking(requests={"memory": amount})) == chosen

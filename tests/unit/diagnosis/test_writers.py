@@ -6,7 +6,7 @@ from h9s._pb.core_pb2 import Node
 from h9s.diagnosis.rules import diagnose
 from h9s.diagnosis.scheduling import change_after
 from h9s.placement.state import SchedulingState
-from tests.unit.diagnosis.objects import asking, deployment, node, snapshot_of
+from tests.unit.diagnosis.objects import asking, deployment, sized_node, snapshot_of
 
 WRITER = {"writer.h9s.io/data": "only"}
 TERM = {"labelSelector": {"matchLabels": WRITER}, "topologyKey": "host"}
@@ -39,16 +39,16 @@ def advice(*objects, hidden=()):
 
 @pytest.mark.parametrize("hidden", [(), (Node,)], ids=["administrator", "member of the namespace"])
 @pytest.mark.parametrize(
-    "others", [[], [node("n2", unschedulable=True)]], ids=["one node", "one is cordoned"]
+    "others", [[], [sized_node("n2", unschedulable=True)]], ids=["one node", "one is cordoned"]
 )
 def test_the_advice_for_a_second_replica_is_to_scale_back(others, hidden):
-    for step in advice(node("n1"), *others, writer("first", on="n1"), hidden=hidden):
+    for step in advice(sized_node("n1"), *others, writer("first", on="n1"), hidden=hidden):
         assert step.startswith("scale back to 1")
         assert step.endswith(SCALE_BACK)
 
 
 def test_a_renamed_service_waits_until_the_old_one_is_pruned():
-    for step in advice(node("n1"), writer("first", on="n1", service="postgres")):
+    for step in advice(sized_node("n1"), writer("first", on="n1", service="postgres")):
         assert "--prune" in step
 
 
@@ -56,7 +56,7 @@ def test_a_renamed_service_waits_until_the_old_one_is_pruned():
 def test_a_replacement_waits_for_the_pod_that_is_stopping(hidden):
     first = writer("first", on="n1")
     first.metadata.deletion_timestamp.seconds = 1
-    for step in advice(node("n1"), first, hidden=hidden):
+    for step in advice(sized_node("n1"), first, hidden=hidden):
         assert step.startswith("wait until the other pod that writes to its volume has stopped")
         assert "relax" not in step
 

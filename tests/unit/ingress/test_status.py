@@ -1,14 +1,10 @@
-from h9s._pb import core_pb2, meta_pb2
 from h9s.ingress.status import addresses_of, allowed_addresses, with_addresses, with_annotation
 from tests.builders.ingress import ingress, rule
+from tests.builders.nodes import node, node_at
 
 
-def node(name, *addresses, ready=True):
-    made = core_pb2.Node(metadata=meta_pb2.ObjectMeta(name=name))
-    for kind, address in addresses:
-        made.status.addresses.add(type=kind, address=address)
-    made.status.conditions.add(type="Ready", status="True" if ready else "Unknown")
-    return made
+def node_with_addresses(name, *addresses):
+    return node(name, ready="True", addresses=dict(addresses))
 
 
 def site(*addresses):
@@ -24,12 +20,12 @@ def shown(updated):
 
 def test_external_addresses_have_priority_over_internal_ones():
     inside, outside = ("InternalIP", "10.0.0.1"), ("ExternalIP", "192.0.2.1")
-    assert addresses_of(node("n1", inside, outside)) == ["192.0.2.1"]
-    assert addresses_of(node("n1", inside)) == ["10.0.0.1"]
+    assert addresses_of(node_with_addresses("n1", inside, outside)) == ["192.0.2.1"]
+    assert addresses_of(node_with_addresses("n1", inside)) == ["10.0.0.1"]
 
 
 def test_the_annotation_has_priority_over_a_nodes_addresses():
-    plain = node("n1", ("InternalIP", "10.0.0.1"))
+    plain = node_at("n1", "10.0.0.1")
     told = with_annotation(plain, ["192.0.2.1", "192.0.2.2"])
     assert told is not None
     assert addresses_of(told) == ["192.0.2.1", "192.0.2.2"]
@@ -39,9 +35,9 @@ def test_the_annotation_has_priority_over_a_nodes_addresses():
 
 def test_only_addresses_of_ready_nodes_stay():
     nodes = [
-        node("n1", ("InternalIP", "10.0.0.1")),
-        node("n2", ("InternalIP", "10.0.0.2"), ready=False),
-        node("n3", ("InternalIP", "10.0.0.3")),
+        node_at("n1", "10.0.0.1"),
+        node_at("n2", "10.0.0.2", ready=False),
+        node_at("n3", "10.0.0.3"),
     ]
     allowed = allowed_addresses(nodes)
     updated = with_addresses(
@@ -51,7 +47,7 @@ def test_only_addresses_of_ready_nodes_stay():
 
 
 def test_a_node_whose_haproxy_fails_is_left_out():
-    nodes = [node("n1", ("InternalIP", "10.0.0.1")), node("n2", ("InternalIP", "10.0.0.2"))]
+    nodes = [node_at("n1", "10.0.0.1"), node_at("n2", "10.0.0.2")]
     nodes[1].status.conditions.add(type="IngressControllerReady", status="False")
     before = site("10.0.0.1", "10.0.0.2")
     updated = with_addresses(before, ["10.0.0.2"], allowed=allowed_addresses(nodes), is_ours=True)
@@ -59,12 +55,12 @@ def test_a_node_whose_haproxy_fails_is_left_out():
 
 
 def test_without_a_ready_node_the_other_addresses_stay():
-    allowed = allowed_addresses([node("n1", ("InternalIP", "10.0.0.1"), ready=False)])
+    allowed = allowed_addresses([node_at("n1", "10.0.0.1", ready=False)])
     assert shown(with_addresses(site(), ["10.0.0.1"], allowed=allowed, is_ours=True)) == ["10.0.0.1"]
 
 
 def test_a_correct_status_is_not_written_again():
-    allowed = allowed_addresses([node("n1", ("InternalIP", "10.0.0.3"))])
+    allowed = allowed_addresses([node_at("n1", "10.0.0.3")])
     assert with_addresses(site("10.0.0.3"), ["10.0.0.3"], allowed=allowed, is_ours=True) is None
 
 

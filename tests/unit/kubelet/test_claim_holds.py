@@ -8,14 +8,14 @@ import pytest
 
 from h9s._pb import core_pb2
 from h9s.kubelet.pods.claim_holds import Hold
-from tests.unit.kubelet.world import World, make_pod
+from tests.unit.kubelet.world import World, assigned_pod
 
 CLAIM = ("default", "data")
 
 
 @pytest.fixture
 def world() -> Iterator[World]:
-    pod = make_pod(init_containers=[core_pb2.Container(name="prepare", image="app:1")])
+    pod = assigned_pod(init_containers=[core_pb2.Container(name="prepare", image="app:1")])
     pod.spec.containers[0].liveness_probe.tcp_socket.port.int_value = 80
     pod.spec.volumes.add(name="data").persistent_volume_claim.claim_name = "data"
     world = World(pod)

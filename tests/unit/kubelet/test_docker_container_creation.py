@@ -20,7 +20,7 @@ from h9s.kubelet.runtime import (
 )
 from h9s.kubelet.volumes.volume_manager import VolumeManager, VolumePath
 from tests.unit.kubelet.docker_world import INFO, POD, Node
-from tests.unit.kubelet.world import make_pod
+from tests.unit.kubelet.world import assigned_pod
 
 GPUS = ContainerDevices(gpus=("GPU-5f0c",))
 LABEL = b"system_u:object_r:container_file_t:s0\0"
@@ -184,7 +184,7 @@ async def test_only_volumes_that_the_howbelet_has_made_are_its_own(tmp_path, sub
     container.volume_mounts.add(name="v", mount_path="/v", sub_path=sub_path)
     volumes = VolumeManager(tmp_path / "data", may_mount=False)
     places = {"v": VolumePath(tmp_path, **kind)}
-    (mount,) = await volumes.container_mounts(make_pod(container), container, places, {})
+    (mount,) = await volumes.container_mounts(assigned_pod(container), container, places, {})
     assert mount.is_ours is is_ours
 
 

@@ -11,11 +11,11 @@ from h9s.kubelet.status.timestamps import timestamp
 from tests.builders.services import cluster_ip_service
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node, put_service
-from tests.unit.kubelet.world import World, make_pod
+from tests.unit.kubelet.world import World, assigned_pod
 
 
 def running(**spec) -> World:
-    world = World(make_pod(**spec))
+    world = World(assigned_pod(**spec))
     world.run_until(lambda: bool(world.there.running))
     world.reconcile()
     return world
@@ -110,7 +110,7 @@ def delete(node: Node, name: str = "web", grace: int = 30) -> None:
 
 def selected_pod(node: Node) -> core_pb2.Pod:
     put_service(node, cluster_ip_service("web", ("", 80, "TCP"), selector={"app": "web"}))
-    pod = make_pod()
+    pod = assigned_pod()
     pod.metadata.labels["app"] = "web"
     node.api.held_pods.add("uid-1")
     return pod

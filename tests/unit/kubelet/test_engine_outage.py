@@ -23,7 +23,7 @@ from h9s.kubelet.replication.users import VolumeUsers
 from h9s.kubelet.runtime import RuntimeUnavailableError
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node
-from tests.unit.kubelet.world import make_pod
+from tests.unit.kubelet.world import assigned_pod
 
 
 class Probes:
@@ -43,7 +43,7 @@ async def run_probed(node, field, *, by_command=False):
     probe = getattr(container, field)
     probe.period_seconds = probe.failure_threshold = 1
     (probe.exec if by_command else probe.tcp_socket).SetInParent()
-    node.put(make_pod(container))
+    node.put(assigned_pod(container))
     await until(lambda: is_ready(node), seconds=3)
 
 

@@ -16,15 +16,15 @@ from h9s.kubelet.status.timestamps import timestamp
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import SETTINGS, Node
-from tests.unit.kubelet.world import make_pod, two_containers
+from tests.unit.kubelet.world import assigned_pod, two_containers
 
 
 @virtual
 async def test_a_bound_pod_runs_and_its_status_flows_back(tmp_path):
     async with Node(tmp_path) as node:
-        node.put(make_pod(uid="uid-1", name="web"))
+        node.put(assigned_pod(uid="uid-1", name="web"))
         await until(lambda: node.phase("web") == "Running", seconds=2)
-        elsewhere = make_pod(uid="uid-2", name="other")
+        elsewhere = assigned_pod(uid="uid-2", name="other")
         elsewhere.spec.node_name = "n2"
         node.put(elsewhere)
         await asyncio.sleep(15)
@@ -35,7 +35,7 @@ async def test_a_bound_pod_runs_and_its_status_flows_back(tmp_path):
 @virtual
 async def test_a_lost_container_restarts_soon_and_the_api_shows_it(tmp_path, how):
     async with Node(tmp_path) as node:
-        node.put(make_pod())
+        node.put(assigned_pod())
         await until(lambda: node.phase("web") == "Running", seconds=2)
         if how == "killed":
             node.runtime.exit("main-uid-1-0", 137)
@@ -53,7 +53,7 @@ async def test_a_lost_container_restarts_soon_and_the_api_shows_it(tmp_path, how
 @virtual
 async def test_a_deleted_pod_is_stopped_before_the_api_forgets_it(tmp_path):
     async with Node(tmp_path) as node:
-        pod = make_pod()
+        pod = assigned_pod()
         node.put(pod)
         await until(lambda: node.phase("web") == "Running", seconds=2)
         node.runtime.stubborn = {"main"}
@@ -96,7 +96,7 @@ async def test_a_slow_pull_delays_neither_other_containers_nor_the_pods_deletion
 @virtual
 async def test_a_pod_deleted_by_force_is_stopped_too(tmp_path):
     async with Node(tmp_path) as node:
-        pod = make_pod()
+        pod = assigned_pod()
         node.put(pod)
         await until(lambda: node.phase("web") == "Running", seconds=2)
         node.remove(pod)
@@ -107,9 +107,9 @@ async def test_a_pod_deleted_by_force_is_stopped_too(tmp_path):
 @virtual
 async def test_a_new_pod_of_the_same_name_is_another_pod(tmp_path):
     async with Node(tmp_path) as node:
-        node.put(make_pod(uid="uid-1"))
+        node.put(assigned_pod(uid="uid-1"))
         await until(lambda: node.phase("web") == "Running", seconds=2)
-        node.put(make_pod(uid="uid-2"))
+        node.put(assigned_pod(uid="uid-2"))
         await until(lambda: node.running() == {"main-uid-2-0"}, seconds=2)
         pod = node.pod("web")
         assert pod is not None
@@ -120,7 +120,7 @@ async def test_a_new_pod_of_the_same_name_is_another_pod(tmp_path):
 async def test_a_restarted_howbelet_touches_nothing_that_is_as_it_should_be(tmp_path):
     async with Node(tmp_path) as node:
         for number in range(3):
-            node.put(make_pod(uid=f"uid-{number}", name=f"web-{number}"))
+            node.put(assigned_pod(uid=f"uid-{number}", name=f"web-{number}"))
         await until(lambda: len(node.running()) == 3, seconds=2)
         await asyncio.sleep(1)
         before = node.api.objects.revision
@@ -135,7 +135,7 @@ async def test_a_restarted_howbelet_touches_nothing_that_is_as_it_should_be(tmp_
 @virtual
 async def test_pods_that_went_while_the_howbelet_was_away_are_removed(tmp_path):
     async with Node(tmp_path) as node:
-        pod = make_pod()
+        pod = assigned_pod()
         node.put(pod)
         await until(lambda: node.phase("web") == "Running", seconds=2)
         await node.stop()
@@ -147,7 +147,7 @@ async def test_pods_that_went_while_the_howbelet_was_away_are_removed(tmp_path):
 @virtual
 async def test_pods_run_on_and_are_mended_while_the_apiservers_are_away(tmp_path):
     async with Node(tmp_path) as node:
-        node.put(make_pod())
+        node.put(assigned_pod())
         await until(lambda: node.phase("web") == "Running", seconds=2)
         node.go_away()
         await asyncio.sleep(60)
@@ -168,8 +168,8 @@ async def test_pods_run_on_and_are_mended_while_the_apiservers_are_away(tmp_path
 @virtual
 async def test_a_howbelet_that_starts_without_apiservers_runs_its_saved_pods(tmp_path):
     async with Node(tmp_path) as node:
-        node.put(make_pod(uid="uid-1", name="kept"))
-        node.put(gone := make_pod(uid="uid-2", name="gone"))
+        node.put(assigned_pod(uid="uid-1", name="kept"))
+        node.put(gone := assigned_pod(uid="uid-2", name="gone"))
         await until(lambda: len(node.running()) == 2, seconds=2)
         await node.stop()
         node.go_away()
@@ -188,8 +188,8 @@ async def test_a_howbelet_that_starts_without_apiservers_runs_its_saved_pods(tmp
 @virtual
 async def test_after_a_power_cut_only_pods_that_were_not_replaced_start_again(tmp_path):
     async with Node(tmp_path) as node:
-        node.put(make_pod(uid="uid-1", name="kept"))
-        node.put(make_pod(uid="uid-2", name="replaced"))
+        node.put(assigned_pod(uid="uid-1", name="kept"))
+        node.put(assigned_pod(uid="uid-2", name="replaced"))
         await until(lambda: len(node.running()) == 2, seconds=2)
         await node.stop()
         for run in node.runtime.running():
@@ -206,7 +206,7 @@ async def test_after_a_power_cut_only_pods_that_were_not_replaced_start_again(tm
 @virtual
 async def test_nothing_is_removed_before_the_api_has_said_what_there_is(tmp_path):
     async with Node(tmp_path) as node:
-        node.put(make_pod())
+        node.put(assigned_pod())
         await until(lambda: node.phase("web") == "Running", seconds=2)
         await node.stop()
         for file in (tmp_path / "pods").iterdir():
@@ -220,7 +220,7 @@ async def test_nothing_is_removed_before_the_api_has_said_what_there_is(tmp_path
 @virtual
 async def test_missed_events_are_found_by_the_resync(tmp_path):
     async with Node(tmp_path) as node:
-        node.put(make_pod())
+        node.put(assigned_pod())
         await until(lambda: node.phase("web") == "Running", seconds=2)
         node.runtime.is_mute = True
         node.runtime.exit("main-uid-1-0", 1)
@@ -384,7 +384,7 @@ async def test_a_slow_disk_does_not_delay_the_resync(tmp_path, monkeypatch):
 @virtual
 async def test_a_worker_wakes_for_status_changes_by_others_only(tmp_path):
     async with Node(tmp_path) as node:
-        node.put(make_pod())
+        node.put(assigned_pod())
         await until(lambda: node.phase("web") == "Running", seconds=5)
         await asyncio.sleep(2)
         looks = node.runtime.operations.count("observe")

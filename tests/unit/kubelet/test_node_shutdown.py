@@ -11,7 +11,7 @@ from h9s.kubelet.replication.manager import ReplicationManager
 from h9s.kubelet.volumes import linux_mounts
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node
-from tests.unit.kubelet.world import make_pod
+from tests.unit.kubelet.world import assigned_pod
 
 
 def owned(pod: core_pb2.Pod, kind: str = "ReplicaSet") -> core_pb2.Pod:
@@ -34,7 +34,7 @@ def found(node: Node, name: str) -> core_pb2.Pod:
 @virtual
 async def test_pods_fail_with_kubernetes_reason_and_their_node_is_not_ready(tmp_path):
     async with Node(tmp_path) as node:
-        await running(node, make_pod())
+        await running(node, assigned_pod())
         await node.howbelet.shut_down()
         pod = found(node, "web")
         assert (pod.status.phase, pod.status.reason) == ("Failed", "Terminated")
@@ -50,8 +50,8 @@ async def test_pods_fail_with_kubernetes_reason_and_their_node_is_not_ready(tmp_
 @virtual
 async def test_critical_pods_end_last_and_stubborn_ones_when_their_time_is_over(tmp_path):
     async with Node(tmp_path) as node:
-        critical = make_pod(uid="uid-2", name="dns", priority_class_name="system-node-critical")
-        await running(node, make_pod(), critical)
+        critical = assigned_pod(uid="uid-2", name="dns", priority_class_name="system-node-critical")
+        await running(node, assigned_pod(), critical)
         node.runtime.stubborn = {"main"}
         began = asyncio.get_running_loop().time()
         shutdown = asyncio.create_task(node.howbelet.shut_down())
@@ -67,7 +67,7 @@ async def test_critical_pods_end_last_and_stubborn_ones_when_their_time_is_over(
 @virtual
 async def test_replicated_volumes_are_released_before_the_sandbox_is_gone(tmp_path, monkeypatch):
     async with Node(tmp_path) as node:
-        pod = make_pod()
+        pod = assigned_pod()
         pod.spec.volumes.add(name="scratch").empty_dir.SetInParent()
         pod.spec.containers[0].volume_mounts.add(name="scratch", mount_path="/scratch")
         await running(node, pod)
@@ -95,7 +95,7 @@ async def test_replicated_volumes_are_released_before_the_sandbox_is_gone(tmp_pa
 @virtual
 async def test_a_pods_own_grace_period_may_be_shorter(tmp_path):
     async with Node(tmp_path) as node:
-        await running(node, make_pod(termination_grace_period_seconds=4))
+        await running(node, assigned_pod(termination_grace_period_seconds=4))
         node.runtime.stubborn = {"main"}
         began = asyncio.get_running_loop().time()
         await node.howbelet.shut_down()
@@ -105,7 +105,9 @@ async def test_a_pods_own_grace_period_may_be_shorter(tmp_path):
 @virtual
 async def test_work_that_was_done_before_has_succeeded(tmp_path):
     async with Node(tmp_path) as node:
-        await running(node, make_pod(policy="Never"), make_pod(uid="uid-2", name="cut", policy="Never"))
+        await running(
+            node, assigned_pod(policy="Never"), assigned_pod(uid="uid-2", name="cut", policy="Never")
+        )
         node.runtime.exit("main-uid-1-0", 0)
         await node.howbelet.shut_down()
         assert node.phase("web") == "Succeeded"
@@ -116,13 +118,13 @@ async def test_work_that_was_done_before_has_succeeded(tmp_path):
 async def test_pods_that_are_bound_meanwhile_fail_or_wait_for_the_nodes_return(tmp_path):
     node = Node(tmp_path)
     await node.start()
-    await running(node, make_pod())
+    await running(node, assigned_pod())
     node.runtime.stubborn = {"main"}
     shutdown = asyncio.create_task(node.howbelet.shut_down())
     await asyncio.sleep(1)
-    node.put(owned(make_pod(uid="uid-2", name="replaceable")))
-    node.put(owned(make_pod(uid="uid-3", name="daemon"), "DaemonSet"))
-    node.put(make_pod(uid="uid-4", name="bare"))
+    node.put(owned(assigned_pod(uid="uid-2", name="replaceable")))
+    node.put(owned(assigned_pod(uid="uid-3", name="daemon"), "DaemonSet"))
+    node.put(assigned_pod(uid="uid-4", name="bare"))
     await until(lambda: node.phase("replaceable") == "Failed", seconds=2)
     assert found(node, "replaceable").status.reason == "NodeShutdown"
     await shutdown
@@ -139,7 +141,7 @@ async def test_pods_that_are_bound_meanwhile_fail_or_wait_for_the_nodes_return(t
 async def test_after_the_restart_nothing_is_left_of_pods_that_ended(tmp_path):
     node = Node(tmp_path)
     await node.start()
-    await running(node, owned(make_pod(name="replaced")), make_pod(uid="uid-2", name="bare"))
+    await running(node, owned(assigned_pod(name="replaced")), assigned_pod(uid="uid-2", name="bare"))
     await node.howbelet.shut_down()
     await node.stop()
     assert len(node.runtime.everything("uid-1").containers) == 1
@@ -157,7 +159,7 @@ async def test_after_the_restart_nothing_is_left_of_pods_that_ended(tmp_path):
 @virtual
 async def test_without_apiservers_pods_end_all_the_same(tmp_path):
     async with Node(tmp_path) as node:
-        await running(node, make_pod())
+        await running(node, assigned_pod())
         node.go_away()
         began = asyncio.get_running_loop().time()
         await node.howbelet.shut_down()
@@ -168,7 +170,7 @@ async def test_without_apiservers_pods_end_all_the_same(tmp_path):
 @virtual
 async def test_without_a_runtime_the_shutdown_ends_in_time(tmp_path):
     async with Node(tmp_path) as node:
-        await running(node, make_pod())
+        await running(node, assigned_pod())
         node.runtime.available = False
         began = asyncio.get_running_loop().time()
         await node.howbelet.shut_down()

@@ -7,7 +7,7 @@ from h9s.api.kinds import APPLICATIONS_LEVEL, KINDS
 from h9s.errors import InvalidError
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node
-from tests.unit.kubelet.world import make_pod
+from tests.unit.kubelet.world import assigned_pod
 
 NEW_KINDS = {kind.kind for kind in KINDS if kind.feature_level == APPLICATIONS_LEVEL}
 
@@ -28,7 +28,7 @@ async def test_it_runs_pods_and_lists_the_new_kinds_once_they_are_known(tmp_path
         await node.start(local_path_directory=str(tmp_path / "local-path"))
         try:
             await asyncio.sleep(30)
-            node.put(make_pod())
+            node.put(assigned_pod())
             await until(lambda: node.phase("web") == "Running")
             unknown.clear()
             await until(lambda: listed >= NEW_KINDS, seconds=15)

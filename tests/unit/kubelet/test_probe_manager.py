@@ -18,7 +18,7 @@ from h9s.kubelet.probes.http import ProbeError
 from h9s.kubelet.probes.manager import ProbeManager
 from h9s.kubelet.runtime import RuntimeFailureError, RuntimeUnavailableError
 from h9s.testing.virtual_loop import run_virtual
-from tests.unit.kubelet.world import EPOCH, FakeRecorder, make_pod
+from tests.unit.kubelet.world import EPOCH, FakeRecorder, assigned_pod
 
 
 class LoopClock:
@@ -35,7 +35,7 @@ class Bench:
     """One running container, its probes, and when they were asked."""
 
     def __init__(self, container: core_pb2.Container, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.pod = make_pod(container)
+        self.pod = assigned_pod(container)
         self.container = container
         self.run = ObservedContainer("id-0", "main", 0, State.RUNNING, "box", started_at=EPOCH)
         self.recorder = FakeRecorder()

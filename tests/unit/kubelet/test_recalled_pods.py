@@ -8,7 +8,7 @@ import pytest
 
 from h9s._pb import core_pb2
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
-from tests.unit.kubelet.world import FakeStatusReporter, World, make_pod, two_containers
+from tests.unit.kubelet.world import FakeStatusReporter, World, assigned_pod, two_containers
 
 
 def start_anew(world: World) -> None:
@@ -26,7 +26,7 @@ def start_anew(world: World) -> None:
 
 @pytest.mark.parametrize(("policy", "code"), [("Never", 3), ("OnFailure", 0)])
 def test_how_a_pod_has_ended_stays_known(policy, code):
-    world = World(make_pod(policy=policy))
+    world = World(assigned_pod(policy=policy))
     world.settle()
     world.runtime.exit(world.run_of().id, code)
     world.settle()
@@ -54,7 +54,7 @@ def test_a_completed_container_does_not_restart_while_another_one_runs():
 
 
 def test_of_a_pod_that_is_known_to_be_over_and_no_more_nothing_is_said():
-    pod = make_pod(policy="Never")
+    pod = assigned_pod(policy="Never")
     pod.status.CopyFrom(core_pb2.PodStatus(phase="Failed", reason="Evicted"))
     world = World(pod)
     world.settle()

@@ -10,7 +10,7 @@ from h9s.api.workloads import resize
 from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
 from h9s.kubelet.runtime import ContainerSample, RuntimeFailureError, Size
-from tests.unit.kubelet.world import World, make_pod
+from tests.unit.kubelet.world import World, assigned_pod
 
 RESTARTS_FOR_MEMORY = [{"resource_name": "memory", "restart_policy": "RestartContainer"}]
 
@@ -25,7 +25,7 @@ def running():
     worlds = []
 
     def make(*containers, **spec):
-        world = World(make_pod(*(containers or [container()]), **spec))
+        world = World(assigned_pod(*(containers or [container()]), **spec))
         worlds.append(world)
         world.run_options.allocatable = Allocatable(4000, 8 << 30)
         world.settle()
@@ -107,7 +107,7 @@ def test_a_container_that_is_done_stays_done(running):
 
 def test_it_waits_for_room_and_what_restarts_meanwhile_has_the_old_size(running):
     world = running()
-    other = make_pod(container(cpu="2"), uid="other", name="other")
+    other = assigned_pod(container(cpu="2"), uid="other", name="other")
     world.desired.update(None, other)
     ask(world, cpu="5")
     assert said(world.status) == [(resize.PENDING, "Infeasible")]

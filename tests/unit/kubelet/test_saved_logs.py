@@ -18,7 +18,7 @@ from h9s.kubelet.status.timestamps import timestamp
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.eviction.machine import Machine
 from tests.unit.kubelet.virtual_node import Node
-from tests.unit.kubelet.world import make_pod
+from tests.unit.kubelet.world import assigned_pod
 
 CREATED = 1_700_000_000
 KIB = 1024
@@ -29,7 +29,7 @@ def line(second, text):
 
 
 async def start(node, name="web", *lines, owner=""):
-    pod = make_pod(uid=name, name=name)
+    pod = assigned_pod(uid=name, name=name)
     pod.metadata.creation_timestamp.seconds = CREATED
     pod.metadata.labels.update({"app": name, "pod-template-hash": "5d8f"})
     if owner:

@@ -11,7 +11,7 @@ from h9s.kubelet.containers.environment import service_variables
 from tests.builders.services import cluster_ip_service
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node, put_service
-from tests.unit.kubelet.world import World, make_pod
+from tests.unit.kubelet.world import World, assigned_pod
 
 API = cluster_ip_service("kubernetes", ("https", 443, "TCP"), ip="10.96.0.1")
 OF_API = {
@@ -29,7 +29,7 @@ OF_API = {
 class TestVariables:
     def test_every_port_has_its_variables(self):
         redis = cluster_ip_service("redis-leader", ("", 6379, "TCP"), ("gossip", 7946, "UDP"))
-        assert service_variables(make_pod(), [redis]) == {
+        assert service_variables(assigned_pod(), [redis]) == {
             "REDIS_LEADER_SERVICE_HOST": "10.96.0.9",
             "REDIS_LEADER_SERVICE_PORT": "6379",
             "REDIS_LEADER_SERVICE_PORT_GOSSIP": "7946",
@@ -45,7 +45,7 @@ class TestVariables:
         }
 
     def test_every_pod_has_variables_for_the_api_and_for_services_of_its_namespace(self):
-        pod = make_pod()
+        pod = assigned_pod()
         pod.metadata.namespace = "shop"
         mine = cluster_ip_service("mine", ("", 80, "TCP"), namespace="shop")
         found = service_variables(pod, [API, cluster_ip_service("other", ("", 80, "TCP")), mine])
@@ -54,14 +54,14 @@ class TestVariables:
         assert not any(name.startswith("OTHER") for name in found)
 
     def test_a_service_of_ones_own_hides_the_api(self):
-        pod = make_pod()
+        pod = assigned_pod()
         pod.metadata.namespace = "shop"
         own = cluster_ip_service("kubernetes", ("", 80, "TCP"), ip="10.96.7.7", namespace="shop")
         for services in ([API, own], [own, API]):
             assert service_variables(pod, services)["KUBERNETES_SERVICE_HOST"] == "10.96.7.7"
 
     def test_a_pod_may_want_the_api_alone(self):
-        pod = make_pod(enable_service_links=False)
+        pod = assigned_pod(enable_service_links=False)
         assert service_variables(pod, [API, cluster_ip_service("web", ("", 80, "TCP"))]) == OF_API
 
     @pytest.mark.parametrize(
@@ -73,16 +73,16 @@ class TestVariables:
         ],
     )
     def test_a_service_without_address_or_port_has_none(self, made):
-        assert service_variables(make_pod(), [made]) == {}
+        assert service_variables(assigned_pod(), [made]) == {}
 
     def test_addresses_of_six_groups_stand_in_brackets(self):
-        found = service_variables(make_pod(), [cluster_ip_service("web", ("", 80, "TCP"), ip="fd00::5")])
+        found = service_variables(assigned_pod(), [cluster_ip_service("web", ("", 80, "TCP"), ip="fd00::5")])
         assert found["WEB_PORT"] == "tcp://[fd00::5]:80"
         assert found["WEB_PORT_80_TCP_ADDR"] == "fd00::5"
 
 
 def with_variables(*variables: core_pb2.EnvVar) -> World:
-    world = World(make_pod(core_pb2.Container(name="main", image="app:1", env=variables)))
+    world = World(assigned_pod(core_pb2.Container(name="main", image="app:1", env=variables)))
     world.services.services = [API]
     return world
 
@@ -110,7 +110,7 @@ def env_of(node: Node, container: str) -> dict[str, str]:
 async def test_a_container_has_variables_for_the_current_services(tmp_path):
     async with Node(tmp_path) as node:
         put_service(node, API)
-        node.put(make_pod())
+        node.put(assigned_pod())
         await until(lambda: node.phase("web") == "Running", seconds=2)
         assert env_of(node, "main-uid-1-0")["KUBERNETES_SERVICE_HOST"] == "10.96.0.1"
         put_service(node, cluster_ip_service("db", ("", 5432, "TCP")))
@@ -124,7 +124,7 @@ async def test_a_container_has_variables_for_the_current_services(tmp_path):
 async def test_without_apiservers_containers_get_the_last_known_services(tmp_path):
     async with Node(tmp_path) as node:
         put_service(node, API)
-        node.put(make_pod())
+        node.put(assigned_pod())
         await until(lambda: node.phase("web") == "Running", seconds=2)
         await asyncio.sleep(2)
         await node.stop()
@@ -139,7 +139,7 @@ async def test_without_apiservers_containers_get_the_last_known_services(tmp_pat
 async def test_nothing_starts_before_the_services_are_known(tmp_path):
     async with Node(tmp_path) as node:
         put_service(node, API)
-        node.put(make_pod())
+        node.put(assigned_pod())
         await until(lambda: node.phase("web") == "Running", seconds=2)
         await asyncio.sleep(2)
         await node.stop()

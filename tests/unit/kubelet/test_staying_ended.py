@@ -8,11 +8,11 @@ import pytest
 
 from h9s.api.stacks import stack_labels
 from h9s.kubelet.docker import health
-from tests.unit.kubelet.world import World, make_pod
+from tests.unit.kubelet.world import World, assigned_pod
 
 
 def test_the_settings_of_an_annotation_reach_the_engine() -> None:
-    pod = make_pod()
+    pod = assigned_pod()
     assert health.request(stack_labels.health_check(pod, "main")) == {"Test": ["NONE"]}
     pod.metadata.annotations[stack_labels.HEALTH_CHECK] = "image,interval=5,retries=2,timeout=x"
     wanted = {"Interval": 5 * 10**9, "Timeout": 0, "StartPeriod": 0, "Retries": 2}
@@ -37,7 +37,7 @@ def test_health_follows_the_checks(status: str, codes: list[int], streak: int, w
 
 @pytest.fixture
 def task() -> Iterator[World]:
-    pod = make_pod()
+    pod = assigned_pod()
     pod.metadata.annotations[stack_labels.RESTART] = stack_labels.ON_FAILURE
     world = World(pod)
     world.settle()

@@ -27,7 +27,7 @@ from h9s.kubelet.volumes.tokens import ServiceAccountTokens
 from h9s.testing.fake_api import FakeApi
 from tests.unit.client.virtual import new_client, until, virtual
 from tests.unit.kubelet.virtual_node import Node
-from tests.unit.kubelet.world import make_pod
+from tests.unit.kubelet.world import assigned_pod
 
 
 class Issuer(FakeApi):
@@ -70,13 +70,13 @@ def _without_root(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def admitted(**spec: Any) -> core_pb2.Pod:
-    pod = make_pod(service_account_name="robot", **spec)
+    pod = assigned_pod(service_account_name="robot", **spec)
     token_volume.add(pod.spec)
     return pod
 
 
 def with_own_token(seconds: int = 50) -> core_pb2.Pod:
-    pod = make_pod()
+    pod = assigned_pod()
     token = pod.spec.volumes.add(name="vault").projected.sources.add().service_account_token
     token.path, token.audience, token.expiration_seconds = "token", "vault", seconds
     pod.spec.containers[0].volume_mounts.add(name="vault", mount_path="/vault")

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster.slowness import scaled
-from h9s._pb import config_pb2, core_pb2, meta_pb2, services_pb2
+from h9s._pb import config_pb2, core_pb2, services_pb2
 from h9s.api.details import NO_DETAILS, Details
 from h9s.api.workloads.pods import container_statuses
 from h9s.errors import UnsupportedError
@@ -30,6 +30,7 @@ from h9s.kubelet.status.termination_messages import TerminationMessages
 from h9s.kubelet.status.timestamps import timestamp
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from h9s.testing.fake_runtime import FakeRuntime
+from tests.builders.pods import container, pod
 
 EPOCH = 1_700_000_000.0
 
@@ -45,26 +46,21 @@ class ManualClock:
         return self.now
 
 
-def make_pod(
+def assigned_pod(
     *containers: core_pb2.Container,
     uid: str = "uid-1",
     name: str = "web",
     policy: str = "Always",
     **spec: Any,
 ) -> core_pb2.Pod:
-    return core_pb2.Pod(
-        metadata=meta_pb2.ObjectMeta(name=name, namespace="default", uid=uid, resource_version="1"),
-        spec=core_pb2.PodSpec(
-            containers=containers or [core_pb2.Container(name="main", image="app:1")],
-            restart_policy=policy,
-            node_name="n1",
-            **spec,
-        ),
-    )
+    """Return a stored pod that is assigned to the node n1. `policy` is its restart policy."""
+    spec["restart_policy"] = policy
+    chosen = containers or [container(image="app:1")]
+    return pod(name, node="n1", containers=chosen, spec=spec, uid=uid, resource_version="1")
 
 
 def two_containers(**kwargs: Any) -> core_pb2.Pod:
-    return make_pod(
+    return assigned_pod(
         core_pb2.Container(name="main", image="app:1"),
         core_pb2.Container(name="side", image="side:1"),
         **kwargs,

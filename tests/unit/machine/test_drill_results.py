@@ -8,7 +8,7 @@ from h9s.compose import convert
 from h9s.diagnosis.verdict import subject_of
 from h9s.machine.maintenance.results import Presence, Probe, Watched, presences, to_watch
 from tests.unit.compose.projects import read
-from tests.unit.diagnosis.objects import deployment, pod, snapshot_of
+from tests.unit.diagnosis.objects import deployment, shop_pod, snapshot_of
 
 ORDER = Maintenance(spec=MaintenanceSpec(machines=["n1"]))
 
@@ -26,10 +26,10 @@ def stack_with(keys, *nodes):
     (service,) = (each for each in objects if isinstance(each, Service))
     service.spec.cluster_ip = service.spec.cluster_ip or "10.96.0.9"
     service.spec.ports[0].protocol = service.spec.ports[0].protocol or "TCP"
-    ready = [pod(f"db-{node}", "web-1", node=node) for node in nodes]
+    ready = [shop_pod(f"db-{node}", "web-1", node=node) for node in nodes]
     for each in ready:
         each.metadata.labels.update(service.spec.selector)
-    return subject_of(service), snapshot_of([service, pod("other", node="n3"), *deployment(*ready)])
+    return subject_of(service), snapshot_of([service, shop_pod("other", node="n3"), *deployment(*ready)])
 
 
 @pytest.mark.parametrize("keys", ["", "expose: [53/udp]", "expose: ['80'], deploy: {endpoint_mode: dnsrr}"])

@@ -4,15 +4,16 @@ import pytest
 
 from h9s._pb import core_pb2
 from h9s.machine.checks.node_conditions import missing_from_node, node_findings
+from tests.builders.nodes import node
 
 WELL = {"Ready": "True", "ServiceProxyReady": "True", "NetworkUnavailable": "False", "DiskPressure": "False"}
 
 
-def node(*, reason="", **changes):
-    found = core_pb2.Node()
-    for kind, status in (WELL | changes).items():
-        why = reason if kind in changes else ""
-        found.status.conditions.add(type=kind, status=status, reason=why, message=f"why {kind}")
+def node_with_conditions(*, reason="", **changes):
+    found = node("", conditions=WELL | changes)
+    for each in found.status.conditions:
+        each.reason = reason if each.type in changes else ""
+        each.message = f"why {each.type}"
     return found
 
 
@@ -32,7 +33,7 @@ def node(*, reason="", **changes):
     ],
 )
 def test_each_bad_condition_is_told_with_its_message(kind, status, is_warning):
-    bad = node(**{"IngressControllerReady": "True", kind: status})
+    bad = node_with_conditions(**{"IngressControllerReady": "True", kind: status})
     (finding,) = node_findings(bad, has_ingress=True)
     assert (finding.cause, finding.is_warning) == (f"{kind} is {status}: why {kind}", is_warning)
     assert missing_from_node(bad, has_ingress=True) == (
@@ -41,8 +42,11 @@ def test_each_bad_condition_is_told_with_its_message(kind, status, is_warning):
 
 
 def test_an_ingress_counts_only_where_it_is_to_run():
-    assert missing_from_node(node(), has_ingress=True) == "its node to report IngressControllerReady"
-    assert missing_from_node(node(IngressControllerReady="Unknown"), has_ingress=False) == ""
+    assert (
+        missing_from_node(node_with_conditions(), has_ingress=True)
+        == "its node to report IngressControllerReady"
+    )
+    assert missing_from_node(node_with_conditions(IngressControllerReady="Unknown"), has_ingress=False) == ""
 
 
 def test_under_a_leader_that_reports_no_proxies_a_ready_node_is_enough():
@@ -53,7 +57,12 @@ def test_under_a_leader_that_reports_no_proxies_a_ready_node_is_enough():
 
 
 def test_a_probe_is_awaited_and_no_finding():
-    probing = node(PodNetworkReady="Unknown", reason="Probing")
+    probing = node_with_conditions(PodNetworkReady="Unknown", reason="Probing")
     assert list(node_findings(probing, has_ingress=False)) == []
     assert missing_from_node(probing, has_ingress=False) == "its node to report PodNetworkReady"
-    assert missing_from_node(node(PodNetworkReady="Unknown", reason="NoProbe"), has_ingress=False) == ""
+    assert (
+        missing_from_node(
+            node_with_conditions(PodNetworkReady="Unknown", reason="NoProbe"), has_ingress=False
+        )
+        == ""
+    )

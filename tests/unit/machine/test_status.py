@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from h9s._pb import cluster_pb2, coordination_pb2, core_pb2
+from h9s._pb import cluster_pb2, coordination_pb2
 from h9s.api.network.virtual_ips import VIRTUAL_IP_LABEL, address_lease, holder_lease
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
@@ -25,6 +25,7 @@ from h9s.machine.commands.status import ask_through, describe
 from h9s.machine.identity import MachineIdentity
 from h9s.machine_parts.layout import Layout
 from tests.builders.nodes import ready_node
+from tests.builders.pods import container, pod
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.waiting import TIMEOUT_SECONDS, expiring
 
@@ -159,12 +160,8 @@ def lease(name, holder):
     return found
 
 
-def pod(name, *, on, phase="Running"):
-    found = core_pb2.Pod()
-    found.metadata.name, found.metadata.namespace = name, "default"
-    found.spec.node_name, found.status.phase = on, phase
-    found.spec.containers.add(name="c", image="i")
-    return found
+def pod_on(on, name, *, phase="Running"):
+    return pod(name, node=on, containers=[container("c", "i")], phase=phase)
 
 
 async def test_the_cluster_is_asked_about_this_machine_only():
@@ -175,10 +172,10 @@ async def test_the_cluster_is_asked_about_this_machine_only():
     for each in (
         ready_node("m1"),
         ready_node("m2"),
-        pod("a", on="m1"),
-        pod("b", on="m1", phase="Pending"),
-        pod("done", on="m1", phase="Succeeded"),
-        pod("c", on="m2"),
+        pod_on("m1", "a"),
+        pod_on("m1", "b", phase="Pending"),
+        pod_on("m1", "done", phase="Succeeded"),
+        pod_on("m2", "c"),
         lease(holder_lease("m1"), "m1"),
         lease(address_lease("10.0.0.9"), "m1"),
         lease(address_lease("10.0.0.8"), "m2"),

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
+from h9s.api.workloads.pods import Resources
 from h9s.placement.cluster import Cluster, ObservedPod
 from h9s.placement.node import ObservedNode
 from h9s.placement.pod_info import PodInfo
@@ -55,3 +56,9 @@ def schedule_pods(
             volumes.reserve(key, cluster.node(name))
         cluster.add(("new", str(key)), pod, name)
     return result
+
+
+def placement_node(name: str = "n1", **fields) -> ObservedNode:
+    """Return a node as placement sees it. By default, it has 4 cores and 8 GiB of memory."""
+    fields.setdefault("allocatable", Resources(4000, 8 * 2**30))
+    return ObservedNode(name, **fields)

@@ -9,12 +9,9 @@ from h9s.placement.node import ObservedNode, observed_node
 from h9s.placement.node_affinity import Requirement, Term
 from h9s.placement.pod_requirements import HostPort, NodePreference, PodRequirements, requirements_of
 from h9s.placement.taints import Taint, Toleration
+from tests.unit.placement.batches import placement_node
 
 GI = 1024**3
-
-
-def make_node(**fields) -> ObservedNode:
-    return ObservedNode(**{"name": "n1", "allocatable": Resources(4000, 8 * GI), **fields})
 
 
 def details(requirements: PodRequirements, node: ObservedNode) -> list[str]:
@@ -22,11 +19,11 @@ def details(requirements: PodRequirements, node: ObservedNode) -> list[str]:
 
 
 def test_a_pod_without_demands_fits_a_ready_node():
-    assert rejections(PodRequirements(), make_node()) == ()
+    assert rejections(PodRequirements(), placement_node()) == ()
 
 
 def test_a_cordoned_node_takes_nothing():
-    (reason,) = rejections(PodRequirements(), make_node(unschedulable=True))
+    (reason,) = rejections(PodRequirements(), placement_node(unschedulable=True))
     assert reason.summary == "node(s) were unschedulable"
     assert "cordoned" in reason.detail
 
@@ -68,21 +65,21 @@ def test_a_node_that_never_reported_is_not_ready():
 
 
 def test_missing_cpu_is_told_with_numbers():
-    node = make_node(requested=Resources(3500, 0))
+    node = placement_node(requested=Resources(3500, 0))
     assert details(PodRequirements(Resources(2000, 0)), node) == [
         "Insufficient cpu: requested 2, free 0.5 of 4"
     ]
 
 
 def test_missing_memory_is_told_with_numbers():
-    node = make_node(requested=Resources(0, 7 * GI))
+    node = placement_node(requested=Resources(0, 7 * GI))
     (reason,) = rejections(PodRequirements(Resources(0, 2 * GI)), node)
     assert reason.summary == "Insufficient memory"
     assert reason.detail == "Insufficient memory: requested 2Gi, free 1Gi of 8Gi"
 
 
 def test_every_missing_resource_is_a_reason():
-    reasons = rejections(PodRequirements(Resources(5000, 9 * GI)), make_node(pod_count=110))
+    reasons = rejections(PodRequirements(Resources(5000, 9 * GI)), placement_node(pod_count=110))
     assert [reason.summary for reason in reasons] == [
         "Too many pods",
         "Insufficient cpu",
@@ -91,21 +88,23 @@ def test_every_missing_resource_is_a_reason():
 
 
 def test_exactly_what_is_free_fits():
-    node = make_node(requested=Resources(1000, 6 * GI))
+    node = placement_node(requested=Resources(1000, 6 * GI))
     assert rejections(PodRequirements(Resources(3000, 2 * GI)), node) == ()
 
 
 def test_a_pod_without_requests_fits_an_overcommitted_node():
-    assert rejections(PodRequirements(), make_node(requested=Resources(9000, 9 * GI))) == ()
+    assert rejections(PodRequirements(), placement_node(requested=Resources(9000, 9 * GI))) == ()
 
 
 def test_a_full_node_takes_no_more_pods():
-    assert details(PodRequirements(), make_node(max_pods=2, pod_count=2)) == ["Too many pods: 2 of at most 2"]
+    assert details(PodRequirements(), placement_node(max_pods=2, pod_count=2)) == [
+        "Too many pods: 2 of at most 2"
+    ]
 
 
 def test_the_node_selector_names_what_is_missing_and_what_is_there():
     requirements = PodRequirements(node_selector=(("disk", "ssd"), ("os", "linux"), ("zone", "a")))
-    node = make_node(labels={"os": "linux", "disk": "hdd"})
+    node = placement_node(labels={"os": "linux", "disk": "hdd"})
     (reason,) = rejections(requirements, node)
     assert reason.summary == "node(s) didn't match nodeSelector disk=ssd,zone=a"
     assert reason.detail == (
@@ -124,13 +123,13 @@ def test_the_node_selector_names_what_is_missing_and_what_is_there():
     ],
 )
 def test_a_host_port_is_taken_once(taken, wanted, conflict):
-    reasons = rejections(PodRequirements(host_ports=(wanted,)), make_node(host_ports=(taken,)))
+    reasons = rejections(PodRequirements(host_ports=(wanted,)), placement_node(host_ports=(taken,)))
     assert [reason.filter for reason in reasons] == (["hostPorts"] if conflict else [])
 
 
 def test_a_cordoned_node_takes_who_tolerates_that():
     toleration = Toleration("node.kubernetes.io/unschedulable", "Exists", "", "NoSchedule")
-    assert rejections(PodRequirements(tolerations=(toleration,)), make_node(unschedulable=True)) == ()
+    assert rejections(PodRequirements(tolerations=(toleration,)), placement_node(unschedulable=True)) == ()
 
 
 def test_a_silent_node_takes_who_tolerates_everything():
@@ -143,7 +142,7 @@ def test_a_silent_node_takes_who_tolerates_everything():
 
 
 def test_a_taint_must_be_tolerated():
-    node = make_node(taints=(Taint("slow", "", "PreferNoSchedule"), Taint("gpu", "yes", "NoSchedule")))
+    node = placement_node(taints=(Taint("slow", "", "PreferNoSchedule"), Taint("gpu", "yes", "NoSchedule")))
     (reason,) = rejections(PodRequirements(), node)
     assert reason.summary == "node(s) had untolerated taint gpu=yes:NoSchedule"
     assert rejections(PodRequirements(tolerations=(Toleration("gpu", "Exists", "", ""),)), node) == ()
@@ -151,16 +150,18 @@ def test_a_taint_must_be_tolerated():
 
 def test_node_affinity_says_what_it_requires():
     requirements = PodRequirements(node_terms=(Term(labels=(Requirement("zone", "In", ("a", "b")),)),))
-    (reason,) = rejections(requirements, make_node(labels={"zone": "c"}))
+    (reason,) = rejections(requirements, placement_node(labels={"zone": "c"}))
     assert reason.summary == "node(s) didn't match Pod's node affinity/selector"
     assert reason.detail.endswith("it requires (zone in (a,b))")
-    assert rejections(requirements, make_node(labels={"zone": "b"})) == ()
+    assert rejections(requirements, placement_node(labels={"zone": "b"})) == ()
 
 
 def test_what_a_node_does_not_declare_it_does_not_have():
     requirements = PodRequirements(extended=(("example.com/dongle", 2),))
-    assert details(requirements, make_node()) == ["Insufficient example.com/dongle: requested 2, free 0 of 0"]
-    node = make_node(extended={"example.com/dongle": 3})
+    assert details(requirements, placement_node()) == [
+        "Insufficient example.com/dongle: requested 2, free 0 of 0"
+    ]
+    node = placement_node(extended={"example.com/dongle": 3})
     assert rejections(requirements, node) == ()
     assert details(requirements, node.with_pod(requirements)) == [
         "Insufficient example.com/dongle: requested 2, free 1 of 3"
@@ -169,7 +170,7 @@ def test_what_a_node_does_not_declare_it_does_not_have():
 
 def test_all_filters_speak_at_once():
     requirements = PodRequirements(Resources(8000, 0), node_selector=(("disk", "ssd"),))
-    reasons = rejections(requirements, make_node(unschedulable=True, not_ready="Ready is False"))
+    reasons = rejections(requirements, placement_node(unschedulable=True, not_ready="Ready is False"))
     assert [reason.filter for reason in reasons] == ["schedulable", "ready", "nodeSelector", "resources"]
 
 
@@ -232,7 +233,7 @@ def test_affinity_tolerations_and_extended_resources_are_read_from_the_pod():
 def test_a_pod_that_nobody_understands_fits_nowhere_and_says_why():
     pod = core_pb2.Pod()
     pod.spec.containers.add().resources.requests["cpu"] = "much"
-    (reason,) = rejections(requirements_of(pod), make_node())
+    (reason,) = rejections(requirements_of(pod), placement_node())
     assert "'much' is not a quantity" in reason.detail
 
 
@@ -266,7 +267,7 @@ def test_a_node_is_read_with_its_pods():
 
 
 def test_a_device_with_another_domain_or_a_typo_is_suggested():
-    node = make_node(extended={"h9s.io/serial": 1})
+    node = placement_node(extended={"h9s.io/serial": 1})
     for name in ("example.com/serial", "h9s.io/seriel"):
         (reason,) = rejections(PodRequirements(extended=((name, 1),)), node)
         assert reason.summary == f"Insufficient {name} (did you mean h9s.io/serial?)"

@@ -4,9 +4,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from h9s._pb import core_pb2, meta_pb2
+from h9s._pb import core_pb2
 from h9s._pb.placement_pb2 import NodeSelector, NodeSelectorRequirement, NodeSelectorTerm
 from h9s.placement.node_affinity import Requirement, matches
+from tests.builders.nodes import node
 
 
 def expression(key: str, operator: str, *values: str) -> NodeSelectorRequirement:
@@ -28,8 +29,8 @@ def requiring(*terms: NodeSelectorTerm, **selector: str) -> core_pb2.PodSpec:
     return spec
 
 
-def make_node(**labels: str) -> core_pb2.Node:
-    return core_pb2.Node(metadata=meta_pb2.ObjectMeta(name="n1", labels=labels))
+def labelled_node(**labels: str) -> core_pb2.Node:
+    return node(labels=labels)
 
 
 @pytest.mark.parametrize(
@@ -59,35 +60,35 @@ def test_a_requirement_holds(requirement, found, holds):
 
 
 def test_without_a_requirement_every_node_will_do():
-    assert matches(core_pb2.PodSpec(), make_node())
+    assert matches(core_pb2.PodSpec(), labelled_node())
 
 
 def test_all_conditions_of_one_term_must_hold():
     spec = requiring(term(expression("zone", "In", "a"), expression("disk", "Exists")))
-    assert matches(spec, make_node(zone="a", disk="ssd"))
-    assert not matches(spec, make_node(zone="a"))
+    assert matches(spec, labelled_node(zone="a", disk="ssd"))
+    assert not matches(spec, labelled_node(zone="a"))
 
 
 def test_one_term_is_enough():
     spec = requiring(term(expression("zone", "In", "a")), named("In", "n1"))
-    assert matches(spec, make_node(zone="b"))
+    assert matches(spec, labelled_node(zone="b"))
 
 
 def test_a_term_without_conditions_and_a_selector_without_terms_match_nothing():
-    assert not matches(requiring(), make_node())
-    assert not matches(requiring(term()), make_node())
+    assert not matches(requiring(), labelled_node())
+    assert not matches(requiring(term()), labelled_node())
 
 
 def test_a_node_is_picked_by_name():
-    assert matches(requiring(named("In", "n1")), make_node())
-    assert not matches(requiring(named("NotIn", "n1")), make_node())
-    assert not matches(requiring(named("In", "n2")), make_node())
+    assert matches(requiring(named("In", "n1")), labelled_node())
+    assert not matches(requiring(named("NotIn", "n1")), labelled_node())
+    assert not matches(requiring(named("In", "n2")), labelled_node())
 
 
 def test_the_node_selector_must_hold_as_well():
     spec = requiring(named("In", "n1"), disk="ssd")
-    assert matches(spec, make_node(disk="ssd"))
-    assert not matches(spec, make_node(disk="hdd"))
+    assert matches(spec, labelled_node(disk="ssd"))
+    assert not matches(spec, labelled_node(disk="hdd"))
 
 
 @given(

@@ -9,7 +9,6 @@ from hypothesis import strategies as st
 
 from h9s._pb import core_pb2, meta_pb2, placement_pb2
 from h9s.api.labels import Selector
-from h9s.api.workloads.pods import Resources
 from h9s.placement.cluster import ObservedPod
 from h9s.placement.node import ObservedNode
 from h9s.placement.pod_info import (
@@ -20,18 +19,20 @@ from h9s.placement.pod_info import (
     read_pod_info,
 )
 from h9s.placement.pod_requirements import PodRequirements, requirements_of
-from tests.unit.placement.batches import ScheduleResult, cluster_of, schedule_pods
+from tests.unit.placement.batches import ScheduleResult, cluster_of, placement_node, schedule_pods
 
 GI = 1024**3
 HOST, ZONE = "kubernetes.io/hostname", "zone"
 
 
-def make_node(name: str, zone: str = "", **fields) -> ObservedNode:
-    labels = {HOST: name, **({ZONE: zone} if zone else {})}
-    return ObservedNode(name, labels, allocatable=Resources(4000, 8 * GI), **fields)
+def node_in_zone(name: str, zone: str = "", **fields) -> ObservedNode:
+    labels = {HOST: name}
+    if zone:
+        labels[ZONE] = zone
+    return placement_node(name, labels=labels, **fields)
 
 
-NODES = [make_node("a1", "a"), make_node("a2", "a"), make_node("b1", "b"), make_node("x1")]
+NODES = [node_in_zone("a1", "a"), node_in_zone("a2", "a"), node_in_zone("b1", "b"), node_in_zone("x1")]
 
 
 def term(
@@ -46,7 +47,7 @@ def spread(selector: str, key: str = ZONE, skew: int = 1, **fields) -> SpreadCon
     return SpreadConstraint(Selector.parse(selector), key, skew, **fields)
 
 
-def pod(app: str, namespace: str = "default", **fields) -> PodInfo:
+def pod_info(app: str, namespace: str = "default", **fields) -> PodInfo:
     return PodInfo(namespace, {"app": app}, **fields)
 
 
@@ -73,71 +74,76 @@ def places(*args, **kwargs) -> list[str]:
 
 
 def test_a_pod_goes_to_the_zone_of_those_that_it_must_be_near():
-    web = pod("web", affinity=(term("app=db", ZONE),))
-    assert places([web], [("b1", pod("db"))]) == ["b1"]
+    web = pod_info("web", affinity=(term("app=db", ZONE),))
+    assert places([web], [("b1", pod_info("db"))]) == ["b1"]
 
 
 def test_a_node_without_the_label_is_near_to_nothing():
-    web = pod("web", affinity=(term("app=db", ZONE),))
-    placement = place_all([web], [("x1", pod("db"))])
+    web = pod_info("web", affinity=(term("app=db", ZONE),))
+    placement = place_all([web], [("x1", pod_info("db"))])
     assert placement.unschedulable[0].summary() == (
         "0/4 nodes are available: 4 node(s) didn't match pod affinity rules."
     )
 
 
 def test_pods_of_another_namespace_are_not_meant_unless_said_so():
-    db = [("b1", pod("db", "other"))]
-    assert places([pod("web", affinity=(term("app=db"),))], db) == ["-"]
-    assert places([pod("web", affinity=(term("app=db", namespaces=("other",)),))], db) == ["b1"]
+    db = [("b1", pod_info("db", "other"))]
+    assert places([pod_info("web", affinity=(term("app=db"),))], db) == ["-"]
+    assert places([pod_info("web", affinity=(term("app=db", namespaces=("other",)),))], db) == ["b1"]
     labelled = term("app=db", namespaces=(), all_of="team=x")
-    assert places([pod("web", affinity=(labelled,))], db) == ["-"]
-    assert places([pod("web", affinity=(labelled,))], db, namespaces={"other": {"team": "x"}}) == ["b1"]
+    assert places([pod_info("web", affinity=(labelled,))], db) == ["-"]
+    assert places([pod_info("web", affinity=(labelled,))], db, namespaces={"other": {"team": "x"}}) == ["b1"]
 
 
 def test_the_first_of_those_that_want_to_be_together_is_free_to_choose():
-    together = pod("web", affinity=(term("app=web", ZONE),))
+    together = pod_info("web", affinity=(term("app=web", ZONE),))
     found = places([together] * 5)
     assert set(found) <= {"a1", "a2"} or set(found) == {"b1"}
-    assert places([pod("other", affinity=(term("app=web", ZONE),))]) == ["-"]
+    assert places([pod_info("other", affinity=(term("app=web", ZONE),))]) == ["-"]
 
 
 def test_one_that_is_in_no_zone_keeps_nobody_waiting_for_its_company():
-    web = pod("web", affinity=(term("app=web", ZONE),))
+    web = pod_info("web", affinity=(term("app=web", ZONE),))
     placed = places([web, web], [("x1", web)])
     assert placed in (["a1", "a2"], ["a2", "a1"], ["b1", "b1"])
 
 
 def test_one_pod_must_be_meant_by_all_the_terms():
     affinity = (term("app=db", ZONE), term("app", ZONE))
-    assert places([pod("web", affinity=affinity)], [("a1", pod("db"))])[0] in ("a1", "a2")
+    assert places([pod_info("web", affinity=affinity)], [("a1", pod_info("db"))])[0] in ("a1", "a2")
     both = (term("app=db", ZONE), term("app=cache", ZONE))
-    assert places([pod("web", affinity=both)], [("a1", pod("db")), ("a2", pod("cache"))]) == ["-"]
+    assert places([pod_info("web", affinity=both)], [("a1", pod_info("db")), ("a2", pod_info("cache"))]) == [
+        "-"
+    ]
 
 
 def test_those_placed_earlier_in_a_batch_count():
-    assert places([pod("db"), pod("web", affinity=(term("app=db"),))], nodes=NODES[:3]) == ["a1", "a1"]
+    assert places([pod_info("db"), pod_info("web", affinity=(term("app=db"),))], nodes=NODES[:3]) == [
+        "a1",
+        "a1",
+    ]
 
 
 # Anti-affinity.
 
 
 def test_pods_that_keep_apart_get_a_node_each():
-    lonely = pod("web", anti_affinity=(term("app=web"),))
+    lonely = pod_info("web", anti_affinity=(term("app=web"),))
     found = places([lonely] * 5)
     assert sorted(found) == ["-", "a1", "a2", "b1", "x1"]
 
 
 def test_keeping_apart_by_zone():
-    lonely = pod("web", anti_affinity=(term("app=web", ZONE),))
+    lonely = pod_info("web", anti_affinity=(term("app=web", ZONE),))
     found = places([lonely] * 3, nodes=NODES[:3])
     assert sorted(zone[0] for zone in found) == ["-", "a", "b"]
 
 
 def test_those_who_are_there_can_keep_others_off():
-    lonely = pod("db", anti_affinity=(term("app=web", ZONE),))
-    assert set(places([pod("web")] * 4, [("a1", lonely)])) == {"b1", "x1"}
-    assert set(places([pod("other")] * 4, [("a1", lonely)])) == {"a1", "a2", "b1", "x1"}
-    placement = place_all([pod("web")], [("a1", lonely)], NODES[:2])
+    lonely = pod_info("db", anti_affinity=(term("app=web", ZONE),))
+    assert set(places([pod_info("web")] * 4, [("a1", lonely)])) == {"b1", "x1"}
+    assert set(places([pod_info("other")] * 4, [("a1", lonely)])) == {"a1", "a2", "b1", "x1"}
+    placement = place_all([pod_info("web")], [("a1", lonely)], NODES[:2])
     assert placement.unschedulable[0].summary() == (
         "0/2 nodes are available: 2 node(s) didn't satisfy existing pods anti-affinity rules."
     )
@@ -148,18 +154,18 @@ def test_those_who_are_there_can_keep_others_off():
 
 def test_wishes_weigh_more_than_load_and_are_no_condition():
     wish = WeightedPodAffinityTerm(10, term("app=db", ZONE))
-    assert places([pod("web", preferred=(wish,))], [("b1", pod("db"))]) == ["b1"]
-    assert places([pod("web", preferred=(wish,))]) == ["a1"]
+    assert places([pod_info("web", preferred=(wish,))], [("b1", pod_info("db"))]) == ["b1"]
+    assert places([pod_info("web", preferred=(wish,))]) == ["a1"]
     avoid = WeightedPodAffinityTerm(-10, term("app=noisy"))
-    noisy = [("a1", pod("noisy")), ("a2", pod("noisy")), ("x1", pod("noisy"))]
-    assert places([pod("web", preferred=(avoid,))], noisy) == ["b1"]
+    noisy = [("a1", pod_info("noisy")), ("a2", pod_info("noisy")), ("x1", pod_info("noisy"))]
+    assert places([pod_info("web", preferred=(avoid,))], noisy) == ["b1"]
 
 
 def test_others_have_wishes_too():
-    friend = pod("db", preferred=(WeightedPodAffinityTerm(5, term("app=web")),))
-    assert places([pod("web")], [("b1", friend)]) == ["b1"]
+    friend = pod_info("db", preferred=(WeightedPodAffinityTerm(5, term("app=web")),))
+    assert places([pod_info("web")], [("b1", friend)]) == ["b1"]
     assert places(
-        [pod("web")], [("a1", pod("db", preferred=(WeightedPodAffinityTerm(-5, term("app=web")),)))]
+        [pod_info("web")], [("a1", pod_info("db", preferred=(WeightedPodAffinityTerm(-5, term("app=web")),)))]
     ) == ["a2"]
 
 
@@ -167,47 +173,47 @@ def test_others_have_wishes_too():
 
 
 def test_domains_differ_by_the_skew_at_most():
-    web = pod("web", spread_constraints=(spread("app=web"),))
+    web = pod_info("web", spread_constraints=(spread("app=web"),))
     found = Counter(name[0] for name in places([web] * 6))
     assert found == {"a": 3, "b": 3}
 
 
 def test_a_skew_of_two_lets_one_be_two_ahead():
-    web = pod("web", spread_constraints=(spread("app=web", skew=2),))
-    cordoned = [make_node("a1", "a"), make_node("b1", "b", unschedulable=True)]
+    web = pod_info("web", spread_constraints=(spread("app=web", skew=2),))
+    cordoned = [node_in_zone("a1", "a"), node_in_zone("b1", "b", unschedulable=True)]
     assert places([web] * 3, nodes=cordoned) == ["a1", "a1", "-"]
 
 
 def test_a_node_without_the_label_takes_none():
-    web = pod("web", spread_constraints=(spread("app=web"),))
-    placement = place_all([web], nodes=[make_node("x1")])
+    web = pod_info("web", spread_constraints=(spread("app=web"),))
+    placement = place_all([web], nodes=[node_in_zone("x1")])
     assert "(missing required label)" in placement.unschedulable[0].summary()
 
 
 def test_pods_that_are_leaving_do_not_count():
-    web = pod("web", spread_constraints=(spread("app=web"),))
-    terminating = [("a1", pod("web", is_terminating=True)), ("a2", pod("web", is_terminating=True))]
+    web = pod_info("web", spread_constraints=(spread("app=web"),))
+    terminating = [("a1", pod_info("web", is_terminating=True)), ("a2", pod_info("web", is_terminating=True))]
     found = Counter(name[0] for name in places([web] * 4, terminating))
     assert found == {"a": 2, "b": 2}
 
 
 def test_too_few_domains_count_as_empty_ones():
-    web = pod("web", spread_constraints=(spread("app=web", min_domains=3),))
+    web = pod_info("web", spread_constraints=(spread("app=web", min_domains=3),))
     assert sorted(places([web] * 3, nodes=NODES[:3])) == ["-", "a1", "b1"]
 
 
 def test_only_nodes_that_the_pod_can_have_count():
     requirements = PodRequirements(node_selector=((ZONE, "a"),))
-    heeding = pod("web", spread_constraints=(spread("app=web"),))
+    heeding = pod_info("web", spread_constraints=(spread("app=web"),))
     assert set(places([heeding] * 3, requirements=requirements)) == {"a1", "a2"}
-    heedless = pod("web", spread_constraints=(spread("app=web", honors_node_affinity=False),))
+    heedless = pod_info("web", spread_constraints=(spread("app=web", honors_node_affinity=False),))
     assert "-" in places([heedless] * 3, requirements=requirements)
 
 
 def test_spreading_where_possible_is_no_condition():
-    web = pod("web", spread_constraints=(spread("app=web", is_required=False),))
+    web = pod_info("web", spread_constraints=(spread("app=web", is_required=False),))
     assert Counter(name[0] for name in places([web] * 4, nodes=NODES[:3])) == {"a": 2, "b": 2}
-    assert places([web] * 2, nodes=[make_node("x1")]) == ["x1", "x1"]
+    assert places([web] * 2, nodes=[node_in_zone("x1")]) == ["x1", "x1"]
 
 
 # Reading.
@@ -296,7 +302,7 @@ pod_infos = st.builds(
     is_terminating=st.booleans(),
 )
 plain_pod_infos = st.builds(
-    lambda namespace, app, is_terminating: pod(app, namespace, is_terminating=is_terminating),
+    lambda namespace, app, is_terminating: pod_info(app, namespace, is_terminating=is_terminating),
     st.sampled_from(["default", "other"]),
     apps,
     st.booleans(),
@@ -389,17 +395,21 @@ def test_the_order_of_nodes_and_assigned_pods_does_not_matter(pending_pods, plac
 def test_pods_that_nobody_has_to_do_with_are_placed_as_if_alone(names):
     requirements = requirements_of(core_pb2.Pod())
     alone = schedule_pods([(index, requirements) for index in range(len(names))], NODES)
-    assert place_all([pod(name) for name in names], requirements=requirements) == alone
+    assert place_all([pod_info(name) for name in names], requirements=requirements) == alone
 
 
 def test_a_node_is_told_every_constraint_that_it_fails_and_counts_under_the_first():
-    web = pod(
+    web = pod_info(
         "web",
         affinity=(term("app=db"),),
         anti_affinity=(term("app=web", ZONE),),
         spread_constraints=(spread("app=web"),),
     )
-    placed = [("a1", pod("web")), ("a2", pod("web")), ("a1", pod("shy", anti_affinity=(term("app=web"),)))]
+    placed = [
+        ("a1", pod_info("web")),
+        ("a2", pod_info("web")),
+        ("a1", pod_info("shy", anti_affinity=(term("app=web"),))),
+    ]
     why = place_all([web], placed).unschedulable[0]
     assert why.summary() == "0/4 nodes are available: 4 node(s) didn't match pod affinity rules."
     assert [reason.detail.partition(": ")[2] for reason in why.rejections[0].reasons] == [

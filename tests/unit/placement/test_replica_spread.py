@@ -9,21 +9,17 @@ from h9s._pb import core_pb2
 from h9s.api.workloads.pods import Resources
 from h9s.placement.cluster import ObservedPod
 from h9s.placement.filters import rejections
-from h9s.placement.node import ObservedNode
 from h9s.placement.pod_requirements import PodRequirements
 from h9s.placement.replica_spread import spread_cost, spread_owner_of
 from h9s.placement.score import score
-from tests.unit.placement.batches import PLAIN, cluster_of, schedule_pods
+from tests.unit.placement.batches import PLAIN, cluster_of, placement_node, schedule_pods
 
 GI = 1024**3
 
 
-def make_node(name, *, load=0.0, **fields):
+def loaded_node(name, *, load=0.0, **fields):
     taken = Resources(int(4000 * load), int(8 * GI * load))
-    allocatable = Resources(4000, 8 * GI)
-    return ObservedNode(
-        name=name, allocatable=allocatable, requested=taken, nonzero_requested=taken, **fields
-    )
+    return placement_node(name, requested=taken, nonzero_requested=taken, **fields)
 
 
 def bind(owners, nodes, *, placed=None, requirements=PodRequirements()):  # noqa: B008
@@ -35,27 +31,27 @@ def bind(owners, nodes, *, placed=None, requirements=PodRequirements()):  # noqa
 
 
 def test_replicas_are_spread_although_one_node_is_emptier():
-    bindings = bind(["web"] * 2, [make_node("busy", load=0.4), make_node("empty")])
+    bindings = bind(["web"] * 2, [loaded_node("busy", load=0.4), loaded_node("empty")])
     assert set(bindings.values()) == {"busy", "empty"}
 
 
 def test_many_replicas_follow_the_load():
-    counts = Counter(bind(["web"] * 20, [make_node("busy", load=0.6), make_node("empty")]).values())
+    counts = Counter(bind(["web"] * 20, [loaded_node("busy", load=0.6), loaded_node("empty")]).values())
     assert counts["empty"] > counts["busy"] > 0
 
 
 def test_replicas_that_are_there_already_count():
-    nodes = [make_node("a", load=0.1), make_node("b")]
+    nodes = [loaded_node("a", load=0.1), loaded_node("b")]
     assert bind(["web"], nodes, placed={"web": {"b": 1}}) == {0: "a"}
 
 
 def test_other_owners_pods_do_not_count():
-    nodes = [make_node("a", load=0.1), make_node("b")]
+    nodes = [loaded_node("a", load=0.1), loaded_node("b")]
     assert bind(["web"], nodes, placed={"db": {"b": 3}}) == {0: "b"}
 
 
 def test_pods_without_an_owner_go_by_the_load_alone():
-    assert set(bind(["", ""], [make_node("busy", load=0.4), make_node("empty")]).values()) == {"empty"}
+    assert set(bind(["", ""], [loaded_node("busy", load=0.4), loaded_node("empty")]).values()) == {"empty"}
 
 
 def test_who_says_how_it_wants_to_be_spread_is_not_spread_otherwise():
@@ -73,7 +69,7 @@ def test_who_says_how_it_wants_to_be_spread_is_not_spread_otherwise():
     st.dictionaries(st.sampled_from(["n0", "n1", "gone"]), st.integers(1, 5)),
 )
 def test_a_batch_is_placed_like_its_pods_one_by_one(owners, loads, placed):
-    nodes = [make_node(f"n{index}", load=load) for index, load in enumerate(loads)]
+    nodes = [loaded_node(f"n{index}", load=load) for index, load in enumerate(loads)]
     requirements = PodRequirements(Resources(300, GI // 2))
     current = {node.name: node for node in nodes}
     counts = defaultdict(Counter, {"web": Counter(placed)})

@@ -13,13 +13,9 @@ from h9s.placement.pod_requirements import HostPort, NodePreference, PodRequirem
 from h9s.placement.schedule import Unschedulable
 from h9s.placement.score import score
 from h9s.placement.taints import Taint, Toleration
-from tests.unit.placement.batches import ScheduleResult, schedule_pods
+from tests.unit.placement.batches import ScheduleResult, placement_node, schedule_pods
 
 GI = 1024**3
-
-
-def make_node(name: str, **fields) -> ObservedNode:
-    return ObservedNode(**{"name": name, "allocatable": Resources(4000, 8 * GI), **fields})
 
 
 def batch(count: int, requirements: PodRequirements = PodRequirements()) -> list[tuple[str, PodRequirements]]:  # noqa: B008
@@ -28,42 +24,45 @@ def batch(count: int, requirements: PodRequirements = PodRequirements()) -> list
 
 def test_the_least_loaded_node_is_preferred():
     nodes = [
-        make_node("a", requested=Resources(2000, 0), nonzero_requested=Resources(2000, 0)),
-        make_node("b"),
+        placement_node("a", requested=Resources(2000, 0), nonzero_requested=Resources(2000, 0)),
+        placement_node("b"),
     ]
     assert schedule_pods(batch(1), nodes).nodes == {"p0": "b"}
 
 
 def test_load_is_a_fraction_of_what_the_node_offers():
-    small = make_node("a", allocatable=Resources(1000, GI))
-    large = make_node("b", allocatable=Resources(8000, 8 * GI), nonzero_requested=Resources(1000, GI))
+    small = placement_node("a", allocatable=Resources(1000, GI))
+    large = placement_node("b", allocatable=Resources(8000, 8 * GI), nonzero_requested=Resources(1000, GI))
     assert schedule_pods(batch(1, PodRequirements(Resources(500, GI // 2))), [small, large]).nodes == {
         "p0": "b"
     }
 
 
 def test_pods_without_requests_spread_evenly():
-    placement = schedule_pods(batch(30), [make_node("a"), make_node("b"), make_node("c")])
+    placement = schedule_pods(batch(30), [placement_node("a"), placement_node("b"), placement_node("c")])
     assert Counter(placement.nodes.values()) == {"a": 10, "b": 10, "c": 10}
 
 
 def test_pods_without_requests_avoid_the_node_whose_resources_are_taken():
-    busy = make_node(
+    busy = placement_node(
         "a", requested=Resources(3000, 6 * GI), nonzero_requested=Resources(3000, 6 * GI), pod_count=1
     )
-    placement = schedule_pods(batch(4), [busy, make_node("b")])
+    placement = schedule_pods(batch(4), [busy, placement_node("b")])
     assert set(placement.nodes.values()) == {"b"}
 
 
 def test_a_batch_counts_what_it_has_already_placed():
-    placement = schedule_pods(batch(3, PodRequirements(Resources(3000, 0))), [make_node("a"), make_node("b")])
+    placement = schedule_pods(
+        batch(3, PodRequirements(Resources(3000, 0))), [placement_node("a"), placement_node("b")]
+    )
     assert placement.nodes == {"p0": "a", "p1": "b"}
     assert placement.unschedulable["p2"].summary() == "0/2 nodes are available: 2 Insufficient cpu."
 
 
 def test_a_host_port_is_given_out_once_per_node():
     placement = schedule_pods(
-        batch(3, PodRequirements(host_ports=(HostPort("TCP", 80),))), [make_node("a"), make_node("b")]
+        batch(3, PodRequirements(host_ports=(HostPort("TCP", 80),))),
+        [placement_node("a"), placement_node("b")],
     )
     assert sorted(placement.nodes.values()) == ["a", "b"]
     assert list(placement.unschedulable) == ["p2"]
@@ -71,9 +70,9 @@ def test_a_host_port_is_given_out_once_per_node():
 
 def test_the_summary_counts_nodes_per_reason():
     nodes = [
-        make_node("a", unschedulable=True, requested=Resources(4000, 0)),
-        make_node("b", requested=Resources(3000, 0)),
-        make_node("c", requested=Resources(3500, 0)),
+        placement_node("a", unschedulable=True, requested=Resources(4000, 0)),
+        placement_node("b", requested=Resources(3000, 0)),
+        placement_node("c", requested=Resources(3500, 0)),
     ]
     failure = schedule_pods(batch(1, PodRequirements(Resources(2000, 0))), nodes).unschedulable["p0"]
     assert failure.summary() == ("0/3 nodes are available: 1 node(s) were unschedulable, 2 Insufficient cpu.")
@@ -90,7 +89,7 @@ def test_without_nodes_the_summary_says_so():
 
 
 def test_an_explanation_has_the_details_of_a_few_nodes():
-    nodes = [make_node(f"n{index}", unschedulable=True) for index in range(3)]
+    nodes = [placement_node(f"n{index}", unschedulable=True) for index in range(3)]
     failure = schedule_pods(batch(1), nodes).unschedulable["p0"]
     assert failure.explanation(limit=2) == (
         "0/3 nodes are available: 3 node(s) were unschedulable. "
@@ -104,8 +103,8 @@ HDD = Term(labels=(Requirement("disk", "NotIn", ("ssd",)),))
 
 def test_a_preferred_node_is_taken_although_it_is_fuller():
     nodes = [
-        make_node("a"),
-        make_node("b", labels={"disk": "ssd"}, nonzero_requested=Resources(3000, 6 * GI)),
+        placement_node("a"),
+        placement_node("b", labels={"disk": "ssd"}, nonzero_requested=Resources(3000, 6 * GI)),
     ]
     assert schedule_pods(batch(1, PodRequirements(preferences=(NodePreference(1, SSD),))), nodes).nodes == {
         "p0": "b"
@@ -113,15 +112,15 @@ def test_a_preferred_node_is_taken_although_it_is_fuller():
 
 
 def test_the_heavier_preference_wins():
-    nodes = [make_node("a"), make_node("b", labels={"disk": "ssd"})]
+    nodes = [placement_node("a"), placement_node("b", labels={"disk": "ssd"})]
     requirements = PodRequirements(preferences=(NodePreference(1, HDD), NodePreference(5, SSD)))
     assert schedule_pods(batch(1, requirements), nodes).nodes == {"p0": "b"}
 
 
 def test_a_node_that_would_rather_not_is_the_last_resort():
     nodes = [
-        make_node("a", taints=(Taint("slow", "", "PreferNoSchedule"),)),
-        make_node("b", nonzero_requested=Resources(3000, 6 * GI)),
+        placement_node("a", taints=(Taint("slow", "", "PreferNoSchedule"),)),
+        placement_node("b", nonzero_requested=Resources(3000, 6 * GI)),
     ]
     assert schedule_pods(batch(1), nodes).nodes == {"p0": "b"}
     tolerating = PodRequirements(tolerations=(Toleration("slow", "Exists", "", ""),))
@@ -251,6 +250,6 @@ def test_a_failure_names_every_node_with_a_reason(pods, nodes):
 
 @given(st.integers(1, 40), st.integers(1, 6))
 def test_equal_pods_on_equal_nodes_differ_by_one_at_most(pod_count, node_count):
-    nodes = [make_node(f"n{index}") for index in range(node_count)]
+    nodes = [placement_node(f"n{index}") for index in range(node_count)]
     counts = Counter(schedule_pods(batch(pod_count), nodes).nodes.values())
     assert max(counts.values()) - min(counts.get(node.name, 0) for node in nodes) <= 1

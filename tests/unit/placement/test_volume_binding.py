@@ -4,24 +4,18 @@ from __future__ import annotations
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api.volumes import storage
-from h9s.api.workloads.pods import Resources
 from h9s.placement.node import ObservedNode
 from h9s.placement.pod_requirements import PodRequirements
 from h9s.placement.storage_cache import StorageCache
 from h9s.placement.volume_binding import ClaimBinding, PodClaims, StorageObjects, VolumeBinding, claims_of_pod
-from tests.unit.placement.batches import ScheduleResult, schedule_pods
+from tests.unit.placement.batches import ScheduleResult, placement_node, schedule_pods
 
 GI = 1024**3
 KEY = ("default", "data")
 
 
-def make_node(name: str, *, provisions_volumes: bool = True) -> ObservedNode:
-    return ObservedNode(
-        name,
-        {storage.HOSTNAME_LABEL: name},
-        allocatable=Resources(4000, 8 * GI),
-        provisions_volumes=provisions_volumes,
-    )
+def storage_node(name: str, *, provisions_volumes: bool = True) -> ObservedNode:
+    return placement_node(name, labels={storage.HOSTNAME_LABEL: name}, provisions_volumes=provisions_volumes)
 
 
 def make_claim(name: str = "data", cls: str = "local-path", **spec) -> volumes_pb2.PersistentVolumeClaim:
@@ -56,7 +50,7 @@ def storage_objects(*objects) -> StorageObjects:
     return cache.objects
 
 
-NODES = [make_node("n1"), make_node("n2")]
+NODES = [storage_node("n1"), storage_node("n2")]
 
 
 def place_users(
@@ -104,7 +98,7 @@ def test_a_claim_without_a_class_gets_the_default_along_with_its_node():
 
 
 def test_a_node_without_a_directory_makes_no_volumes():
-    nodes = [make_node("n1", provisions_volumes=False), make_node("n2")]
+    nodes = [storage_node("n1", provisions_volumes=False), storage_node("n2")]
     placement, _ = place_users(storage_objects(make_claim(), waiting_class()), ("data",), nodes=nodes)
     assert placement.nodes == {"p0": "n2"}
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from h9s._pb.cluster_pb2 import ClusterStatusResponse
-from h9s._pb.core_pb2 import Node
 from h9s._pb.plans_pb2 import PlanRequest, PlanResponse
 from h9s.api.kinds import kind_of
 from h9s.api.objects import encode, key_of, object_key
@@ -11,21 +10,25 @@ from h9s.api.volumes import replication, storage
 from h9s.apiserver.plan_job import Snapshot, make_plan
 from h9s.client import operations
 from h9s.raft.members.feature_levels import FEATURE_LEVEL
+from tests.builders.nodes import node
 from tests.sim.planning import make
 
 
 def server_node(number, *conditions, vip="", copies=True):
-    made = Node()
-    made.metadata.name = made.metadata.labels[storage.HOSTNAME_LABEL] = f"n{number}"
-    made.metadata.annotations[storage.LOCAL_PATH_DIRECTORY] = "/volumes"
-    made.metadata.annotations[replication.NODE_OFFER] = replication.Offer("", copies << 40).annotation()
-    made.status.allocatable.update(cpu="2", memory="2Gi")
-    made.status.addresses.add(type="InternalIP", address=f"192.0.2.{number}")
+    """Return a ready node, on which the `conditions` hold too. It may hold the address `vip`."""
+    addresses = {"InternalIP": f"192.0.2.{number}"}
     if vip:
-        made.status.addresses.add(type="ExternalIP", address=vip)
-    for each in ("Ready", *conditions):
-        made.status.conditions.add(type=each, status="True")
-    return made
+        addresses["ExternalIP"] = vip
+    offer = replication.Offer("", 1 << 40 if copies else 0)
+    return node(
+        f"n{number}",
+        ready="True",
+        conditions=dict.fromkeys(conditions, "True"),
+        addresses=addresses,
+        allocatable={"cpu": "2", "memory": "2Gi"},
+        labels={storage.HOSTNAME_LABEL: f"n{number}"},
+        annotations={storage.LOCAL_PATH_DIRECTORY: "/volumes", replication.NODE_OFFER: offer.annotation()},
+    )
 
 
 def plan(stored, *new, prefix="r"):

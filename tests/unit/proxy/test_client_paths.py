@@ -4,7 +4,6 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from h9s._pb.core_pb2 import Node
 from h9s.api.network.client_addresses import NODE_FEATURE
 from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, KEEP
 from h9s.kubelet.network.nftables_rules import TUNNEL_MARK
@@ -12,17 +11,19 @@ from h9s.proxy.client_paths import paths_of
 from h9s.proxy.nftables.client_chains import MARK_MASK, mark_of
 from h9s.proxy.nftables.service_chains import ENTERED_HERE
 from h9s.proxy.state import ProxyState
+from tests.builders.nodes import node
 from tests.unit.proxy.support import endpoint, endpoint_slice, service
 
 
-def node(number, *, address="", features=(NODE_FEATURE,)):
-    made = Node()
-    made.metadata.name, made.spec.pod_cidr = f"n{number}", f"10.244.{number}.0/24"
-    made.status.addresses.add(type="InternalIP", address=address or f"192.0.2.{number}")
-    made.status.conditions.add(type="NetworkUnavailable", status="False")
-    made.status.node_info.kubelet_version = "v1"
-    made.status.declared_features.extend(features)
-    return made
+def networked_node(number, *, address="", features=(NODE_FEATURE,)):
+    return node(
+        f"n{number}",
+        conditions={"NetworkUnavailable": "False"},
+        addresses={"InternalIP": address or f"192.0.2.{number}"},
+        features=features,
+        version="v1",
+        spec={"pod_cidr": f"10.244.{number}.0/24"},
+    )
 
 
 def test_clients_get_only_endpoints_that_see_their_addresses():
@@ -31,18 +32,18 @@ def test_clients_get_only_endpoints_that_see_their_addresses():
     state.service_changed(None, web)
     places = {"192.0.2.1": "n1", "192.0.2.2": "n2", "10.244.2.5": "n2", "203.0.113.1": ""}
     state.slice_changed(None, endpoint_slice(*(endpoint(*each) for each in places.items())))
-    state.node_changed(None, node(1))
+    state.node_changed(None, networked_node(1))
     for features, reached, warning in (
         ([], ["192.0.2.1"], "an older h9s hides clients' addresses on n2"),
         ([NODE_FEATURE], ["10.244.2.5", "192.0.2.1"], "not forwarded to 192.0.2.2, 203.0.113.1"),
     ):
-        state.node_changed(None, node(2, features=features))
+        state.node_changed(None, networked_node(2, features=features))
         (rules,) = state.take_changes().services.values()
         (published,) = (each for each in rules.frontends if each.keeps_client_address)
         assert [each.address for each in published.external.targets] == reached
         assert len(published.internal.targets) == len(places)
         assert warning in rules.client_warning
-    state.node_changed(None, node(2))
+    state.node_changed(None, networked_node(2))
     assert not state.take_changes()
     state.service_changed(web, None)
     machine = state.take_changes().machine
@@ -52,7 +53,9 @@ def test_clients_get_only_endpoints_that_see_their_addresses():
 
 @pytest.mark.parametrize(("transport", "end"), [("direct", "10.244.2.1"), ("wireguard", "10.244.3.1")])
 def test_nodes_with_one_address_share_an_end_unless_they_may_be_at_two_sites(transport, end):
-    paths = paths_of(["n1"], [node(3, address="192.0.2.2"), node(2), node(1)], transport)
+    paths = paths_of(
+        ["n1"], [networked_node(3, address="192.0.2.2"), networked_node(2), networked_node(1)], transport
+    )
     assert [str(each) for _, each in paths.peers] == ["10.244.2.1", end]
 
 

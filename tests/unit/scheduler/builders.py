@@ -4,28 +4,22 @@ from __future__ import annotations
 
 import copy
 
-from h9s._pb import core_pb2, meta_pb2
+from h9s._pb import core_pb2
 from h9s.placement.state import SchedulingCycle, SchedulingState
+from tests.builders.nodes import node
+from tests.builders.pods import pod
 
 
-def make_node(name: str = "n1", *, cpu: str = "4", ready: bool = True, **spec) -> core_pb2.Node:
-    return core_pb2.Node(
-        metadata=meta_pb2.ObjectMeta(name=name, resource_version="1"),
-        spec=core_pb2.NodeSpec(**spec),
-        status=core_pb2.NodeStatus(
-            allocatable={"cpu": cpu, "memory": "8Gi"},
-            conditions=[meta_pb2.Condition(type="Ready", status="True" if ready else "False")],
-        ),
-    )
+def node_offering(name: str = "n1", *, cpu: str = "4", ready: bool = True, **spec) -> core_pb2.Node:
+    """Return a stored node that offers so many cores, and 8 GiB of memory."""
+    allocatable = {"cpu": cpu, "memory": "8Gi"}
+    return node(name, ready=str(ready), allocatable=allocatable, spec=spec, resource_version="1")
 
 
-def make_pod(name: str, *, cpu: str = "1", node: str = "", phase: str = "Pending") -> core_pb2.Pod:
-    resources = core_pb2.ResourceRequirements(requests={"cpu": cpu})
-    return core_pb2.Pod(
-        metadata=meta_pb2.ObjectMeta(name=name, namespace="default", uid=f"uid-{name}"),
-        spec=core_pb2.PodSpec(containers=[core_pb2.Container(resources=resources)], node_name=node),
-        status=core_pb2.PodStatus(phase=phase),
-    )
+def pod_requesting(name: str, *, cpu: str = "1", node: str = "", phase: str = "Pending") -> core_pb2.Pod:
+    """Return a stored pod that requests so many cores."""
+    main = core_pb2.Container(resources=core_pb2.ResourceRequirements(requests={"cpu": cpu}))
+    return pod(name, node=node, containers=[main], phase=phase, uid=f"uid-{name}")
 
 
 def changed(obj, edit):
@@ -54,7 +48,7 @@ def make_state(*objects) -> SchedulingState:
 
 def related(name: str, *, near: str = "", apart: str = "", node: str = "") -> core_pb2.Pod:
     """A pod that must be near to, or apart from, those of an app."""
-    pod = make_pod(name, node=node)
+    pod = pod_requesting(name, node=node)
     pod.metadata.labels["app"] = name
     affinity = pod.spec.affinity
     for app, terms in (
@@ -68,7 +62,7 @@ def related(name: str, *, near: str = "", apart: str = "", node: str = "") -> co
 
 
 def labelled_node(name: str) -> core_pb2.Node:
-    node = make_node(name)
+    node = node_offering(name)
     node.metadata.labels["kubernetes.io/hostname"] = name
     return node
 

@@ -7,11 +7,11 @@ from hypothesis import strategies as st
 
 from h9s._pb import core_pb2
 from h9s.placement.state import SchedulingState
-from tests.unit.scheduler.builders import bound, make_node, make_pod
+from tests.unit.scheduler.builders import bound, node_offering, pod_requesting
 
 
 def owned(name, *, owner="web", node="", cpu="100m"):
-    pod = make_pod(name, cpu=cpu, node=node)
+    pod = pod_requesting(name, cpu=cpu, node=node)
     if owner:
         pod.metadata.owner_references.add(kind="ReplicaSet", name=owner, uid=owner, controller=True)
     return pod
@@ -20,7 +20,7 @@ def owned(name, *, owner="web", node="", cpu="100m"):
 def test_a_replica_that_comes_later_goes_where_its_owner_has_none():
     state = SchedulingState()
     for name in ("n1", "n2"):
-        state.observe_node(None, make_node(name))
+        state.observe_node(None, node_offering(name))
     state.observe_pod(None, owned("other", owner="", node="n1", cpu="2"))
     state.observe_pod(None, owned("web-1"))
     assert bound(state.schedule()) == {"web-1": "n2"}

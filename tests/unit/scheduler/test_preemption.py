@@ -15,11 +15,11 @@ from h9s.api.objects import from_any
 from h9s.api.workloads import pods
 from h9s.placement.state import MAX_PODS_PER_ROUND, SchedulingState
 from h9s.scheduler.commits import commits_of
-from tests.unit.scheduler.builders import bound, labelled_node, make_node, make_pod, ranked, related
+from tests.unit.scheduler.builders import bound, labelled_node, node_offering, pod_requesting, ranked, related
 
 
-def pod(name: str, priority: int = 0, node: str = "", cpu: int = 4) -> core_pb2.Pod:
-    made = ranked(make_pod(name, cpu=str(cpu), node=node), priority)
+def ranked_pod(name: str, priority: int = 0, node: str = "", cpu: int = 4) -> core_pb2.Pod:
+    made = ranked(pod_requesting(name, cpu=str(cpu), node=node), priority)
     made.metadata.labels["app"] = name.partition("-")[0]
     return made
 
@@ -31,7 +31,7 @@ def ending(running: core_pb2.Pod, grace: int = 30) -> core_pb2.Pod:
 
 
 def budget(app: str, *, allowed: int, desired: int) -> policy_pb2.PodDisruptionBudget:
-    made = policy_pb2.PodDisruptionBudget(metadata=pod("budget").metadata)
+    made = policy_pb2.PodDisruptionBudget(metadata=ranked_pod("budget").metadata)
     made.spec.selector.match_labels["app"] = app
     made.status.disruptions_allowed, made.status.desired_healthy = allowed, desired
     return made
@@ -73,28 +73,28 @@ class World:
 
 
 def test_the_higher_priority_goes_first():
-    world = World(1, pod("low"), pod("high", 1))
+    world = World(1, ranked_pod("low"), ranked_pod("high", 1))
     assert (world.place("high"), world.place("low"), world.victims) == ("n1", "()", [])
 
 
 @pytest.mark.parametrize("restarts", [False, True])
 def test_room_is_made_and_kept_for_the_pod(restarts):
-    world = World(1, pod("a", 0, "n1", 2), pod("b", 0, "n1", 2), pod("high", 5))
+    world = World(1, ranked_pod("a", 0, "n1", 2), ranked_pod("b", 0, "n1", 2), ranked_pod("high", 5))
     assert (world.place("high"), world.victims) == ("(n1)", ["a", "b"])
     target = conditions.get(world.objects["a"].status.conditions, "DisruptionTarget")
     assert target is not None
     assert (target.status, target.reason) == ("True", "PreemptionByScheduler")
     world.remove("a")
     if restarts:
-        world = World(0, pod("equal", 5, cpu=1), *world.objects.values())
-    world.add(pod("equal", 5, cpu=1), pod("low", cpu=1))
+        world = World(0, ranked_pod("equal", 5, cpu=1), *world.objects.values())
+    world.add(ranked_pod("equal", 5, cpu=1), ranked_pod("low", cpu=1))
     world.remove("b")
     assert [*map(world.place, ("high", "equal", "low"))] == ["n1", "()", "()"]
 
 
 def test_kept_room_goes_to_a_higher_priority_and_is_free_when_its_pod_is_deleted():
-    world = World(1, pod("a", 0, "n1", 2), pod("high", 5), pod("low", cpu=1))
-    world.add(pod("higher", 6))
+    world = World(1, ranked_pod("a", 0, "n1", 2), ranked_pod("high", 5), ranked_pod("low", cpu=1))
+    world.add(ranked_pod("higher", 6))
     assert [*map(world.place, ("higher", "high", "low")), *world.victims] == ["(n1)", "()", "()", "a"]
     world.remove("high")
     world.remove("higher")
@@ -104,20 +104,26 @@ def test_kept_room_goes_to_a_higher_priority_and_is_free_when_its_pod_is_deleted
 @pytest.mark.parametrize(
     ("running", "victims"),
     [
-        ([pod("a", 5, "n1"), pod("b", 6, "n2")], []),
-        ([pod("a", 2, "n1"), pod("b", 1, "n2")], ["b"]),
-        ([pod("a", 0, "n1", 1), pod("b", 5, "n1", 3), pod("c", 5, "n2")], []),
-        ([*(pod(name, rank, "n1", 1) for rank, name in enumerate("abcd")), pod("e", 2, "n2")], ["b", "a"]),
-        ([*(pod(name, 0, "n1", 1) for name in "abcd"), pod("e", 0, "n2")], ["e"]),
-        ([pod("a", 0, "n1"), ending(pod("b", 9, "n2"))], []),
-        ([pod("a", 0, "n1"), ending(pod("b", 9, "n2"), 3600)], ["a"]),
-        ([pod("a", 0, "n1"), ending(pod("b", 0, "n2"), 0)], ["a"]),
-        ([pod("a", 0, "n1"), pod("b", 4, "n2"), budget("a", allowed=0, desired=1)], ["b"]),
+        ([ranked_pod("a", 5, "n1"), ranked_pod("b", 6, "n2")], []),
+        ([ranked_pod("a", 2, "n1"), ranked_pod("b", 1, "n2")], ["b"]),
+        ([ranked_pod("a", 0, "n1", 1), ranked_pod("b", 5, "n1", 3), ranked_pod("c", 5, "n2")], []),
         (
             [
-                pod("a", 0, "n1", 2),
-                pod("b", 4, "n1", 2),
-                pod("c", 5, "n2"),
+                *(ranked_pod(name, rank, "n1", 1) for rank, name in enumerate("abcd")),
+                ranked_pod("e", 2, "n2"),
+            ],
+            ["b", "a"],
+        ),
+        ([*(ranked_pod(name, 0, "n1", 1) for name in "abcd"), ranked_pod("e", 0, "n2")], ["e"]),
+        ([ranked_pod("a", 0, "n1"), ending(ranked_pod("b", 9, "n2"))], []),
+        ([ranked_pod("a", 0, "n1"), ending(ranked_pod("b", 9, "n2"), 3600)], ["a"]),
+        ([ranked_pod("a", 0, "n1"), ending(ranked_pod("b", 0, "n2"), 0)], ["a"]),
+        ([ranked_pod("a", 0, "n1"), ranked_pod("b", 4, "n2"), budget("a", allowed=0, desired=1)], ["b"]),
+        (
+            [
+                ranked_pod("a", 0, "n1", 2),
+                ranked_pod("b", 4, "n1", 2),
+                ranked_pod("c", 5, "n2"),
                 budget("a", allowed=0, desired=1),
             ],
             ["b"],
@@ -125,24 +131,29 @@ def test_kept_room_goes_to_a_higher_priority_and_is_free_when_its_pod_is_deleted
     ],
 )
 def test_victims_are_as_few_and_as_unimportant_as_can_be(running, victims):
-    assert World(2, *running, pod("high", 5, cpu=2)).victims == victims
+    assert World(2, *running, ranked_pod("high", 5, cpu=2)).victims == victims
 
 
 def test_a_budget_is_spent_once_and_broken_last():
-    running = pod("db-1", 0, "n1"), pod("db-2", 0, "n2"), pod("web", 1, "n3")
-    world = World(3, *running, budget("db", allowed=1, desired=1), pod("x", 5), pod("y", 5))
+    running = ranked_pod("db-1", 0, "n1"), ranked_pod("db-2", 0, "n2"), ranked_pod("web", 1, "n3")
+    world = World(3, *running, budget("db", allowed=1, desired=1), ranked_pod("x", 5), ranked_pod("y", 5))
     assert world.victims == ["db-1", "web"]
-    world.add(pod("z", 5))
+    world.add(ranked_pod("z", 5))
     assert "breaking PodDisruptionBudget budget" in world.objects["db-2"].status.conditions[-1].message
 
 
 @pytest.mark.parametrize(("allowed", "checked"), [(1, ["db-2", "db-3"]), (0, [])])
 def test_a_preemption_within_a_budget_depends_on_the_pods_that_the_budget_needs(allowed, checked):
-    staying = pod("db-2", 9, "n2"), pod("db-3", 9, "n3"), pod("db-4", 9, "n4"), pod("api", 9, "n5")
+    staying = (
+        ranked_pod("db-2", 9, "n2"),
+        ranked_pod("db-3", 9, "n3"),
+        ranked_pod("db-4", 9, "n4"),
+        ranked_pod("api", 9, "n5"),
+    )
     for each in staying:
         each.metadata.resource_version = "7"
-    world = World(5, pod("db-1", 0, "n1"), *staying, budget("db", allowed=allowed, desired=2))
-    world.put(pod("high", 5))
+    world = World(5, ranked_pod("db-1", 0, "n1"), *staying, budget("db", allowed=allowed, desired=2))
+    world.put(ranked_pod("high", 5))
     (commit,) = commits_of(world.state.schedule(), Timestamp(seconds=1))
     assert [each.key.name for each in commit if each.verb == api_pb2.Operation.DELETE] == ["db-1"]
     checks = [each for each in commit if each.verb == api_pb2.Operation.CHECK]
@@ -150,41 +161,41 @@ def test_a_preemption_within_a_budget_depends_on_the_pods_that_the_budget_needs(
 
 
 def test_a_budget_does_not_count_on_a_pod_whose_node_is_lost():
-    running = pod("db-1", 0, "n1"), pod("db-2", 0, "n2"), pod("web", 1, "n3")
+    running = ranked_pod("db-1", 0, "n1"), ranked_pod("db-2", 0, "n2"), ranked_pod("web", 1, "n3")
     world = World(3, *running, budget("db", allowed=1, desired=1))
     lost = copy.deepcopy(world.objects["n2"])
     lost.status.conditions[0].status = "Unknown"
-    world.add(lost, pod("high", 5))
+    world.add(lost, ranked_pod("high", 5))
     assert world.victims == ["web"]
 
 
 @pytest.mark.parametrize("policy", ["Never", ""])
 def test_only_the_policy_lets_a_pod_preempt(policy):
-    high = pod("high", 5)
+    high = ranked_pod("high", 5)
     high.spec.preemption_policy = policy
-    assert World(1, pod("a", 0, "n1"), high).victims == []
+    assert World(1, ranked_pod("a", 0, "n1"), high).victims == []
 
 
 def test_a_number_that_no_class_has_given_preempts_nobody():
-    high = pod("high", 5)
+    high = ranked_pod("high", 5)
     high.spec.priority_class_name = ""
-    assert World(1, pod("a", 0, "n1"), high).victims == []
+    assert World(1, ranked_pod("a", 0, "n1"), high).victims == []
 
 
 @pytest.mark.parametrize("class_name", ["important", ""])
 def test_pods_of_unknown_priority_and_those_that_would_be_back_at_once_are_spared(class_name):
-    earlier, pinned = make_pod("earlier", cpu="4", node="n1"), pod("pinned", 0, "n2")
+    earlier, pinned = pod_requesting("earlier", cpu="4", node="n1"), ranked_pod("pinned", 0, "n2")
     earlier.spec.priority_class_name = class_name
     pinned.metadata.generation = 1
     pinned.metadata.owner_references.add(uid="owner", controller=True)
-    assert World(2, earlier, pinned, pod("high", 5)).victims == []
+    assert World(2, earlier, pinned, ranked_pod("high", 5)).victims == []
 
 
 def test_nobody_waits_for_victims_on_a_lost_node():
-    high = pod("high", 5)
+    high = ranked_pod("high", 5)
     high.spec.tolerations.add(operator="Exists")
-    world = World(3, pod("a", 0, "n1"), pod("b", 1, "n2"), pod("c", 2, "n3"), high)
-    world.add(make_node("n1", ready=False))
+    world = World(3, ranked_pod("a", 0, "n1"), ranked_pod("b", 1, "n2"), ranked_pod("c", 2, "n3"), high)
+    world.add(node_offering("n1", ready=False))
     assert world.place("high") == "(n2)"
     world.remove("n2")
     assert (world.place("high"), world.victims) == ("(n3)", ["a", "b", "c"])
@@ -199,7 +210,7 @@ def test_the_pod_that_is_in_the_way_goes(what):
     for container in (held.spec.containers[0], high.spec.containers[0]):
         container.ports.add(container_port=80, host_port=80 * (what == "port"))
         container.resources.requests["example.com/gpu"] = str(int(what == "device"))
-    world = World(0, node, pod("other", 0, "n1", 1), held, high)
+    world = World(0, node, ranked_pod("other", 0, "n1", 1), held, high)
     world.remove("held")
     assert (world.victims, world.place("high")) == (["held"], "n1")
 
@@ -207,25 +218,25 @@ def test_the_pod_that_is_in_the_way_goes(what):
 def test_a_nominated_pod_is_no_company_yet():
     friend = related("friend", near="high")
     friend.spec.containers[0].ClearField("resources")
-    world = World(1, pod("a", 0, "n1"), pod("high", 5), friend)
+    world = World(1, ranked_pod("a", 0, "n1"), ranked_pod("high", 5), friend)
     assert world.place("friend") == "()"
     world.remove("a")
     assert world.place("friend") == "n1"
 
 
 def test_many_important_pods_that_fit_nowhere_starve_nobody():
-    state = World(1, *(pod(f"huge-{number}", 5, cpu=9) for number in range(MAX_PODS_PER_ROUND))).state
-    state.observe(None, pod("small", cpu=1))
+    state = World(1, *(ranked_pod(f"huge-{number}", 5, cpu=9) for number in range(MAX_PODS_PER_ROUND))).state
+    state.observe(None, ranked_pod("small", cpu=1))
     found: dict[str, str] = {}
     for cpu in "56":
-        state.observe(None, make_node(cpu=cpu))
+        state.observe(None, node_offering(cpu=cpu))
         found |= bound(state.schedule())
     assert found == {"small": "n1"}
 
 
 def test_costs_name_the_nodes_that_fit_with_the_best_first():
-    state = World(3, pod("a", 0, "n1"), pod("b", 0, "n2", 2)).state
-    costs = state.costs(pod("new", cpu=1))
+    state = World(3, ranked_pod("a", 0, "n1"), ranked_pod("b", 0, "n2", 2)).state
+    costs = state.costs(ranked_pod("new", cpu=1))
     assert list(costs) == ["n3", "n2"]
     assert costs["n2"] - costs["n3"] == pytest.approx((2 / 4 + 200 / 8192) / 2)
 
@@ -249,7 +260,7 @@ def test_it_comes_to_rest_although_victims_are_replaced(seed):
         if world.victims:
             leaving.append(world.victims.pop())
             old = world.objects[leaving[-1]]
-            new = core_pb2.Pod(metadata=pod(f"again{step}").metadata, spec=old.spec)
+            new = core_pb2.Pod(metadata=ranked_pod(f"again{step}").metadata, spec=old.spec)
             new.metadata.labels.update(old.metadata.labels)
             new.spec.node_name = ""
             world.add(new)

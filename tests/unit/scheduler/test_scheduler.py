@@ -16,7 +16,7 @@ from h9s.errors import InvalidError
 from h9s.scheduler.scheduler import Scheduler
 from h9s.testing.fake_api import FakeApi
 from tests.unit.client.virtual import new_batching_client, until, virtual
-from tests.unit.scheduler.builders import make_node, make_pod, ranked
+from tests.unit.scheduler.builders import node_offering, pod_requesting, ranked
 
 
 class Cluster:
@@ -75,7 +75,7 @@ async def leading(cluster: Cluster, *, seed: int = 1) -> AsyncIterator[BatchingC
 @virtual
 async def test_pods_that_are_there_are_bound_and_spread():
     cluster = Cluster()
-    cluster.put(make_node("n1"), make_node("n2"), *(make_pod(f"p{i}") for i in range(6)))
+    cluster.put(node_offering("n1"), node_offering("n2"), *(pod_requesting(f"p{i}") for i in range(6)))
     async with leading(cluster):
         await until(lambda: len(cluster.bound()) == 6)
     assert Counter(cluster.bound().values()) == {"n1": 3, "n2": 3}
@@ -84,11 +84,11 @@ async def test_pods_that_are_there_are_bound_and_spread():
 @virtual
 async def test_a_new_pod_is_bound_within_milliseconds():
     cluster = Cluster()
-    cluster.put(make_node())
+    cluster.put(node_offering())
     async with leading(cluster):
         await asyncio.sleep(5)
         started = asyncio.get_running_loop().time()
-        cluster.put(make_pod("late"))
+        cluster.put(pod_requesting("late"))
         await until(lambda: "late" in cluster.bound())
         assert asyncio.get_running_loop().time() - started < 0.02
 
@@ -96,7 +96,7 @@ async def test_a_new_pod_is_bound_within_milliseconds():
 @virtual
 async def test_a_bound_pod_is_told_by_an_event():
     cluster = Cluster()
-    cluster.put(make_node(), make_pod("a"))
+    cluster.put(node_offering(), pod_requesting("a"))
     async with leading(cluster):
         await until(lambda: bool(cluster.events("Scheduled")))
     assert cluster.events("Scheduled") == [("Successfully assigned default/a to n1", 1)]
@@ -105,8 +105,8 @@ async def test_a_bound_pod_is_told_by_an_event():
 @virtual
 async def test_a_pod_that_fits_nowhere_is_told_once_per_reason():
     cluster = Cluster()
-    node = make_node(cpu="1")
-    cluster.put(node, make_pod("a", cpu="2"))
+    node = node_offering(cpu="1")
+    cluster.put(node, pod_requesting("a", cpu="2"))
     async with leading(cluster):
         await until(lambda: bool(cluster.events("FailedScheduling")))
         for count in range(5):
@@ -130,11 +130,11 @@ async def test_a_pod_that_fits_nowhere_is_told_once_per_reason():
 @virtual
 async def test_a_waiting_pod_is_bound_as_soon_as_a_node_joins():
     cluster = Cluster()
-    cluster.put(make_pod("a"))
+    cluster.put(pod_requesting("a"))
     async with leading(cluster):
         await until(lambda: bool(cluster.events("FailedScheduling")))
         started = asyncio.get_running_loop().time()
-        cluster.put(make_node())
+        cluster.put(node_offering())
         await until(lambda: "a" in cluster.bound())
         assert asyncio.get_running_loop().time() - started < 0.05
 
@@ -142,8 +142,8 @@ async def test_a_waiting_pod_is_bound_as_soon_as_a_node_joins():
 @virtual
 async def test_a_waiting_pod_is_bound_as_soon_as_another_goes():
     cluster = Cluster()
-    first = make_pod("a", node="n1")
-    cluster.put(make_node(cpu="1"), first, make_pod("b"))
+    first = pod_requesting("a", node="n1")
+    cluster.put(node_offering(cpu="1"), first, pod_requesting("b"))
     async with leading(cluster):
         await until(lambda: bool(cluster.events("FailedScheduling")))
         cluster.remove(first)
@@ -153,8 +153,8 @@ async def test_a_waiting_pod_is_bound_as_soon_as_another_goes():
 @virtual
 async def test_a_pod_that_changed_meanwhile_is_bound_as_it_is_then():
     cluster = Cluster()
-    pod = make_pod("a")
-    cluster.put(make_node())
+    pod = pod_requesting("a")
+    cluster.put(node_offering())
 
     def change_before_commit(_server, method, _request) -> None:
         if method == "CommitStream" and not cluster.pod("a").metadata.labels:
@@ -171,8 +171,8 @@ async def test_a_pod_that_changed_meanwhile_is_bound_as_it_is_then():
 @virtual
 async def test_a_pod_is_not_bound_to_a_node_that_has_just_been_cordoned():
     cluster = Cluster()
-    node = make_node("n1")
-    cluster.put(node, make_node("n2", cpu="3"))
+    node = node_offering("n1")
+    cluster.put(node, node_offering("n2", cpu="3"))
     cordoned = False
 
     def cordon_before_commit(_server, method, _request) -> None:
@@ -182,7 +182,7 @@ async def test_a_pod_is_not_bound_to_a_node_that_has_just_been_cordoned():
             cluster.put(node)
 
     cluster.api.intercept = cordon_before_commit
-    cluster.put(make_pod("a"))
+    cluster.put(pod_requesting("a"))
     async with leading(cluster):
         await until(lambda: "a" in cluster.bound())
     assert cluster.bound() == {"a": "n2"}
@@ -191,7 +191,7 @@ async def test_a_pod_is_not_bound_to_a_node_that_has_just_been_cordoned():
 @virtual
 async def test_a_lost_answer_binds_no_pod_twice():
     cluster = Cluster()
-    cluster.put(make_node("n1"), make_node("n2"), make_pod("a"))
+    cluster.put(node_offering("n1"), node_offering("n2"), pod_requesting("a"))
     cluster.api.lost_answers = 2
     async with leading(cluster):
         await until(lambda: bool(cluster.events("Scheduled")))
@@ -201,9 +201,9 @@ async def test_a_lost_answer_binds_no_pod_twice():
 @virtual
 async def test_two_schedulers_at_once_bind_every_pod_once():
     cluster = Cluster()
-    cluster.put(make_node("n1", cpu="99"), make_node("n2", cpu="99"))
+    cluster.put(node_offering("n1", cpu="99"), node_offering("n2", cpu="99"))
     async with leading(cluster, seed=1), leading(cluster, seed=2):
-        cluster.put(*(make_pod(f"p{i}") for i in range(50)))
+        cluster.put(*(pod_requesting(f"p{i}") for i in range(50)))
         await until(lambda: len(cluster.bound()) == 50)
     assert set(cluster.bindings().values()) == {1}
 
@@ -213,7 +213,7 @@ async def test_a_refused_binding_is_told_and_tried_again():
     cluster = Cluster()
     rejections = 1
 
-    cluster.put(make_node(), make_pod("a"))
+    cluster.put(node_offering(), pod_requesting("a"))
     execute = cluster.api.objects._execute
 
     def refuse_bindings(request: api_pb2.CommitRequest) -> api_pb2.CommitResponse:
@@ -233,9 +233,9 @@ async def test_a_refused_binding_is_told_and_tried_again():
 @virtual
 async def test_a_new_leader_schedules_on():
     cluster = Cluster()
-    cluster.put(make_node("n1", cpu="99"))
+    cluster.put(node_offering("n1", cpu="99"))
     async with leading(cluster):
-        cluster.put(*(make_pod(f"p{i}") for i in range(20)))
+        cluster.put(*(pod_requesting(f"p{i}") for i in range(20)))
         await asyncio.sleep(0.004)
     async with leading(cluster, seed=2):
         await until(lambda: len(cluster.bound()) == 20)
@@ -244,20 +244,22 @@ async def test_a_new_leader_schedules_on():
 @virtual
 async def test_scheduling_goes_on_when_the_apiservers_change_their_leader():
     cluster = Cluster()
-    cluster.put(make_node("n1", cpu="99"))
+    cluster.put(node_offering("n1", cpu="99"))
     async with leading(cluster):
-        cluster.put(make_pod("a"))
+        cluster.put(pod_requesting("a"))
         await until(lambda: "a" in cluster.bound())
         cluster.api.kill("a:1")
         cluster.api.leader = "b:1"
-        cluster.put(make_pod("b"))
+        cluster.put(pod_requesting("b"))
         await until(lambda: "b" in cluster.bound())
 
 
 @virtual
 async def test_pods_of_one_round_are_bound_in_one_commit():
     cluster = Cluster()
-    cluster.put(make_node(), make_node("n2"), *(make_pod(f"p{i}", cpu="100m") for i in range(10)))
+    cluster.put(
+        node_offering(), node_offering("n2"), *(pod_requesting(f"p{i}", cpu="100m") for i in range(10))
+    )
     async with leading(cluster):
         await until(lambda: len(cluster.bound()) == 10)
         revisions = {cluster.pod(f"p{i}").metadata.resource_version for i in range(10)}
@@ -270,11 +272,11 @@ async def test_pods_of_one_round_are_bound_in_one_commit():
 async def test_a_pod_that_changed_or_went_meanwhile_holds_up_none_that_is_bound_with_it():
     cluster = Cluster()
     gone, changed, others = (
-        make_pod("gone", cpu="100m"),
-        make_pod("changed", cpu="100m"),
-        [make_pod(f"p{i}", cpu="100m") for i in range(4)],
+        pod_requesting("gone", cpu="100m"),
+        pod_requesting("changed", cpu="100m"),
+        [pod_requesting(f"p{i}", cpu="100m") for i in range(4)],
     )
-    cluster.put(make_node(), gone, changed, *others)
+    cluster.put(node_offering(), gone, changed, *others)
     seen: list[str] = []
 
     def change_before_commit(_server, method, _request) -> None:
@@ -295,7 +297,9 @@ async def test_a_pod_that_changed_or_went_meanwhile_holds_up_none_that_is_bound_
 @virtual
 async def test_a_refused_preemption_is_told_and_tried_again(monkeypatch):
     cluster = Cluster()
-    cluster.put(make_node(cpu="1"), ranked(make_pod("low", node="n1"), 0), ranked(make_pod("high"), 5))
+    cluster.put(
+        node_offering(cpu="1"), ranked(pod_requesting("low", node="n1"), 0), ranked(pod_requesting("high"), 5)
+    )
     execute = cluster.api.objects._execute
 
     def refuse(request: api_pb2.CommitRequest) -> api_pb2.CommitResponse:

@@ -12,8 +12,8 @@ from h9s.placement.pod_requirements import requirements_of
 from h9s.placement.state import Binding, SchedulingState
 from tests.unit.scheduler.builders import (
     changed,
-    make_node,
-    make_pod,
+    node_offering,
+    pod_requesting,
     related,
 )
 
@@ -57,7 +57,7 @@ class History:
     def create(self, name: str, cpu: str) -> None:
         if name not in self.pods:
             self.serial += 1
-            pod = make_pod(name, cpu=cpu)
+            pod = pod_requesting(name, cpu=cpu)
             pod.metadata.uid = str(self.serial)
             self.set_pod(name, pod)
 
@@ -70,7 +70,7 @@ class History:
 
     def node(self, name: str, what: tuple[str, bool]) -> None:
         cpu, ready = what
-        node = make_node(name, cpu=cpu, ready=ready)
+        node = node_offering(name, cpu=cpu, ready=ready)
         self.state.observe_node(self.nodes.get(name), node)
         self.nodes[name] = node
 
@@ -155,7 +155,7 @@ class RelatedHistory(History):
 
     def node(self, name: str, what: tuple[str, bool]) -> None:
         cpu, ready = what
-        node = make_node(name, cpu=cpu, ready=ready)
+        node = node_offering(name, cpu=cpu, ready=ready)
         node.metadata.labels["kubernetes.io/hostname"] = name
         self.state.observe_node(self.nodes.get(name), node)
         self.nodes[name] = node

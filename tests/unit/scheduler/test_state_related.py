@@ -9,9 +9,9 @@ from tests.unit.scheduler.builders import (
     changed,
     failed,
     labelled_node,
-    make_node,
-    make_pod,
     make_state,
+    node_offering,
+    pod_requesting,
     related,
 )
 
@@ -19,7 +19,7 @@ from tests.unit.scheduler.builders import (
 def test_a_pod_that_wants_company_is_looked_at_again_when_it_comes():
     state = make_state(labelled_node("n1"), labelled_node("n2"), related("web", near="db"))
     assert failed(state.schedule()) == ["web"]
-    db = make_pod("db", node="n2")
+    db = pod_requesting("db", node="n2")
     state.observe_pod(None, db)
     assert state.waiting_count == 0 or failed(state.schedule()) == ["web"]
     state.observe_pod(db, changed(db, lambda pod: pod.metadata.labels.update({"app": "db"})))
@@ -35,7 +35,7 @@ def test_a_pod_that_is_not_unwanted_any_more_is_looked_at_again():
 
 
 def spread_pod(name: str, node: str = "") -> core_pb2.Pod:
-    pod = make_pod(name, node=node)
+    pod = pod_requesting(name, node=node)
     pod.metadata.labels["app"] = "web"
     constraint = pod.spec.topology_spread_constraints.add(
         topology_key="kubernetes.io/hostname", max_skew=1, when_unsatisfiable="DoNotSchedule"
@@ -53,7 +53,7 @@ def test_pods_are_spread_over_what_is_left_when_a_node_is_gone():
 
 
 def test_company_that_is_placed_in_the_same_round_is_found_in_the_next():
-    db = make_pod("db")
+    db = pod_requesting("db")
     db.metadata.labels["app"] = "db"
     state = make_state(labelled_node("n1"), related("web", near="db"), db)
     first = state.schedule()
@@ -65,7 +65,7 @@ def test_those_being_bound_keep_others_off_until_their_binding_is_retracted():
     first = related("a", apart="b")
     state = make_state(labelled_node("n1"), first)
     state.schedule()
-    other = make_pod("b")
+    other = pod_requesting("b")
     other.metadata.labels["app"] = "b"
     state.observe_pod(None, other)
     assert failed(state.schedule()) == ["b"]
@@ -82,15 +82,15 @@ def make_claim(**annotations: str) -> volumes_pb2.PersistentVolumeClaim:
 
 
 def claiming_pod(name: str) -> core_pb2.Pod:
-    pod = make_pod(name)
+    pod = pod_requesting(name)
     pod.spec.volumes.add(name="data").persistent_volume_claim.claim_name = "data"
     return pod
 
 
 def test_a_pod_is_looked_at_again_when_its_claim_comes_and_others_are_not():
-    node = make_node()
+    node = node_offering()
     node.metadata.annotations["h9s.io/local-path"] = "/data"
-    state = make_state(node, claiming_pod("a"), make_pod("big", cpu="99"))
+    state = make_state(node, claiming_pod("a"), pod_requesting("big", cpu="99"))
     assert failed(state.schedule()) == ["a", "big"]
     waiting = volumes_pb2.StorageClass(
         provisioner="h9s.io/local-path", volume_binding_mode="WaitForFirstConsumer"
@@ -106,7 +106,7 @@ def test_a_pod_is_looked_at_again_when_its_claim_comes_and_others_are_not():
 
 
 def test_what_a_pod_being_bound_was_promised_holds_for_the_next():
-    nodes = [make_node("n1"), make_node("n2", cpu="16")]
+    nodes = [node_offering("n1"), node_offering("n2", cpu="16")]
     for node in nodes:
         node.metadata.annotations["h9s.io/local-path"] = "/data"
     waiting = volumes_pb2.StorageClass(

@@ -13,6 +13,7 @@ from h9s.client import EventRecorder
 from h9s.errors import TimeoutExpiredError
 from h9s.testing.fake_api import FakeApi
 from h9s.virtual_ip.virtual_addresses import VirtualAddresses
+from tests.builders.nodes import node
 from tests.unit.client.virtual import new_client
 
 VIP = "192.168.1.240"
@@ -148,12 +149,15 @@ def servers(api: FakeApi, network: Network) -> list[Machine]:
     return [Machine(api, network, f"m{n}", server=server) for n, server in enumerate(api.servers)]
 
 
-def node(name: str, *, ready: bool = True) -> core_pb2.Node:
-    made = core_pb2.Node(metadata=meta_pb2.ObjectMeta(name=name))
-    made.status.addresses.add(type="InternalIP", address=f"192.168.1.{int(name[1:]) + 1}")
-    for kind in ("Ready", "ServiceProxyReady"):
-        made.status.conditions.add(type=kind, status="True" if ready else "False")
-    return made
+def proxy_node(name: str, *, ready: bool = True) -> core_pb2.Node:
+    """Return a node whose proxy is as ready as the node itself."""
+    address = f"192.168.1.{int(name[1:]) + 1}"
+    return node(
+        name,
+        ready=str(ready),
+        conditions={"ServiceProxyReady": str(ready)},
+        addresses={"InternalIP": address},
+    )
 
 
 def pools(*ranges: str) -> network_pb2.ClusterNetwork:

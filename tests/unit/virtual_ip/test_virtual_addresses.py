@@ -16,9 +16,9 @@ from tests.unit.virtual_ip.machines import (
     Machine,
     Network,
     endpoint,
-    node,
     now,
     pools,
+    proxy_node,
     servers,
     service,
 )
@@ -230,7 +230,7 @@ def services_on(api: FakeApi, count: int) -> list[str]:
 async def test_addresses_of_services_are_spread_over_the_nodes():
     api, network = FakeApi(), Network()
     for n in range(3):
-        api.objects.put(node(f"m{n}"))
+        api.objects.put(proxy_node(f"m{n}"))
     addresses = services_on(api, 6)
     machines = [Machine(api, network, f"m{n}") for n in range(3)]
     await until(lambda: all(network.holders(address) for address in addresses), seconds=3.0)
@@ -247,7 +247,7 @@ async def test_addresses_of_services_are_spread_over_the_nodes():
 async def test_a_local_service_is_announced_where_its_endpoints_are():
     api, network = FakeApi(), Network()
     for n in range(3):
-        api.objects.put(node(f"m{n}"))
+        api.objects.put(proxy_node(f"m{n}"))
     api.objects.put(pools("192.168.1.100"))
     api.objects.put(service("web", "192.168.1.100", policy="Local"))
     api.objects.put(endpoint("web", "m1"))
@@ -262,7 +262,7 @@ async def test_a_local_service_is_announced_where_its_endpoints_are():
 @virtual
 async def test_a_deleted_service_leaves_no_address_behind():
     api, network = FakeApi(), Network()
-    api.objects.put(node("m0"))
+    api.objects.put(proxy_node("m0"))
     (address,) = services_on(api, 1)
     machine = Machine(api, network, "m0")
     await until(lambda: machine.addresses.held == {address})
@@ -275,7 +275,7 @@ async def test_a_deleted_service_leaves_no_address_behind():
 async def test_a_machine_without_addresses_renews_nothing():
     api, network = FakeApi(), Network()
     for n in range(2):
-        api.objects.put(node(f"m{n}"))
+        api.objects.put(proxy_node(f"m{n}"))
     services_on(api, 1)
     machines = [Machine(api, network, f"m{n}") for n in range(2)]
     await asyncio.sleep(60.0)
@@ -290,7 +290,7 @@ def test_no_address_is_in_two_places_whatever_fails(seed):
     async def run() -> None:
         api, network, rng = FakeApi(), Network(), random.Random(seed)
         for n in range(3):
-            api.objects.put(node(f"m{n}"))
+            api.objects.put(proxy_node(f"m{n}"))
         addresses = [VIP, *services_on(api, 3)]
         machines = servers(api, network)
         for _ in range(60):

@@ -14,7 +14,7 @@ from h9s._pb import core_pb2
 from tests.integration.apiserver.serving import CA
 from tests.integration.gateway.serving import serving_gateway
 from tests.integration.gateway.streams.clients import Kubectl
-from tests.integration.kubelet.live import living, make_pod
+from tests.integration.kubelet.live import living, pod_on_n1
 from tests.integration.ports import free_ports
 from tests.kubernetes import tools
 
@@ -59,5 +59,5 @@ async def ports(live, tmp_path_factory):
         container.ports.add(name=name, container_port=number)
     container.readiness_probe.tcp_socket.port.int_value = ports["echo"]
     container.readiness_probe.period_seconds = 1
-    await live.run(make_pod("web", container))
+    await live.run(pod_on_n1("web", container))
     return ports

@@ -22,7 +22,7 @@ from h9s._pb import core_pb2
 from h9s.gateway.streams.spdy_frames import FrameParser, FrameType, data_frame
 from tests.integration.apiserver.serving import CA
 from tests.integration.gateway.streams.clients import PODS, read_channels, upgraded
-from tests.integration.kubelet.live import make_pod
+from tests.integration.kubelet.live import pod_on_n1
 from tests.scrapes import Scrape
 from tests.unit.gateway.streams.spdy_client import StreamOpener
 from tests.waiting import until
@@ -37,7 +37,7 @@ EXIT_3 = "command terminated with non-zero exit code: 3"
 
 def shell_pod(name, script, **spec):
     container = core_pb2.Container(name="main", image="shell", command=["sh", "-c", script])
-    return make_pod(name, container, **spec)
+    return pod_on_n1(name, container, **spec)
 
 
 def exec_path(script, **options):

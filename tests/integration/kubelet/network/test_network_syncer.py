@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from h9s._pb import core_pb2, meta_pb2, network_pb2
+from h9s._pb import core_pb2, network_pb2
 from h9s.api.nodes.node_addresses import SOURCE_ADDRESSES, WIREGUARD_KEY
 from h9s.client import Client
 from h9s.client.informer import Informer
@@ -21,6 +21,7 @@ from h9s.kubelet.network.network_syncer import NetworkSyncer
 from h9s.kubelet.network.peer_routes import NodeRange, Peer
 from h9s.kubelet.network.tunnel_keys import TunnelKeys, public_key
 from h9s.kubelet.node.cluster_network import ClusterNetworkWatch
+from tests.builders.nodes import node
 from tests.integration.apiserver.serving import serving
 from tests.waiting import TIMEOUT_SECONDS, until
 
@@ -49,14 +50,9 @@ class FakeNetwork:
         await asyncio.Event().wait()
 
 
-def node(name: str, address: str) -> core_pb2.Node:
-    status = core_pb2.NodeStatus(addresses=[core_pb2.NodeAddress(type="InternalIP", address=address)])
-    return core_pb2.Node(metadata=meta_pb2.ObjectMeta(name=name), status=status)
-
-
 async def register(client: Client, name: str, address: str) -> core_pb2.Node:
-    made = await client.create(node(name, address))
-    made.status.CopyFrom(node(name, address).status)
+    made = await client.create(node(name, addresses={"InternalIP": address}))
+    made.status.CopyFrom(node(name, addresses={"InternalIP": address}).status)
     return await client.update_status(made)
 
 

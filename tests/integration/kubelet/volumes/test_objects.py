@@ -13,7 +13,7 @@ from h9s.api.workloads import pods
 from h9s.kubelet.volumes import linux_mounts
 from tests.integration.apiserver.serving import CA
 from tests.integration.kubelet.drivers import IMAGE
-from tests.integration.kubelet.live import Live, make_pod
+from tests.integration.kubelet.live import Live, pod_on_n1
 from tests.integration.kubelet.volumes.steps import (
     CONTAINER,
     create,
@@ -261,7 +261,7 @@ async def test_volumes_and_parts_of_them_can_be_mounted_below_one_that_shows_obj
 
 
 def sleeper(name: str) -> core_pb2.Pod:
-    return make_pod(name, core_pb2.Container(name="main", image=IMAGE, command=["sleep", "1000"]))
+    return pod_on_n1(name, core_pb2.Container(name="main", image=IMAGE, command=["sleep", "1000"]))
 
 
 async def read(live: Live, pod: str, path: str) -> bytes:

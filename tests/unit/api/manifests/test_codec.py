@@ -13,7 +13,7 @@ from h9s.api.manifests import yaml_text
 from h9s.api.manifests.codec import from_dict, load_manifests, to_dict, to_json, to_yaml
 from h9s.errors import InvalidError
 from tests.unit.api.messages import any_objects
-from tests.unit.api.sample_objects import DEPLOYMENT, POD, deployment, load, pod
+from tests.unit.api.sample_objects import DEPLOYMENT, POD, deployment, load, sample_pod
 
 settings.register_profile(
     "codec", max_examples=100, deadline=None, suppress_health_check=[HealthCheck.too_slow]
@@ -84,7 +84,7 @@ def test_a_text_without_objects_holds_none(text):
 
 
 def test_a_list_is_written_for_several_objects_and_read_again():
-    both: list[ApiObject] = [pod(), deployment()]
+    both: list[ApiObject] = [sample_pod(), deployment()]
     assert json.loads(to_json(both))["kind"] == "List"
     assert load_manifests(to_yaml(both)) == both
     assert load_manifests(to_json(both)) == both
@@ -210,7 +210,7 @@ def test_a_message_that_is_there_but_empty_stays_there():
 
 
 def test_a_manifest_begins_with_its_type_and_keeps_kubernetes_names():
-    message = pod()
+    message = sample_pod()
     message.status.pod_ip = "10.0.0.1"
     written = to_dict(message)
     assert list(written) == ["apiVersion", "kind", "metadata", "spec", "status"]

@@ -14,7 +14,7 @@ def spec(*added):
     return f"spec: {{{regular}, ephemeralContainers: [{', '.join(added)}]}}"
 
 
-def pod(*added):
+def pod_with_debuggers(*added):
     return complete(f"kind: Pod\nmetadata: {{name: a, namespace: b}}\n{spec(*added)}")
 
 
@@ -31,19 +31,21 @@ def test_their_bytes_can_be_read_as_a_container():
 
 def test_one_can_be_added_at_any_place():
     added = "{name: d, image: i, targetContainerName: c, resources: {}}"
-    assert validate_update(pod(FIRST, added), pod(FIRST)) == []
-    assert validate_update(pod(added, FIRST), pod(FIRST)) == []
+    assert validate_update(pod_with_debuggers(FIRST, added), pod_with_debuggers(FIRST)) == []
+    assert validate_update(pod_with_debuggers(added, FIRST), pod_with_debuggers(FIRST)) == []
 
 
 def test_new_pods_and_templates_have_none():
-    assert paths(validate_create(pod(FIRST))) == ["spec.ephemeralContainers"]
+    assert paths(validate_create(pod_with_debuggers(FIRST))) == ["spec.ephemeralContainers"]
     template = complete(f"kind: PodTemplate\nmetadata: {{name: a, namespace: b}}\ntemplate:\n  {spec(FIRST)}")
     assert paths(validate_create(template)) == ["template.spec.ephemeralContainers"]
 
 
 @pytest.mark.parametrize("left", [(), ("{name: first, image: other}",)])
 def test_none_can_be_changed_or_removed(left):
-    assert paths(validate_update(pod(*left), pod(FIRST))) == ["spec.ephemeralContainers"]
+    assert paths(validate_update(pod_with_debuggers(*left), pod_with_debuggers(FIRST))) == [
+        "spec.ephemeralContainers"
+    ]
 
 
 @pytest.mark.parametrize(
@@ -63,4 +65,6 @@ def test_none_can_be_changed_or_removed(left):
     ],
 )
 def test_errors_name_their_field(added, field):
-    assert paths(validate_update(pod(FIRST, added), pod(FIRST))) == [f"spec.ephemeralContainers[1].{field}"]
+    assert paths(validate_update(pod_with_debuggers(FIRST, added), pod_with_debuggers(FIRST))) == [
+        f"spec.ephemeralContainers[1].{field}"
+    ]

@@ -6,7 +6,7 @@ import pytest
 
 from h9s.api.defaults import set_defaults
 from h9s.api.validation import validate_create, validate_update
-from tests.unit.api.sample_objects import POD, complete, pod
+from tests.unit.api.sample_objects import POD, complete, sample_pod
 
 CONTAINER = "- name: web"
 
@@ -198,7 +198,7 @@ def test_resources_must_be_proper_and_within_their_limits(resources, error):
 
 
 def changed(change) -> list[str]:
-    old = pod()
+    old = sample_pod()
     new = copy.deepcopy(old)
     change(new)
     set_defaults(new)
@@ -245,7 +245,7 @@ def test_a_pod_is_bound_to_a_node_once():
         new.spec.node_name = "n1"
 
     assert changed(bind) == []
-    old = pod()
+    old = sample_pod()
     old.spec.node_name = "n0"
     new = copy.deepcopy(old)
     bind(new)

@@ -21,7 +21,7 @@ from tests.unit.placement.batches import schedule_pods
 SMALL = "requests: {cpu: 100m}"
 
 
-def pod(resources=SMALL, spec="", container=""):
+def pod_with_resources(resources=SMALL, spec="", container=""):
     containers = f"containers: [{{name: c, image: i, resources: {{{resources}}}, {container}}}]"
     return complete(
         f"{{kind: Pod, metadata: {{name: a, namespace: default}}, spec: {{{containers}, {spec}}}}}"
@@ -52,7 +52,7 @@ def reporting(stored, cpu):
     ],
 )
 def test_defaults_and_class(own, resources, requests, qos):
-    made = pod(resources, f"resources: {{{own}}}")
+    made = pod_with_resources(resources, f"resources: {{{own}}}")
     assert (made.spec.resources.requests, made.status.qos_class) == (requests, qos)
     assert validate_create(made) == []
 
@@ -70,15 +70,15 @@ def test_defaults_and_class(own, resources, requests, qos):
     ],
 )
 def test_invalid_resources_of_a_pod(own, resources, path):
-    (error,) = validate_create(pod(resources, f"resources: {{{own}}}"))
+    (error,) = validate_create(pod_with_resources(resources, f"resources: {{{own}}}"))
     assert error.path.startswith(f"spec.{path}")
 
 
 def test_invalid_policies():
     policy = "{resourceName: cpu, restartPolicy: RestartContainer}"
-    assert validate_create(pod(container=f"resizePolicy: [{policy}]")) == []
-    assert validate_create(pod(container=f"resizePolicy: [{policy}, {policy}]"))
-    stored = pod(spec="restartPolicy: Never", container=f"resizePolicy: [{policy}]")
+    assert validate_create(pod_with_resources(container=f"resizePolicy: [{policy}]")) == []
+    assert validate_create(pod_with_resources(container=f"resizePolicy: [{policy}, {policy}]"))
+    stored = pod_with_resources(spec="restartPolicy: Never", container=f"resizePolicy: [{policy}]")
     assert validate_create(stored)
     # Earlier versions accepted it.
     bound = copy.deepcopy(stored)
@@ -93,20 +93,28 @@ POLICY = "resizePolicy: [{resourceName: cpu, restartPolicy: NotRequired}]"
 @pytest.mark.parametrize(
     ("old", "new", "message"),
     [
-        (pod(""), pod(), "QoS class, from BestEffort to Burstable"),
-        (pod(), pod("requests: {memory: 1Gi}"), "cannot be removed"),
+        (pod_with_resources(""), pod_with_resources(), "QoS class, from BestEffort to Burstable"),
+        (pod_with_resources(), pod_with_resources("requests: {memory: 1Gi}"), "cannot be removed"),
         (
-            pod("limits: {cpu: 1}, requests: {memory: 1}"),
-            pod("limits: {cpu: 0}, requests: {memory: 1}"),
+            pod_with_resources("limits: {cpu: 1}, requests: {memory: 1}"),
+            pod_with_resources("limits: {cpu: 0}, requests: {memory: 1}"),
             "0 means",
         ),
-        (pod(), pod("requests: {cpu: 100m, ephemeral-storage: 1}"), "only cpu and memory"),
-        (pod(), pod(SMALL + ", limits: {cpu: 50m}"), "more than the limit"),
-        (pod(), pod("requests: {cpu: much}"), "much"),
-        (pod(), pod(container=POLICY), "resizePolicy"),
-        (pod(), pod(spec=INIT % 1), "cannot add, remove"),
-        (pod(spec=INIT % 1), pod(spec=INIT % 2), "only sidecars"),
-        (pod(spec="resources: {limits: {cpu: 1}}"), pod("requests: {cpu: 50m}"), "pod-level"),
+        (
+            pod_with_resources(),
+            pod_with_resources("requests: {cpu: 100m, ephemeral-storage: 1}"),
+            "only cpu and memory",
+        ),
+        (pod_with_resources(), pod_with_resources(SMALL + ", limits: {cpu: 50m}"), "more than the limit"),
+        (pod_with_resources(), pod_with_resources("requests: {cpu: much}"), "much"),
+        (pod_with_resources(), pod_with_resources(container=POLICY), "resizePolicy"),
+        (pod_with_resources(), pod_with_resources(spec=INIT % 1), "cannot add, remove"),
+        (pod_with_resources(spec=INIT % 1), pod_with_resources(spec=INIT % 2), "only sidecars"),
+        (
+            pod_with_resources(spec="resources: {limits: {cpu: 1}}"),
+            pod_with_resources("requests: {cpu: 50m}"),
+            "pod-level",
+        ),
     ],
 )
 @virtual
@@ -118,8 +126,8 @@ async def test_refused_resizes(old, new, message):
 
 @virtual
 async def test_only_the_subresource_resizes_and_it_does_nothing_else():
-    cluster, _ = await cluster_with(pod(), *granted(rule("update", "pods")))
-    larger = pod("requests: {cpu: 1}")
+    cluster, _ = await cluster_with(pod_with_resources(), *granted(rule("update", "pods")))
+    larger = pod_with_resources("requests: {cpu: 1}")
     with pytest.raises(InvalidError, match="cannot be changed"):
         await cluster.commit(update(resize.written(cluster.get(larger), larger)))
     with pytest.raises(ForbiddenError, match="pods/resize"):
@@ -142,19 +150,19 @@ async def test_limit_ranges_and_quotas_hold_and_a_smaller_pod_frees_nothing_unti
     least = config_pb2.LimitRange(metadata=meta("l", "default"))
     least.spec.limits.add(type="Pod", min={"cpu": "50m"})
     cluster, _ = await cluster_with(quota, least)
-    await cluster.commit(create(pod("requests: {cpu: 1}")))
-    await cluster.commit(update_status(reporting(cluster.get(pod()), "1")))
+    await cluster.commit(create(pod_with_resources("requests: {cpu: 1}")))
+    await cluster.commit(update_status(reporting(cluster.get(pod_with_resources()), "1")))
     for cpu, message in (("3", "would be exceeded"), ("10m", "minimum cpu")):
         with pytest.raises(ForbiddenError, match=message):
-            await cluster.commit(resizing(cluster, pod(f"requests: {{cpu: {cpu}}}")))
-    await cluster.commit(resizing(cluster, pod()))
+            await cluster.commit(resizing(cluster, pod_with_resources(f"requests: {{cpu: {cpu}}}")))
+    await cluster.commit(resizing(cluster, pod_with_resources()))
     assert cluster.get(quota).status.used == {"cpu": "1"}
-    done = cluster.get(pod())
+    done = cluster.get(pod_with_resources())
     done.status.ClearField("container_statuses")
     with pytest.raises(InvalidError, match="allocatedResources"):
         await cluster.commit(update_status(reporting(copy.deepcopy(done), "much")))
     await cluster.commit(update_status(reporting(done, "100m")))
-    shared = pod("", "resources: {limits: {cpu: 1}}")
+    shared = pod_with_resources("", "resources: {limits: {cpu: 1}}")
     shared.metadata.name = "shared"
     await cluster.commit(create(shared))
     assert cluster.get(quota).status.used == {"cpu": "1100m"}
@@ -165,8 +173,8 @@ async def test_older_nodes_and_replicas_are_not_asked_for_what_they_would_ignore
     old = core_pb2.Node(metadata=meta("old"))
     old.status.node_info.kubelet_version = "v0.1"
     old.status.conditions.add(type="Ready", status="True")
-    cluster, _ = await cluster_with(old, pod())
-    limited = pod("", "nodeName: old, resources: {limits: {cpu: 1}, requests: {cpu: 0}}")
+    cluster, _ = await cluster_with(old, pod_with_resources())
+    limited = pod_with_resources("", "nodeName: old, resources: {limits: {cpu: 1}, requests: {cpu: 0}}")
     limited.metadata.name = "limited"
     with pytest.raises(RefusedError, match="node old would ignore pod-level limits"):
         await cluster.commit(create(limited))
@@ -175,12 +183,12 @@ async def test_older_nodes_and_replicas_are_not_asked_for_what_they_would_ignore
     assert schedule_pods([("a", requirements_of(limited))], [observed_node(old)]).nodes == {"a": "old"}
     with monkeypatch.context() as upgrade:
         upgrade.setattr(cluster.store, "cluster_level", lambda: resize.LEVEL - 1)
-        for operation in (create(limited), resizing(cluster, pod("requests: {cpu: 1}"))):
+        for operation in (create(limited), resizing(cluster, pod_with_resources("requests: {cpu: 1}"))):
             with pytest.raises(RefusedError, match="until every replica"):
                 await cluster.commit(operation)
-    await cluster.commit(update_status(reporting(cluster.get(pod()), "")))
+    await cluster.commit(update_status(reporting(cluster.get(pod_with_resources()), "")))
     with pytest.raises(InvalidError, match="no support for resize"):
-        await cluster.commit(resizing(cluster, pod("requests: {cpu: 1}")))
+        await cluster.commit(resizing(cluster, pod_with_resources("requests: {cpu: 1}")))
 
 
 @pytest.mark.parametrize(
@@ -188,7 +196,7 @@ async def test_older_nodes_and_replicas_are_not_asked_for_what_they_would_ignore
     [("2", "1", 0, 2000), ("1", "2", 0, 2000), ("9", "1", 2, 1000), ("3", "1", 1, 3000)],
 )
 def test_the_scheduler_counts_the_larger_unless_it_is_infeasible(asked, has, infeasible_at, millis):
-    made = reporting(pod(f"requests: {{cpu: {asked}}}"), has)
+    made = reporting(pod_with_resources(f"requests: {{cpu: {asked}}}"), has)
     made.metadata.generation = 2
     if infeasible_at:
         made.status.conditions.add(
@@ -198,5 +206,5 @@ def test_the_scheduler_counts_the_larger_unless_it_is_infeasible(asked, has, inf
 
 
 def test_the_scheduler_counts_the_requests_of_a_pod_before_those_of_its_containers():
-    made = pod("requests: {cpu: 1, memory: 1Ki}", "resources: {requests: {cpu: 2}}")
+    made = pod_with_resources("requests: {cpu: 1, memory: 1Ki}", "resources: {requests: {cpu: 2}}")
     assert requirements_of(made).requests == (2000, 1024)

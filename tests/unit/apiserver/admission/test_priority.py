@@ -18,7 +18,7 @@ CONTAINERS = "containers: [{name: c, image: i}]"
 SYSTEM = "system-cluster-critical"
 
 
-def pod(spec="", where="default"):
+def pod_with_spec(spec="", where="default"):
     return complete(
         f"{{kind: Pod, metadata: {{name: a, namespace: {where}}}, spec: {{{CONTAINERS}, {spec}}}}}"
     )
@@ -67,7 +67,7 @@ async def warned(cluster, operation):
 )
 @virtual
 async def test_what_a_pod_gets_and_is_told(where, spec, priority, policy, field):
-    cluster, sent = await with_classes(), pod(spec, where)
+    cluster, sent = await with_classes(), pod_with_spec(spec, where)
     assert await warned(cluster, create(sent)) == [f"spec.{field}"] * bool(field)
     stored = cluster.get(sent)
     assert (stored.spec.priority, stored.spec.preemption_policy) == (priority, policy)
@@ -86,21 +86,21 @@ async def test_the_lowest_default_acts_and_a_pod_keeps_what_it_got():
     cluster = await with_classes()
     assert await warned(cluster, create(default_class("usual", 10))) == []
     assert await warned(cluster, create(default_class("other", 20))) == ["globalDefault"]
-    stored = await cluster.commit_one(create(pod()))
+    stored = await cluster.commit_one(create(pod_with_spec()))
     assert (stored.spec.priority_class_name, stored.spec.priority) == ("usual", 10)
     await cluster.commit(delete(PriorityClass, "usual"))
-    assert await cluster.commit(update(pod())) == [stored]
+    assert await cluster.commit(update(pod_with_spec())) == [stored]
     for change in ("priority: 11", "priorityClassName: high", "preemptionPolicy: Never"):
         with pytest.raises(InvalidError, match="cannot be changed"):
-            await cluster.commit(update(pod(change)))
+            await cluster.commit(update(pod_with_spec(change)))
 
 
 @virtual
 async def test_an_update_with_an_unknown_policy_is_refused():
     cluster = await with_classes()
-    await cluster.commit(create(pod()))
+    await cluster.commit(create(pod_with_spec()))
     with pytest.raises(InvalidError, match="preemptionPolicy"):
-        await cluster.commit(update(pod("preemptionPolicy: Other")))
+        await cluster.commit(update(pod_with_spec("preemptionPolicy: Other")))
 
 
 @pytest.mark.parametrize(("default", "priority"), [(10, 0), (-10, -10)])
@@ -108,12 +108,14 @@ async def test_an_update_with_an_unknown_policy_is_refused():
 async def test_a_missing_class_gives_no_rank_that_a_quota_of_the_default_class_would_miss(default, priority):
     cluster = await with_classes()
     await cluster.commit(create(default_class("usual", default)))
-    assert (await cluster.commit_one(create(pod("priorityClassName: missing")))).spec.priority == priority
+    assert (
+        await cluster.commit_one(create(pod_with_spec("priorityClassName: missing")))
+    ).spec.priority == priority
 
 
 @virtual
 async def test_classes_act_on_pods_that_are_made_after_the_upgrade(monkeypatch):
-    cluster, sent = await with_classes(), pod("priorityClassName: high")
+    cluster, sent = await with_classes(), pod_with_spec("priorityClassName: high")
     with monkeypatch.context() as upgrade:
         upgrade.setattr(cluster.store, "cluster_level", lambda: PRIORITY_LEVEL - 1)
         assert await warned(cluster, create(sent)) == ["spec.priorityClassName"]

@@ -10,7 +10,7 @@ from h9s.kubelet.containers.etc_files import ClusterNames
 from h9s.kubelet.containers.run_options_generator import RunOptionsGenerator
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from h9s.testing.virtual_loop import VirtualTimeLoop
-from tests.unit.kubelet.world import FakeObjects, FakeRecorder, FakeServices, NoTokens, make_pod
+from tests.unit.kubelet.world import FakeObjects, FakeRecorder, FakeServices, NoTokens, assigned_pod
 
 SPEC = network_pb2.ClusterNetworkSpec(cluster_domain="cluster.example", dns_address="10.96.0.10")
 
@@ -111,7 +111,7 @@ def test_the_dns_is_not_probed_on_another_machine():
 def test_a_pod_that_starts_without_the_dns_it_wants_is_warned(tmp_path, since, policy, reasons):
     async def work():
         watch = ClusterNamesWatch(FakeNetwork(SPEC), tmp_path / "mark", timeout_seconds=60, probe=Dns(since))
-        pod = make_pod(core_pb2.Container(name="main"), dns_policy=policy)
+        pod = assigned_pod(core_pb2.Container(name="main"), dns_policy=policy)
         generator = RunOptionsGenerator(
             FakeObjects(),
             VolumeManager(tmp_path, may_mount=False),

@@ -5,12 +5,12 @@ from h9s.kubelet.containers.container_config import container_config, grace_seco
 from h9s.kubelet.containers.run_options import ContainerConfigError
 from h9s.kubelet.docker.engine_requests import user_of
 from h9s.kubelet.runtime import Mount, PortMapping
-from tests.unit.kubelet.world import make_pod
+from tests.unit.kubelet.world import assigned_pod
 
 
 def configure(container, env=None):
     return container_config(
-        make_pod(container),
+        assigned_pod(container),
         container,
         attempt=2,
         sandbox_id="box",
@@ -63,14 +63,14 @@ def test_a_sandbox_has_the_host_name_and_the_ports_of_the_machine():
             core_pb2.ContainerPort(container_port=9000),
         ],
     )
-    config = sandbox_config(make_pod(container, name="n" * 62 + "-x"), attempt=1)
+    config = sandbox_config(assigned_pod(container, name="n" * 62 + "-x"), attempt=1)
     assert config.hostname == "n" * 62
     assert config.ports == (PortMapping(80, 8080, "", "TCP"), PortMapping(53, 53, "127.0.0.1", "UDP"))
-    assert sandbox_config(make_pod(hostname="db"), attempt=0).hostname == "db"
+    assert sandbox_config(assigned_pod(hostname="db"), attempt=0).hostname == "db"
 
 
 def test_the_grace_period_is_the_deletions_then_the_specs_then_thirty_seconds():
-    pod = make_pod()
+    pod = assigned_pod()
     assert grace_seconds(pod) == 30
     pod.spec.termination_grace_period_seconds = 5
     assert grace_seconds(pod) == 5
@@ -79,7 +79,7 @@ def test_the_grace_period_is_the_deletions_then_the_specs_then_thirty_seconds():
 
 
 def configure_annotated(annotations, container, mounts=()):
-    pod = make_pod(container)
+    pod = assigned_pod(container)
     pod.metadata.annotations.update(annotations)
     return container_config(pod, container, attempt=0, sandbox_id="box", image_id="1", env={}, mounts=mounts)
 

@@ -7,7 +7,7 @@ from h9s.api.workloads.pods import references_in
 from h9s.kubelet.containers.environment import Referenced, environment, expand
 from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.containers.run_options import ContainerConfigError
-from tests.unit.kubelet.world import make_pod
+from tests.unit.kubelet.world import assigned_pod
 
 
 def from_field(name, path):
@@ -60,7 +60,7 @@ def resolve(*env, pod=None, env_from=(), referenced=REFERENCED, container=None):
     container.env.extend(env)
     container.env_from.extend(env_from)
     return environment(
-        pod or make_pod(container),
+        pod or assigned_pod(container),
         container,
         referenced,
         pod_ip="10.0.0.2",
@@ -101,7 +101,7 @@ def test_a_text_whose_dollars_are_doubled_expands_to_itself(text):
 
 
 def test_the_environment_sees_the_pods_own_fields_and_earlier_variables():
-    pod = make_pod(service_account_name="robot")
+    pod = assigned_pod(service_account_name="robot")
     pod.metadata.labels["app"] = "shop"
     pod.metadata.annotations["note"] = "x y"
     found = variables(
@@ -214,7 +214,7 @@ def test_resources_are_divided_and_rounded_up():
         from_resource("ALL", "limits.memory", container_name="other", divisor="1Gi"),
         from_resource("NOTHING", "requests.memory", container_name="other"),
         container=container,
-        pod=make_pod(container, other),
+        pod=assigned_pod(container, other),
     )
     assert found == {
         "CPU": "2",

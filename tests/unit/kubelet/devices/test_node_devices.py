@@ -16,7 +16,7 @@ from h9s.kubelet.docker.engine_requests import container_body
 from h9s.kubelet.docker.labels import Owner
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node
-from tests.unit.kubelet.world import make_pod
+from tests.unit.kubelet.world import assigned_pod
 
 SERIAL, GPU = "h9s.io/serial", "nvidia.com/gpu"
 OPTIONS: dict[str, Any] = {"devices": parse_devices(["serial=/dev/ttyUSB*"]), "gpus": True}
@@ -50,7 +50,7 @@ async def running(tmp_path):
 
 
 def asking(name, resource=SERIAL, count=1):
-    pod = make_pod(uid=name, name=name)
+    pod = assigned_pod(uid=name, name=name)
     pod.spec.containers[0].resources.limits[resource] = str(count)
     return pod
 

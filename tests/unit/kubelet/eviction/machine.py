@@ -12,7 +12,7 @@ from h9s.kubelet.runtime import ContainerSample
 from h9s.kubelet.stats.model import DiskUse
 from tests.unit.client.virtual import until
 from tests.unit.kubelet.virtual_node import Node
-from tests.unit.kubelet.world import make_pod
+from tests.unit.kubelet.world import assigned_pod
 
 
 class Machine(Node):
@@ -39,7 +39,7 @@ class Machine(Node):
         return not self.runtime.everything(name).is_empty
 
     async def run(self, name: str, *, memory: int = 0, disk: int = 0, limit: str = "", **spec: Any) -> None:
-        pod = make_pod(uid=name, name=name, **spec)
+        pod = assigned_pod(uid=name, name=name, **spec)
         pod.spec.containers[0].resources.limits.update({"ephemeral-storage": limit} if limit else {})
         self.put(pod)
         await until(lambda: self.phase(name) == "Running", seconds=3)

@@ -8,14 +8,14 @@ from h9s._pb import core_pb2
 from h9s.kubelet.eviction.decisions import Level, PodDisk, Reading, Use, exceeded_limit, pause, victim
 from h9s.kubelet.eviction.policy import MI, Signal
 from h9s.kubelet.stats.model import DiskUse
-from tests.unit.kubelet.world import make_pod, two_containers
+from tests.unit.kubelet.world import assigned_pod, two_containers
 
 #: 60Mi are to be freed.
 SHORT = Level(capacity=1000 * MI, available=90 * MI, threshold=100 * MI)
 
 
 def use(name: str, amount: int, *, request: int = 0, growth: int = 0, **spec: Any) -> Use:
-    pod = make_pod(name=name, **spec)
+    pod = assigned_pod(name=name, **spec)
     pod.spec.containers[0].resources.requests.update({"memory": f"{request}Mi"} if request else {})
     return Use(pod, amount * MI, growth * MI)
 

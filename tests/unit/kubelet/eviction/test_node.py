@@ -11,7 +11,7 @@ from h9s.kubelet.stats.model import DiskUse
 from h9s.kubelet.volume_snapshots.captures import Captures
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.eviction.machine import Machine
-from tests.unit.kubelet.world import make_pod
+from tests.unit.kubelet.world import assigned_pod
 
 
 @virtual
@@ -89,10 +89,10 @@ async def test_the_files_of_others_evict_nobody_but_keep_new_pods_away(tmp_path)
         await node.run("old", disk=30 * MI)
         node.foreign = 19 * GI
         await until(lambda: node.pressure() == ["DiskPressure"], seconds=2)
-        owned = make_pod(uid="owned", name="owned")
+        owned = assigned_pod(uid="owned", name="owned")
         owned.metadata.owner_references.add(kind="ReplicaSet", name="web", uid="web", controller=True)
         node.put(owned)
-        node.put(make_pod(uid="bare", name="bare"))
+        node.put(assigned_pod(uid="bare", name="bare"))
         await node.run("tolerant", tolerations=[{"operator": "Exists"}])
         await asyncio.sleep(60)
         assert node.running() == {"main-old-0", "main-tolerant-0"}
@@ -108,7 +108,7 @@ async def test_the_successors_of_a_victim_wait_longer_and_longer_although_they_t
     spec: dict[str, Any] = {"tolerations": [{"operator": "Exists"}]}
 
     async def lifetime(name: str) -> float:
-        pod, began = make_pod(uid=name, name=name, **spec), node.clock.monotonic()
+        pod, began = assigned_pod(uid=name, name=name, **spec), node.clock.monotonic()
         pod.metadata.owner_references.add(kind="ReplicaSet", name="web", uid="web", controller=True)
         node.put(pod)
         await until(lambda: node.phase(name) == "Failed", seconds=100)

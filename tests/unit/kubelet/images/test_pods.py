@@ -11,9 +11,9 @@ from h9s.syntax.image_names import short_name
 from tests.image_archives import Image, MemoryEngine
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node
-from tests.unit.kubelet.world import make_pod
+from tests.unit.kubelet.world import assigned_pod
 
-REFERENCE = make_pod().spec.containers[0].image
+REFERENCE = assigned_pod().spec.containers[0].image
 NAME, ID = short_name(REFERENCE), Image().id
 
 
@@ -43,7 +43,7 @@ async def test_a_pod_says_why_it_waits_and_starts_as_soon_as_its_image_is_loaded
     node = node_with_image(tmp_path)
     load(node, "linux/s390x")
     async with node:
-        node.put(make_pod())
+        node.put(assigned_pod())
         await until(lambda: "the image is for linux/s390x" in str(node.pod("web")))
         load(node, "linux/amd64")
         await until(lambda: node.phase("web") == "Running", seconds=2)
@@ -61,5 +61,5 @@ async def test_pods_start_while_the_apiservers_cannot_list_loaded_images(tmp_pat
 
     with patch.object(node.api.objects, "list", too_old):
         async with node:
-            node.put(make_pod())
+            node.put(assigned_pod())
             await until(lambda: node.phase("web") == "Running", seconds=2)

@@ -3,9 +3,10 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from hypothesis import given
 from hypothesis import strategies as st
 
-from h9s._pb import core_pb2, meta_pb2
+from h9s._pb import core_pb2
 from h9s.kubelet.network import addresses, peer_routes
 from h9s.kubelet.network.peer_routes import ClusterRanges, Device, Peer, Route
+from tests.builders.nodes import node
 
 RANGES = ClusterRanges(IPv4Network("10.244.0.0/16"), IPv4Network("10.96.0.0/16"), 7)
 OWN = IPv4Network("10.244.0.0/24")
@@ -31,17 +32,8 @@ def compute_routes(*peers: Peer, own_address: str = "192.0.2.1") -> peer_routes.
     )
 
 
-def node(name: str, pods: str, address: str) -> core_pb2.Node:
-    return core_pb2.Node(
-        metadata=meta_pb2.ObjectMeta(name=name),
-        spec=core_pb2.NodeSpec(pod_cidr=pods),
-        status=core_pb2.NodeStatus(
-            addresses=[
-                core_pb2.NodeAddress(type="Hostname", address=name),
-                core_pb2.NodeAddress(type="InternalIP", address=address),
-            ]
-        ),
-    )
+def peer_node(name: str, pods: str, address: str) -> core_pb2.Node:
+    return node(name, addresses={"Hostname": name, "InternalIP": address}, spec={"pod_cidr": pods})
 
 
 def test_a_node_on_the_same_link_is_reached_by_its_address() -> None:
@@ -99,12 +91,12 @@ def test_every_other_node_has_exactly_one_consistent_route(machines: dict[int, I
 
 def test_peers_are_the_other_nodes_of_which_enough_is_known() -> None:
     nodes = [
-        node("b", "10.244.2.0/24", "192.0.2.2"),
-        node("me", "10.244.0.0/24", "192.0.2.1"),
-        node("new", "", "192.0.2.3"),
-        node("nowhere", "10.244.4.0/24", ""),
-        node("six", "10.244.5.0/24", "2001:db8::1"),
-        node("a", "10.244.2.0/24", "192.0.2.7"),
+        peer_node("b", "10.244.2.0/24", "192.0.2.2"),
+        peer_node("me", "10.244.0.0/24", "192.0.2.1"),
+        peer_node("new", "", "192.0.2.3"),
+        peer_node("nowhere", "10.244.4.0/24", ""),
+        peer_node("six", "10.244.5.0/24", "2001:db8::1"),
+        peer_node("a", "10.244.2.0/24", "192.0.2.7"),
     ]
     assert peer_routes.peers_of(nodes, own_name="me") == [peer_of("a", "10.244.2.0/24", "192.0.2.7")]
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from h9s.kubelet.pods.desired_pods import PodCheckpoint
-from tests.unit.kubelet.world import make_pod
+from tests.unit.kubelet.world import assigned_pod
 
 
 def test_a_pod_is_saved_with_its_status(tmp_path):
-    pod = make_pod()
+    pod = assigned_pod()
     pod.status.phase = "Running"
     pod.status.start_time.seconds = 5
     pod.status.container_statuses.add(name="main").state.terminated.exit_code = 3
@@ -21,7 +21,7 @@ def test_a_pod_is_saved_with_its_status(tmp_path):
 
 def test_a_pod_that_has_not_started_is_not_kept_as_one_that_has(tmp_path):
     checkpoint = PodCheckpoint(tmp_path)
-    checkpoint.save(make_pod())
+    checkpoint.save(assigned_pod())
     (kept,) = checkpoint.load()
     assert not kept.status.HasField("start_time")
 
@@ -29,7 +29,7 @@ def test_a_pod_that_has_not_started_is_not_kept_as_one_that_has(tmp_path):
 def test_a_damaged_file_loses_only_its_own_pod(tmp_path):
     checkpoint = PodCheckpoint(tmp_path)
     for uid in ("a", "b", "c"):
-        checkpoint.save(make_pod(uid=uid))
+        checkpoint.save(assigned_pod(uid=uid))
     (tmp_path / "a.pod").write_bytes(b"\xff\xff")
     checkpoint.remove("b")
     checkpoint.remove("b")
@@ -37,7 +37,7 @@ def test_a_damaged_file_loses_only_its_own_pod(tmp_path):
 
 
 def test_of_several_versions_the_last_is_kept_also_where_it_is_shorter(tmp_path):
-    checkpoint, pod = PodCheckpoint(tmp_path), make_pod()
+    checkpoint, pod = PodCheckpoint(tmp_path), assigned_pod()
     for message in ("", "it cannot be started", "it runs"):
         pod.status.message = message
         checkpoint.save(pod)
@@ -52,7 +52,7 @@ def test_a_file_that_a_power_loss_has_emptied_is_no_pod(tmp_path):
 
 def test_the_last_version_stays_whole_while_the_next_one_is_written(tmp_path):
     """Else a power loss leaves half of each."""
-    checkpoint, pod = PodCheckpoint(tmp_path), make_pod()
+    checkpoint, pod = PodCheckpoint(tmp_path), assigned_pod()
     checkpoint.save(pod)
     (path,) = tmp_path.iterdir()
     content = path.read_bytes()
@@ -66,8 +66,8 @@ def test_the_last_version_stays_whole_while_the_next_one_is_written(tmp_path):
 def test_saving_does_not_block(tmp_path):
     writes: list[Callable[[], None]] = []
     checkpoint = PodCheckpoint(tmp_path, run=writes.append)
-    checkpoint.save(make_pod(uid="a"))
-    checkpoint.save(make_pod(uid="b"))
+    checkpoint.save(assigned_pod(uid="a"))
+    checkpoint.save(assigned_pod(uid="b"))
     checkpoint.remove("a")
     assert checkpoint.load() == []
     for write in writes:

@@ -4,7 +4,7 @@ from h9s._pb import core_pb2
 from h9s.api import conditions
 from h9s.kubelet.pods.observed import State
 from h9s.kubelet.runtime import RuntimeUnavailableError, SandboxError
-from tests.unit.kubelet.world import World, make_pod, two_containers
+from tests.unit.kubelet.world import World, assigned_pod, two_containers
 
 
 def test_a_new_pod_gets_a_sandbox_and_its_containers(world):
@@ -114,7 +114,7 @@ def test_another_image_for_a_running_container_replaces_it(world):
 
 
 def test_an_image_with_pull_policy_never_must_exist():
-    pod = make_pod(core_pb2.Container(name="main", image="app:1", image_pull_policy="Never"))
+    pod = assigned_pod(core_pb2.Container(name="main", image="app:1", image_pull_policy="Never"))
     world = World(pod)
     world.runtime.missing_images = {"app:1"}
     world.settle()
@@ -148,7 +148,7 @@ def test_the_reason_of_a_failed_start_is_not_shown_if_it_may_quote_a_secret(word
     reference.name, reference.key, reference.optional = "passwords", "key", True
     container.env.add(name="URL", value="db://$(KEY)")
     container.env.add(name="MODE", value="fast")
-    world = World(make_pod(container))
+    world = World(assigned_pod(container))
     world.runtime.broken_images = {"app:1"}
     world.settle()
     for said in (str(world.container()), str(world.recorder.events)):
@@ -160,7 +160,7 @@ def test_the_reason_of_a_failed_start_is_not_shown_if_it_may_quote_a_secret(word
 def test_a_reference_to_a_field_that_pods_do_not_have_is_a_config_error():
     variable = core_pb2.EnvVar(name="X")
     variable.value_from.field_ref.field_path = "spec.nonsense"
-    world = World(make_pod(core_pb2.Container(name="main", image="app:1", env=[variable])))
+    world = World(assigned_pod(core_pb2.Container(name="main", image="app:1", env=[variable])))
     world.settle()
     waiting = world.container().state.waiting
     assert waiting.reason == "CreateContainerConfigError"

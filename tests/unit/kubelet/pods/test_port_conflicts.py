@@ -5,14 +5,14 @@ from collections.abc import Iterator
 import pytest
 
 from h9s.kubelet.pods import port_conflicts
-from tests.unit.kubelet.world import World, make_pod
+from tests.unit.kubelet.world import World, assigned_pod
 
 NGINX = b"nginx: [emerg] bind() to 0.0.0.0:80 failed (98: Address already in use)\n"
 
 
 @pytest.fixture
 def world() -> Iterator[World]:
-    made = World(make_pod())
+    made = World(assigned_pod())
     made.runtime.has_own_network = False
     yield made
     made.close()

@@ -28,7 +28,7 @@ def entries(folder: Path) -> list[str]:
     return sorted(str(path.relative_to(folder)) for path in folder.rglob("*"))
 
 
-def node(tmp_path: Path, name: str) -> LinkFiles:
+def link_files_of(tmp_path: Path, name: str) -> LinkFiles:
     (tmp_path / name).mkdir(exist_ok=True)
     return LinkFiles(tmp_path / name)
 
@@ -54,9 +54,9 @@ def test_collectors_can_parse_any_name_and_id(name, tmp_path):
 
 def test_a_node_removes_its_links_after_a_restart_and_no_others(tmp_path):
     logs = tmp_path / "log"
-    node(tmp_path, "n2").update(links_of(logs, DB, RUN, Path("/db.log")))
+    link_files_of(tmp_path, "n2").update(links_of(logs, DB, RUN, Path("/db.log")))
     theirs = entries(logs)
-    node(tmp_path, "n1").update(links_of(logs, WEB, RUN, Path("/web.log")))
+    link_files_of(tmp_path, "n1").update(links_of(logs, WEB, RUN, Path("/web.log")))
     remove_all_links(tmp_path / "n1", logs)
     assert entries(logs) == theirs
     remove_all_links(tmp_path / "n2", logs)
@@ -66,8 +66,8 @@ def test_a_node_removes_its_links_after_a_restart_and_no_others(tmp_path):
 def test_a_link_of_the_same_name_from_another_cluster_stays(tmp_path):
     """A cluster that was restored from a backup has the same pod uids."""
     logs = tmp_path / "log"
-    node(tmp_path, "old").update(links_of(logs, WEB, RUN, Path("/old.log")))
-    new = node(tmp_path, "new")
+    link_files_of(tmp_path, "old").update(links_of(logs, WEB, RUN, Path("/old.log")))
+    new = link_files_of(tmp_path, "new")
     new.update(links_of(logs, WEB, ObservedContainer("cd" * 32, "app", 2, RUN.state), Path("/new.log")))
     new.update({})
     assert (logs / "pods/shop_web_uid-1/app/2.log").readlink() == Path("/old.log")

@@ -8,7 +8,7 @@ from h9s.errors import AdmissionError, InvalidError
 from h9s.kubelet.status.status_manager import StatusManager
 from h9s.testing.fake_api import FakeApi
 from tests.unit.client.virtual import new_batching_client, until, virtual
-from tests.unit.kubelet.world import make_pod
+from tests.unit.kubelet.world import assigned_pod
 
 
 @contextlib.asynccontextmanager
@@ -45,7 +45,7 @@ def status(phase):
 @virtual
 async def test_a_status_is_written_at_once_and_only_when_it_differs():
     api = FakeApi()
-    pod = put(api, make_pod())
+    pod = put(api, assigned_pod())
     async with managing(api) as manager:
         manager.report(pod, status("Running"))
         await until(lambda: stored(api).status.phase == "Running", seconds=1)
@@ -59,11 +59,11 @@ async def test_a_status_is_written_at_once_and_only_when_it_differs():
 @virtual
 async def test_statuses_that_others_wrote_are_corrected():
     api = FakeApi()
-    pod = put(api, make_pod())
+    pod = put(api, assigned_pod())
     async with managing(api) as manager:
         manager.report(pod, status("Running"))
         await until(lambda: stored(api).status.phase == "Running", seconds=1)
-        overwritten = make_pod()
+        overwritten = assigned_pod()
         overwritten.status.phase = "Unknown"
         pod = put(api, overwritten)
         manager.report(pod, status("Running"))
@@ -73,7 +73,7 @@ async def test_statuses_that_others_wrote_are_corrected():
 @virtual
 async def test_while_the_apiservers_are_away_the_newest_is_kept_and_then_sent():
     api = FakeApi()
-    pod = put(api, make_pod())
+    pod = put(api, assigned_pod())
     async with managing(api) as manager:
         for server in api.servers:
             api.kill(server)
@@ -91,7 +91,7 @@ async def test_while_the_apiservers_are_away_the_newest_is_kept_and_then_sent():
 @virtual
 async def test_a_status_that_returns_while_it_is_being_written_is_the_last_one():
     api = FakeApi()
-    pod = put(api, make_pod())
+    pod = put(api, assigned_pod())
     async with managing(api) as manager:
         for server in api.servers:
             api.kill(server)
@@ -108,8 +108,8 @@ async def test_a_status_that_returns_while_it_is_being_written_is_the_last_one()
 @virtual
 async def test_another_pod_of_the_same_name_is_not_written_to():
     api = FakeApi()
-    pod = put(api, make_pod(uid="uid-1"))
-    put(api, make_pod(uid="uid-2"))
+    pod = put(api, assigned_pod(uid="uid-1"))
+    put(api, assigned_pod(uid="uid-2"))
     async with managing(api) as manager:
         manager.report(pod, status("Running"))
         manager.finish(pod)
@@ -121,7 +121,7 @@ async def test_another_pod_of_the_same_name_is_not_written_to():
 @virtual
 async def test_a_finished_pod_is_deleted_even_after_a_failover():
     api = FakeApi()
-    pod = put(api, make_pod())
+    pod = put(api, assigned_pod())
     async with managing(api) as manager:
         api.lost_answers = 1
         manager.finish(pod)
@@ -131,7 +131,10 @@ async def test_a_finished_pod_is_deleted_even_after_a_failover():
 @virtual
 async def test_a_refused_status_does_not_delay_others():
     api = FakeApi()
-    bad, good = put(api, make_pod(uid="uid-1", name="bad")), put(api, make_pod(uid="uid-2", name="good"))
+    bad, good = (
+        put(api, assigned_pod(uid="uid-1", name="bad")),
+        put(api, assigned_pod(uid="uid-2", name="good")),
+    )
 
     def refuse(server, method, request):
         if b"uid-1" in request.SerializeToString():
@@ -147,8 +150,8 @@ async def test_a_refused_status_does_not_delay_others():
 @virtual
 async def test_conditions_that_others_set_meanwhile_are_kept():
     api = FakeApi()
-    pod = put(api, make_pod())
-    changed = make_pod()
+    pod = put(api, assigned_pod())
+    changed = assigned_pod()
     changed.status.conditions.add(type="DisruptionTarget", status="True")
     changed.status.conditions.add(type="Ready", status="Unknown")
     put(api, changed)
@@ -165,10 +168,10 @@ async def test_conditions_that_others_set_meanwhile_are_kept():
 @virtual
 async def test_a_condition_that_others_removed_stays_removed():
     api = FakeApi()
-    before = make_pod()
+    before = assigned_pod()
     before.status.conditions.add(type="example.com/gate", status="True")
     pod = put(api, before)
-    put(api, make_pod())
+    put(api, assigned_pod())
     async with managing(api) as manager:
         told = status("Running")
         told.conditions.add(type="example.com/gate", status="True")
@@ -180,7 +183,7 @@ async def test_a_condition_that_others_removed_stays_removed():
 @virtual
 async def test_one_status_after_the_other_needs_no_further_reading():
     api = FakeApi()
-    pod = put(api, make_pod())
+    pod = put(api, assigned_pod())
     async with managing(api) as manager:
         for phase in ("Pending", "Running", "Succeeded"):
             manager.report(pod, status(phase))
@@ -191,7 +194,7 @@ async def test_one_status_after_the_other_needs_no_further_reading():
 @virtual
 async def test_the_final_status_is_written_before_the_pod_is_removed():
     api = FakeApi()
-    pod = put(api, make_pod())
+    pod = put(api, assigned_pod())
     seen = []
 
     def note(server, method, request):
@@ -207,7 +210,7 @@ async def test_the_final_status_is_written_before_the_pod_is_removed():
 
 
 def put_many(api, count):
-    return [put(api, make_pod(uid=f"uid-{number}", name=f"web-{number}")) for number in range(count)]
+    return [put(api, assigned_pod(uid=f"uid-{number}", name=f"web-{number}")) for number in range(count)]
 
 
 async def all_have(api, pods, phase):
@@ -234,7 +237,7 @@ async def test_a_removed_or_changed_pod_does_not_delay_the_others_in_its_batch()
     api = FakeApi()
     pods = put_many(api, 4)
     api.objects.remove(pods[1])
-    changed = make_pod(uid="uid-2", name="web-2")
+    changed = assigned_pod(uid="uid-2", name="web-2")
     changed.status.conditions.add(type="DisruptionTarget", status="True")
     put(api, changed)
     async with managing(api) as manager:
@@ -280,7 +283,7 @@ async def test_all_statuses_are_written_after_an_outage():
 @virtual
 async def test_it_knows_its_own_statuses_but_not_what_others_added():
     api = FakeApi()
-    pod = put(api, make_pod())
+    pod = put(api, assigned_pod())
     async with managing(api) as manager:
         assert not manager.is_reported(pod)
         manager.report(pod, status("Running"))
@@ -300,7 +303,7 @@ async def test_it_knows_its_own_statuses_but_not_what_others_added():
 @virtual
 async def test_a_status_and_a_deletion_that_a_webhook_has_refused_are_sent_again():
     api = FakeApi()
-    pod = put(api, make_pod())
+    pod = put(api, assigned_pod())
     async with managing(api) as manager:
         with patch.object(api, "commit", side_effect=AdmissionError("the webhook is down")):
             manager.report(pod, status("Running"))

@@ -12,7 +12,7 @@ from h9s._pb import config_pb2, core_pb2, meta_pb2, volumes_pb2
 from h9s.kubelet.containers.run_options_generator import RunOptionsGenerator
 from h9s.kubelet.runtime import RuntimeFailureError
 from h9s.kubelet.volumes.volume_manager import VolumeManager
-from tests.unit.kubelet.world import FakeObjects, FakeRecorder, FakeServices, NoTokens, make_pod
+from tests.unit.kubelet.world import FakeObjects, FakeRecorder, FakeServices, NoTokens, assigned_pod
 
 PATHS = ["a", "b", "a/b", "..", "../x", "/etc", "loop", "out", "", ".", "x" * 300, "\0", "a\0"]
 TEXTS = st.one_of(st.sampled_from([*PATHS, "$(A)", "$(NO)"]), st.text(max_size=5))
@@ -99,7 +99,7 @@ def test_any_spec_gives_mounts_within_the_pods_own_directory_or_an_error_of_the_
 ):
     volume.name = "v"
     container = core_pb2.Container(name="main", volume_mounts=mounts, env=variables)
-    pod = make_pod(container, volumes=[volume])
+    pod = assigned_pod(container, volumes=[volume])
     objects = FakeObjects()
     for name in ("one", "two"):
         meta = meta_pb2.ObjectMeta(name=name, namespace="default")

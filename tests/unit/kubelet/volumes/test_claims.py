@@ -4,7 +4,7 @@ import threading
 
 from h9s._pb import meta_pb2, volumes_pb2
 from h9s.kubelet.volumes import claims
-from tests.unit.kubelet.world import FakeObjects, make_pod
+from tests.unit.kubelet.world import FakeObjects, assigned_pod
 
 
 async def test_disk_access_does_not_block_the_event_loop(monkeypatch):
@@ -29,7 +29,7 @@ async def test_disk_access_does_not_block_the_event_loop(monkeypatch):
     monkeypatch.setattr(claims, "ensure_host_path", lambda *_, **__: threads.append(threading.get_ident()))
     volume = volumes_pb2.Volume(name="v")
     volume.persistent_volume_claim.claim_name = "data"
-    found = await claims.claimed_path(objects, make_pod(), volume)
+    found = await claims.claimed_path(objects, assigned_pod(), volume)
     assert found.path == "/srv"
     assert len(threads) == 1
     assert threads != [threading.get_ident()]

@@ -14,7 +14,7 @@ from h9s.kubelet.volumes.atomic_writer import write_payload
 from h9s.kubelet.volumes.payload import File
 from h9s.kubelet.volumes.sub_paths import MountPoint, make
 from h9s.kubelet.volumes.volume_manager import VolumeManager, VolumePath
-from tests.unit.kubelet.world import make_pod
+from tests.unit.kubelet.world import assigned_pod
 
 
 def mounted(tmp_path: Path, volume_paths: dict[str, VolumePath], *mounts: dict[str, Any]) -> None:
@@ -23,7 +23,7 @@ def mounted(tmp_path: Path, volume_paths: dict[str, VolumePath], *mounts: dict[s
     for mount in mounts:
         container.volume_mounts.add(**mount)
     volumes = VolumeManager(tmp_path / "data", may_mount=False)
-    asyncio.run(volumes.container_mounts(make_pod(container), container, volume_paths, {}))
+    asyncio.run(volumes.container_mounts(assigned_pod(container), container, volume_paths, {}))
 
 
 def place(tmp_path: Path, name: str, **options) -> VolumePath:

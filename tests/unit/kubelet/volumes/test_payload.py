@@ -13,7 +13,7 @@ from h9s.kubelet.volumes.payload import (
     payload,
     shows_objects,
 )
-from tests.unit.kubelet.world import make_pod
+from tests.unit.kubelet.world import assigned_pod
 
 REFERENCED = Referenced(
     {"settings": config_pb2.ConfigMap(data={"a": "1", "b": "2"}, binary_data={"raw": b"\xff"})},
@@ -47,7 +47,7 @@ def field(path, field_path, **fields):
 
 
 def files(volume, pod=None):
-    return dict(payload(volume, pod or make_pod(), REFERENCED, Allocatable(2000, 1 << 30)))
+    return dict(payload(volume, pod or assigned_pod(), REFERENCED, Allocatable(2000, 1 << 30)))
 
 
 def test_all_keys_are_files_of_the_default_mode():
@@ -94,7 +94,7 @@ def test_no_path_leaves_the_volume_or_hides_its_links(path):
 def test_a_pods_own_fields_and_resources_are_files():
     container = core_pb2.Container(name="main")
     container.resources.limits["memory"] = "64Mi"
-    pod = make_pod(container)
+    pod = assigned_pod(container)
     pod.metadata.labels.update({"b": 'say "hi"\n', "a": "1"})
     size = volumes_pb2.DownwardAPIVolumeFile(path="size", mode=0o400)
     size.resource_field_ref.container_name, size.resource_field_ref.resource = "main", "limits.memory"

@@ -11,30 +11,30 @@ from h9s.machine.firewall.needs import VXLAN_PORT, WIREGUARD_PORT, ClusterFacts,
 from h9s.machine_parts.layout import Ports
 from h9s.machine_parts.settings import MachineSettings
 from h9s.network import wireguard
+from tests.builders.nodes import node
+from tests.builders.pods import container, pod
 
 SETTINGS = MachineSettings(node_name="h1", vip="192.0.2.240")
 SERVER, WORKER = Machine("h1", True, SETTINGS), Machine("h1", False, SETTINGS)
 
 
-def node(name: str, internal: str, external: str = "") -> core_pb2.Node:
-    made = core_pb2.Node()
-    made.metadata.name = name
-    for kind, address in (("Hostname", name), ("InternalIP", internal), ("ExternalIP", external)):
-        made.status.addresses.add(type=kind, address=address)
-    return made
+def addressed_node(name: str, internal: str, external: str = "") -> core_pb2.Node:
+    return node(name, addresses={"Hostname": name, "InternalIP": internal, "ExternalIP": external})
 
 
-def pod(port: int, *, host_network: bool, phase: str = "Running") -> core_pb2.Pod:
-    made = core_pb2.Pod(spec=core_pb2.PodSpec(host_network=host_network))
-    made.status.phase = phase
-    made.spec.containers.add().ports.add(container_port=port)
-    return made
+def pod_with_port(port: int, *, host_network: bool, phase: str = "Running") -> core_pb2.Pod:
+    listening = container(ports=[{"container_port": port}])
+    return pod(containers=[listening], phase=phase, spec={"host_network": host_network})
 
 
 NETWORK = network_pb2.ClusterNetworkSpec(pod_cidr="10.244.0.0/16", dns_address="10.96.0.10")
 FACTS = ClusterFacts(
     network=NETWORK,
-    nodes=[node("h1", "192.0.2.1"), node("h2", "192.0.2.2", "192.0.2.240"), node("w", "192.0.2.10")],
+    nodes=[
+        addressed_node("h1", "192.0.2.1"),
+        addressed_node("h2", "192.0.2.2", "192.0.2.240"),
+        addressed_node("w", "192.0.2.10"),
+    ],
     servers=["192.0.2.2", "192.0.2.3"],
     is_complete=True,
 )
@@ -76,9 +76,9 @@ def test_a_server_without_pods_forwards_nothing_and_ports_follow_the_settings() 
 
 def test_members_reach_the_declared_ports_of_running_pods_in_the_hosts_network() -> None:
     pods = [
-        pod(9100, host_network=True),
-        pod(22, host_network=False),
-        pod(25, host_network=True, phase="Failed"),
+        pod_with_port(9100, host_network=True),
+        pod_with_port(22, host_network=False),
+        pod_with_port(25, host_network=True, phase="Failed"),
     ]
     (opening,) = set(needs_of(WORKER, replace(FACTS, pods=pods)).openings) - set(
         needs_of(WORKER, FACTS).openings
@@ -91,9 +91,9 @@ def test_members_reach_the_declared_ports_of_running_pods_in_the_hosts_network()
 
 def test_a_node_cannot_name_everyone_as_its_address() -> None:
     nodes = [
-        node("a", "0.0.0.0", "0.0.0.0/0"),
-        node("b", "any", 'fe80::1%" accept'),
-        node("c", "2001:DB8::1"),
+        addressed_node("a", "0.0.0.0", "0.0.0.0/0"),
+        addressed_node("b", "any", 'fe80::1%" accept'),
+        addressed_node("c", "2001:DB8::1"),
     ]
     (howbelet,) = needs_of(WORKER, ClusterFacts(nodes=nodes)).openings[:1]
     assert howbelet.sources == ("2001:db8::1",)
@@ -112,7 +112,7 @@ def test_pods_on_dockers_bridge_reach_the_dns_and_docker_forwards_for_them() -> 
 
 
 def test_a_node_with_several_networks_is_let_in_from_each() -> None:
-    other = node("h2", "192.0.2.2")
+    other = addressed_node("h2", "192.0.2.2")
     other.metadata.annotations[SOURCE_ADDRESSES] = "198.51.100.2,203.0.113.2"
     assert needs_of(WORKER, ClusterFacts(nodes=[other])).members == (
         "192.0.2.2",
@@ -133,7 +133,7 @@ def test_the_administrators_rule_for_http_narrows_neither_https_nor_wireguard() 
 
 
 def test_nodes_reach_the_copies_of_a_machine_that_can_keep_some() -> None:
-    own, other = node("h1", "192.0.2.1"), node("h2", "192.0.2.2")
+    own, other = addressed_node("h1", "192.0.2.1"), addressed_node("h2", "192.0.2.2")
     own.metadata.annotations[NODE_OFFER], other.spec.pod_cidr = Offer().annotation(), "10.244.2.0/24"
     facts = replace(FACTS, nodes=[own, other])
     assert "TCP 17400-18399 from 192.0.2.2 (replicated volumes)" in needs_of(WORKER, facts).describe()
@@ -146,7 +146,7 @@ def test_nodes_reach_the_copies_of_a_machine_that_can_keep_some() -> None:
 
 def test_members_reach_the_port_for_prometheus_that_the_howbelet_has_got() -> None:
     for announced, opened in (("10250", [(10250,)]), ("7462", [(7462,)]), ("22", [])):
-        own = node("h1", "192.0.2.1")
+        own = addressed_node("h1", "192.0.2.1")
         own.metadata.annotations["h9s.io/metrics-port"] = announced
         needs = needs_of(WORKER, replace(FACTS, nodes=[own]))
         found = [

@@ -35,6 +35,7 @@ from h9s.raft.snapshots.new_log import create_log
 from h9s.store.keyspace import KeyspaceEditor
 from h9s.store.model import KeyValue
 from h9s.store.state_machine import StateMachine
+from tests.builders.pods import pod
 
 SETTINGS = LocalSettings(cluster_id="local", base_port=7400, workers=2, runtime="process")
 
@@ -58,9 +59,8 @@ def state_of(*messages):
     return empty._replace(groups=editor.finish(), objects=len(messages))
 
 
-def pod(name, *, owner="", phase="Running"):
-    found = named(core_pb2.Pod(), name, "default")
-    found.spec.node_name, found.status.phase, found.status.pod_ip = "n2", phase, "10.128.0.7"
+def pod_on_n2(name, *, owner="", phase="Running"):
+    found = pod(name, node="n2", containers=(), phase=phase, ip="10.128.0.7")
     if owner:
         found.metadata.owner_references.add(kind=owner, name="owner", controller=True)
     return found
@@ -79,7 +79,7 @@ def objects(local):
     service.spec.cluster_ip = "127.128.0.9"
     return [
         *(named(core_pb2.Node(), name) for name in ("n1", "n2")),
-        *(pod("web"), pod("of-node", owner="DaemonSet"), pod("done", phase="Succeeded")),
+        *(pod_on_n2("web"), pod_on_n2("of-node", owner="DaemonSet"), pod_on_n2("done", phase="Succeeded")),
         *(network, volume, service),
     ]
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from h9s._pb import cluster_pb2, core_pb2, meta_pb2
-from h9s.api.cluster.components import HOWBELET_RESTARTING, READY
+from h9s._pb import cluster_pb2
+from h9s.api.cluster.components import HOWBELET_RESTARTING
 from h9s.client.machines.maintenance_plans import restart_sequence
 from h9s.machine.supervisor.state import ComponentState, SupervisorState
 from h9s.machine.upgrade.readiness import (
@@ -13,6 +13,7 @@ from h9s.machine.upgrade.readiness import (
     missing_replica,
     restart_problem,
 )
+from tests.builders.nodes import node
 
 
 def leader(**replicas):
@@ -60,16 +61,19 @@ def test_a_worker_may_always_restart():
     assert restart_problem(leader(m1="well", m2="silent"), "w1") == ""
 
 
-def node(name, *, reason="KubeletReady", status="True", version="v2"):
-    found = core_pb2.Node()
-    found.metadata.name = name
-    found.status.conditions.append(meta_pb2.Condition(type=READY, status=status, reason=reason))
-    found.status.node_info.kubelet_version = version
+def upgraded_node(name, *, reason="KubeletReady", status="True", version="v2"):
+    found = node(name, ready=status, version=version)
+    found.status.conditions[0].reason = reason
     return found
 
 
 def test_servers_come_first_with_their_leader_last_and_lost_workers_at_the_end():
-    nodes = [node("w2"), node("w1", status="Unknown"), node("m1"), node("w3")]
+    nodes = [
+        upgraded_node("w2"),
+        upgraded_node("w1", status="Unknown"),
+        upgraded_node("m1"),
+        upgraded_node("w3"),
+    ]
     sequence = restart_sequence(leader(m2="well", m3="well", m1="well"), nodes)
     assert sequence == ["m1", "m3", "m2", "w2", "w3", "w1"]
 
@@ -85,10 +89,10 @@ def test_a_replica_is_back_when_it_has_the_whole_log():
 
 
 def test_a_node_is_back_when_its_new_howbelet_reports():
-    assert missing_node(node("w1"), version="2") == ""
-    assert "ready" in missing_node(node("w1", reason=HOWBELET_RESTARTING), version="2")
-    assert "ready" in missing_node(node("w1", status="Unknown"), version="2")
-    assert "new version" in missing_node(node("w1", version="v1"), version="2")
+    assert missing_node(upgraded_node("w1"), version="2") == ""
+    assert "ready" in missing_node(upgraded_node("w1", reason=HOWBELET_RESTARTING), version="2")
+    assert "ready" in missing_node(upgraded_node("w1", status="Unknown"), version="2")
+    assert "new version" in missing_node(upgraded_node("w1", version="v1"), version="2")
 
 
 def test_a_component_that_ends_again_and_again_is_broken():

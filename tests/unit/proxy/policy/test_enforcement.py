@@ -13,6 +13,7 @@ from h9s.client.caches.shared_informers import CheckpointFile
 from h9s.network.nftables import NftablesError
 from h9s.proxy.policy.enforcement import PolicyEnforcement
 from h9s.testing.fake_api import FakeApi
+from tests.builders.pods import pod
 from tests.unit.client.virtual import new_client, until, virtual
 
 
@@ -64,12 +65,8 @@ async def enforcement(
     await asyncio.gather(task, return_exceptions=True)
 
 
-def pod(address: str = "10.0.1.7", name: str = "web") -> core_pb2.Pod:
-    return core_pb2.Pod(
-        metadata=meta_pb2.ObjectMeta(name=name, namespace="default"),
-        spec=core_pb2.PodSpec(node_name="n1", containers=[core_pb2.Container(name="main", image="i")]),
-        status=core_pb2.PodStatus(phase="Running", pod_ip=address),
-    )
+def pod_at(address: str = "10.0.1.7", name: str = "web") -> core_pb2.Pod:
+    return pod(name, node="n1", phase="Running", ip=address)
 
 
 def policy() -> networking_pb2.NetworkPolicy:
@@ -83,7 +80,7 @@ async def populated() -> FakeApi:
     api = FakeApi()
     client = new_client(api)
     await client.create(core_pb2.Node(metadata=meta_pb2.ObjectMeta(name="n1")))
-    await client.create(pod())
+    await client.create(pod_at())
     await client.create(policy())
     return api
 
@@ -94,7 +91,7 @@ async def test_existing_policies_are_enforced_and_changes_are_applied():
     async with enforcement(api, table):
         await until(lambda: table.checks("10.0.1.7"))
         client = new_client(api, seed=3)
-        await client.create(pod("10.0.1.8", "second"))
+        await client.create(pod_at("10.0.1.8", "second"))
         await until(lambda: table.checks("10.0.1.8"), seconds=0.1)
         await client.delete(networking_pb2.NetworkPolicy, "none", "default")
         await until(lambda: not table.checks("10.0.1.7"), seconds=0.1)
@@ -106,7 +103,7 @@ async def test_irrelevant_changes_of_a_pods_status_are_ignored():
     async with enforcement(api, table):
         await until(lambda: table.checks("10.0.1.7"))
         before = len(table.changes)
-        ready = pod()
+        ready = pod_at()
         ready.status.message = "all is well"
         await new_client(api, seed=3).update(ready)
         await asyncio.sleep(5)
