@@ -30,7 +30,7 @@ LOGIN = json.dumps({"auths": {"r.example": {"username": "bob", "password": "hush
 CLAIM = "volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]"
 
 
-class World:
+class NodesWithEngines:
     """Three nodes with engines, and one workload, whose pods have the label `app=app`."""
 
     def __init__(self, cluster: SimCluster) -> None:
@@ -108,7 +108,7 @@ class World:
 @pytest.fixture
 def play(monkeypatch, tmp_path):
     """Runs a story, by default on nodes of this version."""
-    worlds: list[World] = []
+    worlds: list[NodesWithEngines] = []
 
     def howbelet(client, runtime, **options):
         name = options["settings"].node_name
@@ -123,7 +123,7 @@ def play(monkeypatch, tmp_path):
 
     def run(story, *, upgrade=True):
         async def whole(cluster):
-            worlds.append(world := World(cluster))
+            worlds.append(world := NodesWithEngines(cluster))
             if upgrade:
                 await world.restart_howbelets()
             await story(world)

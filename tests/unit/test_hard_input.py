@@ -24,7 +24,7 @@ from h9s.presentation.jsonpath import Path, Template
 from h9s.syntax import caches, cron_schedules, image_names
 from h9s.syntax.completion_indexes import Indexes
 from tests.builders.pods import pod
-from tests.unit.apiserver.support import World
+from tests.unit.apiserver.support import CommitPath
 
 MEGABYTE = 2**20
 
@@ -116,7 +116,7 @@ class TestWhatIsKept:
 
     def test_not_all_large_pods(self, monkeypatch):
         monkeypatch.setattr(caches, "MAX_BYTES", MEGABYTE // 4)
-        world = World()
+        world = CommitPath()
         world.decided(create(pod()))
         with memory(peak=5 * MEGABYTE, kept=2 * MEGABYTE):
             for number in range(50):

@@ -60,8 +60,8 @@ async def _echo(request):
     return response
 
 
-class World:
-    """`ask` gives a response whose body was read."""
+class AnnotatedSites:
+    """The sites behind one HAProxy. `ask` returns a response whose body was read."""
 
     def __init__(self, folder, ingresses, pod_port, session, hosts, others):
         self.folder = folder
@@ -147,7 +147,7 @@ async def annotated(folder, ingresses, *, hosts=("127.0.0.1",), others=None, **l
         await web.TCPSite(runner, host, port).start()
     connector = aiohttp.TCPConnector(force_close=True)
     async with aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar()) as session:
-        world = World(folder, ingresses, port, session, hosts, others or {})
+        world = AnnotatedSites(folder, ingresses, port, session, hosts, others or {})
         world.listen = replace(world.listen, **listen)
         tasks = [asyncio.create_task(one.run()) for one in (world.haproxy, world.passwords, world.log)]
         try:

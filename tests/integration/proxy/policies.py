@@ -22,7 +22,7 @@ from tests.integration.proxy.hosts import (
     ask,
     pod_address,
 )
-from tests.unit.proxy.policy.worlds import NODE, World
+from tests.unit.proxy.policy.worlds import NODE, PolicyCluster
 from tests.waiting import expiring
 
 TABLE = "h9s-policies-test"
@@ -36,7 +36,7 @@ class Policies:
 
     def __init__(self, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
         self._run = run
-        self.world = World()
+        self.world = PolicyCluster()
         self.state = PolicyState([NODE])
         self.state.ranges_changed(frozenset([OWN_RANGE]))
         self.table: ManagedTable = run(self._open())

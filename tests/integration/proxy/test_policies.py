@@ -53,7 +53,7 @@ from tests.integration.proxy.policies import (
     reaches,
     reaches_udp,
 )
-from tests.unit.proxy.policy.worlds import NODE, World, objects
+from tests.unit.proxy.policy.worlds import NODE, PolicyCluster, objects
 from tests.waiting import TIMEOUT_SECONDS, block_until, until
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
@@ -373,7 +373,7 @@ def alone() -> Iterator[NetworkNamespace]:
 @settings(max_examples=40, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 def test_incremental_changes_lead_to_the_same_table_as_a_full_ruleset(alone, history):
     nftables = alone.call(Nftables)
-    world, state = World(), PolicyState([NODE])
+    world, state = PolicyCluster(), PolicyState([NODE])
     replace_table(nftables, "one-by-one", state.table.full_ruleset("one-by-one"))
     state.ranges_changed(frozenset(["10.0.1.0/24"]))
     for obj, stays in history:

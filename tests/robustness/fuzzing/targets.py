@@ -35,7 +35,7 @@ from h9s.kubelet.docker_socket.api import CallError, DockerApi
 from h9s.presentation import jsonpath
 from h9s.syntax import completion_indexes, cron_schedules, durations, image_names, quantity
 from tests.robustness.fuzzing.choices import Choices
-from tests.unit.apiserver.support import World
+from tests.unit.apiserver.support import CommitPath
 
 _NOW = 1_700_000_000
 _METADATA = {"name": "a", "labels": {"a": "b", "n": "1"}, "finalizers": ["a", "b"]}
@@ -251,7 +251,7 @@ def documents(data: bytes) -> None:
 @_target()
 def commits(data: bytes) -> None:
     """Defaults, validation and admission, which call most parsers of single values."""
-    choices, world = Choices(data), World()
+    choices, world = Choices(data), CommitPath()
     kind = choices.one_of(KINDS)
     fields = kind.message.DESCRIPTOR.fields_by_name
     document = choices.document(kind.message.DESCRIPTOR)

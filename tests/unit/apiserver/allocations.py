@@ -14,13 +14,13 @@ from h9s.store.protocol import View
 from tests.builders.metadata import meta
 from tests.builders.nodes import node
 from tests.builders.services import cluster_network
-from tests.unit.apiserver.support import World
+from tests.unit.apiserver.support import CommitPath
 
 REFUSED = (AlreadyExistsError, ConflictError, InvalidError, NotFoundError)
 
 
-def world_with(*namespaces: str, **fields: Any) -> World:
-    world = World(*namespaces)
+def world_with(*namespaces: str, **fields: Any) -> CommitPath:
+    world = CommitPath(*namespaces)
     world.commit(create(cluster_network(**fields)), caller=SYSTEM)
     return world
 

@@ -53,7 +53,7 @@ def virtual(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., Non
     return run
 
 
-class World:
+class CommitPath:
     """The pure decision and the pure state machine, one Commit after the other."""
 
     def __init__(self, *namespaces: str, now: int = NOW) -> None:

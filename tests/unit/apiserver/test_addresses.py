@@ -14,12 +14,12 @@ from tests.builders.metadata import copy_of, namespace
 from tests.builders.nodes import node
 from tests.builders.services import cluster_network, service_with_ports
 from tests.unit.apiserver.allocations import POOL, world_with
-from tests.unit.apiserver.support import NODE_1, Cluster, World, virtual
+from tests.unit.apiserver.support import NODE_1, Cluster, CommitPath, virtual
 
 SMALL = {"service_cidr": "10.96.0.0/27", "node_port_range": "30000-30003", "pod_cidr": "10.244.0.0/23"}
 
 
-def allocations(world: World) -> dict[str, str]:
+def allocations(world: CommitPath) -> dict[str, str]:
     """The names of all that is given -> the names of who has it."""
     found = world.machine.view().scan(ALLOCATION.key_prefix)
     owned = [network_pb2.Allocation.FromString(each.value) for each in found]
@@ -131,7 +131,7 @@ class TestClusterIP:
         assert allocations(world) == {}
 
 
-def allocations_after(world: World, *ops: Any) -> dict[str, str]:
+def allocations_after(world: CommitPath, *ops: Any) -> dict[str, str]:
     world.commit(*ops)
     return allocations(world)
 
@@ -350,7 +350,7 @@ class TestBefore:
     """What was stored before there was a network."""
 
     def test_nothing_is_given_without_a_network_and_the_next_write_gives_it(self):
-        world = World()
+        world = CommitPath()
         assert world.commit_one(create(service_with_ports(type="NodePort"))).spec.cluster_ip == ""
         world.commit(create(node("n1")))
         world.commit(create(cluster_network()), caller=SYSTEM)
@@ -361,7 +361,7 @@ class TestBefore:
         assert len(allocations(world)) == 3
 
     def test_an_address_that_it_never_had_is_replaced_where_it_cannot_have_it(self):
-        world = World()
+        world = CommitPath()
         for name, address in (("a", "10.96.0.5"), ("b", "10.96.0.5"), ("c", "172.16.0.1")):
             world.commit(create(service_with_ports(name, cluster_ip=address)))
         world.commit(create(cluster_network()), caller=SYSTEM)

@@ -13,7 +13,7 @@ from h9s.testing.virtual_loop import run_virtual
 from tests.builders.metadata import namespace
 from tests.builders.services import small_network
 from tests.unit.apiserver.allocations import REFUSED, Step, assert_true_to_what_there_is
-from tests.unit.apiserver.support import Cluster, World
+from tests.unit.apiserver.support import Cluster, CommitPath
 
 steps = st.builds(
     Step,
@@ -27,7 +27,7 @@ steps = st.builds(
 commits = st.lists(steps, min_size=1, max_size=3)
 
 
-def attempt(world: World, commit: list[Step]) -> None:
+def attempt(world: CommitPath, commit: list[Step]) -> None:
     try:
         world.commit(*(step.operation() for step in commit))
     except REFUSED:
@@ -37,7 +37,7 @@ def attempt(world: World, commit: list[Step]) -> None:
 @given(st.lists(st.lists(commits, min_size=1, max_size=4), max_size=10))
 @settings(max_examples=200, deadline=None)
 def test_decisions_on_one_state_never_give_anything_twice_nor_lose_it(rounds):
-    world = World()
+    world = CommitPath()
     world.commit(create(small_network()), caller=SYSTEM)
     for together in rounds:
         decisions = [world.decide(*(step.operation() for step in commit)) for commit in together]

@@ -22,7 +22,7 @@ from h9s.client.operations import create, delete, update, update_status
 from h9s.errors import ForbiddenError, InvalidError, RefusedError
 from h9s.store.protocol import Leadership
 from tests.builders.metadata import copy_of, meta
-from tests.unit.apiserver.support import ADMIN, NODE_1, OPERATOR, REPLICA, Cluster, World, virtual
+from tests.unit.apiserver.support import ADMIN, NODE_1, OPERATOR, REPLICA, Cluster, CommitPath, virtual
 
 SECRET, CONFIG_MAP = kind_of(config_pb2.Secret), kind_of(config_pb2.ConfigMap)
 
@@ -65,7 +65,7 @@ async def test_an_upgraded_cluster_gets_the_namespaces_that_it_lacks():
 
 
 def test_only_administrators_write_it_and_nobody_deletes_it():
-    world = World()
+    world = CommitPath()
     world.commit(create(default_network()), caller=SYSTEM)
     changed = default_network()
     changed.spec.load_balancer_addresses.append("192.0.2.0/24")
@@ -166,7 +166,7 @@ def test_allocations_are_the_apiservers_own_and_everybody_sees_them():
     allocation = network_pb2.Allocation(metadata=meta("service-10.96.0.9"))
     for caller in (ADMIN, OPERATOR, NODE_1, REPLICA):
         with pytest.raises(ForbiddenError):
-            World().commit(create(allocation), caller=caller)
+            CommitPath().commit(create(allocation), caller=caller)
         authorize_read(caller, kind_of(allocation))
         authorize_read(caller, kind_of(default_network()))
 
@@ -182,7 +182,7 @@ class TestIngress:
         return ingress
 
     def test_it_reads_the_certificates_that_an_ingress_names(self):
-        world = World("default", "other")
+        world = CommitPath("default", "other")
         world.commit(create(self.ingress()))
         authorize_reference(NODE_1, SECRET, "default", "shop-tls", world.machine.view())
         for namespace, name in (("default", "shop"), ("default", "tls"), ("other", "shop-tls")):
@@ -194,7 +194,7 @@ class TestIngress:
             authorize_reference(NODE_1, CONFIG_MAP, "default", "shop-tls", world.machine.view())
 
     def test_it_writes_their_status_and_nothing_else(self):
-        world = World()
+        world = CommitPath()
         world.commit(create(self.ingress()))
         reported = self.ingress()
         reported.status.load_balancer.ingress.add(ip="192.0.2.1")

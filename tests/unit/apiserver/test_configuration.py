@@ -8,7 +8,7 @@ from h9s._pb import config_pb2
 from h9s.client.operations import create, update
 from h9s.errors import InvalidError
 from tests.builders.metadata import meta
-from tests.unit.apiserver.support import World
+from tests.unit.apiserver.support import CommitPath
 
 
 def config_map(*, immutable: bool | None = None, **data: str) -> config_pb2.ConfigMap:
@@ -26,7 +26,7 @@ def secret(
 
 class TestImmutable:
     def test_a_config_map_stays_as_it_is_but_for_its_metadata(self):
-        world = World()
+        world = CommitPath()
         world.commit(create(config_map(immutable=True, a="1")))
         for changed in (
             config_map(immutable=True, a="2"),
@@ -40,7 +40,7 @@ class TestImmutable:
         world.commit(update(labelled))
 
     def test_a_secret_too(self):
-        world = World()
+        world = CommitPath()
         world.commit(create(secret(immutable=True, a=b"1")))
         for changed in (
             secret(immutable=True, a=b"2"),
@@ -52,7 +52,7 @@ class TestImmutable:
         world.commit(update(secret(immutable=True, texts={"a": "1"})))
 
     def test_what_can_be_changed_can_become_immutable(self):
-        world = World()
+        world = CommitPath()
         world.commit(create(config_map(a="1")))
         world.commit(update(config_map(immutable=True, a="2")))
         with pytest.raises(InvalidError):
@@ -61,12 +61,12 @@ class TestImmutable:
 
 class TestSecrets:
     def test_text_becomes_data_and_wins(self):
-        made = World().commit_one(create(secret(texts={"a": "text"}, a=b"data", b=b"more")))
+        made = CommitPath().commit_one(create(secret(texts={"a": "text"}, a=b"data", b=b"more")))
         assert dict(made.data) == {"a": b"text", "b": b"more"}
         assert not made.string_data
 
     def test_the_type_stays(self):
-        world = World()
+        world = CommitPath()
         world.commit(create(secret("example.com/kind", a=b"1")))
         assert world.commit_one(update(secret(a=b"2"))).type == "example.com/kind"
         with pytest.raises(InvalidError, match="type: cannot be changed"):
@@ -87,16 +87,18 @@ class TestSecrets:
     )
     def test_types_have_rules(self, bad, good):
         with pytest.raises(InvalidError, match=r"data\["):
-            World().commit(create(bad))
+            CommitPath().commit(create(bad))
         for key, value in good.items():
             bad.data[key] = value
-        World().commit(create(bad))
+        CommitPath().commit(create(bad))
 
     def test_a_token_names_its_account(self):
         kind = "kubernetes.io/service-account-token"
         with pytest.raises(InvalidError, match="annotations"):
-            World().commit(create(secret(kind)))
-        World().commit(create(secret(kind, annotations={"kubernetes.io/service-account.name": "default"})))
+            CommitPath().commit(create(secret(kind)))
+        CommitPath().commit(
+            create(secret(kind, annotations={"kubernetes.io/service-account.name": "default"}))
+        )
 
 
 class TestQuotas:
@@ -119,7 +121,7 @@ class TestQuotas:
     )
     def test_what_cannot_be_counted_is_refused(self, hard, scopes, message):
         with pytest.raises(InvalidError, match=message):
-            World().commit(create(self.quota(hard, *scopes)))
+            CommitPath().commit(create(self.quota(hard, *scopes)))
 
     def test_all_that_kubernetes_limits_can_be(self):
         hard = dict.fromkeys(
@@ -132,10 +134,10 @@ class TestQuotas:
             ),
             "1",
         )
-        World().commit(create(self.quota(hard)))
+        CommitPath().commit(create(self.quota(hard)))
 
     def test_scopes_stay(self):
-        world = World()
+        world = CommitPath()
         world.commit(create(self.quota({"pods": "1"}, "BestEffort")))
         with pytest.raises(InvalidError, match="scopes: cannot be changed"):
             world.commit(update(self.quota({"pods": "1"}, "NotBestEffort")))

@@ -8,12 +8,12 @@ from h9s.errors import ConflictError, ForbiddenError, InvalidError, NotFoundErro
 from tests.builders.leases import lease
 from tests.builders.metadata import copy_of, namespace
 from tests.builders.pods import pod
-from tests.unit.apiserver.support import NODE_1, World
+from tests.unit.apiserver.support import NODE_1, CommitPath
 
 
 @pytest.fixture
 def world():
-    return World()
+    return CommitPath()
 
 
 class TestPods:
@@ -123,7 +123,7 @@ class TestNamespaces:
 
     @pytest.mark.parametrize("name", ["default", "h9s-system"])
     def test_those_of_the_system_stay(self, name):
-        world = World("default", "h9s-system")
+        world = CommitPath("default", "h9s-system")
         with pytest.raises(ForbiddenError, match="cannot be deleted"):
             world.commit(delete(core_pb2.Namespace, name))
 

@@ -13,7 +13,7 @@ from h9s.errors import AlreadyExistsError, ConflictError, InvalidError, NotFound
 from tests.builders.leases import lease
 from tests.builders.metadata import copy_of
 from tests.builders.pods import pod
-from tests.unit.apiserver.support import World
+from tests.unit.apiserver.support import CommitPath
 
 
 def guards_of(decision):
@@ -31,11 +31,11 @@ ACCOUNT = "/core/ServiceAccount/default/default"
 
 
 def test_a_create_relies_on_its_namespace_and_asks_for_a_free_name():
-    assert guards_of(World().decide(create(lease()))) == {NAMESPACE: (1, False), key(lease()): (0, True)}
+    assert guards_of(CommitPath().decide(create(lease()))) == {NAMESPACE: (1, False), key(lease()): (0, True)}
 
 
 def test_a_pod_relies_on_its_account_too():
-    assert guards_of(World().decide(create(pod()))) == {
+    assert guards_of(CommitPath().decide(create(pod()))) == {
         NAMESPACE: (1, False),
         ACCOUNT: (1, False),
         key(pod()): (0, True),
@@ -43,19 +43,19 @@ def test_a_pod_relies_on_its_account_too():
 
 
 def test_a_generated_name_is_not_what_the_client_asked_for():
-    decision = World().decide(create(copy_of(lease(""), generate_name="x-")))
+    decision = CommitPath().decide(create(copy_of(lease(""), generate_name="x-")))
     assert [client for _, client in guards_of(decision).values()] == [False, False]
 
 
 def test_an_update_relies_on_what_it_was_merged_with():
-    world = World()
+    world = CommitPath()
     created = world.commit_one(create(lease()))
     assert guards_of(world.decide(update(lease(holder="x")))) == {key(lease()): (2, False)}
     assert guards_of(world.decide(update(created))) == {key(lease()): (2, True)}
 
 
 def test_a_delete_too():
-    world = World()
+    world = CommitPath()
     world.commit(create(lease()))
     assert guards_of(world.decide(delete(lease()))) == {key(lease()): (2, False)}
     assert guards_of(world.decide(delete(lease(), mod_revision=2))) == {key(lease()): (2, True)}
@@ -63,7 +63,7 @@ def test_a_delete_too():
 
 
 def test_a_decision_that_the_state_has_left_behind_does_nothing():
-    world = World()
+    world = CommitPath()
     world.commit(create(lease()))
     late = world.decide(update(lease(holder="late")), create(pod()))
     world.commit(update(lease(holder="first")))
@@ -87,7 +87,7 @@ def test_a_decision_that_the_state_has_left_behind_does_nothing():
     ],
 )
 def test_a_failed_guard_of_the_clients_says_what_it_means_to_it(first, second, error):
-    world = World()
+    world = CommitPath()
     world.commit(create(lease()))
     ops = [create(pod("other")), second]
     late = world.decide(*ops)
@@ -105,17 +105,17 @@ def test_a_failed_guard_of_the_clients_says_what_it_means_to_it(first, second, e
 class TestLimits:
     def test_a_commit_has_operations(self):
         with pytest.raises(InvalidError, match="no operations"):
-            World().commit()
+            CommitPath().commit()
 
     def test_but_not_too_many(self):
-        world = World()
+        world = CommitPath()
         world.commit(*[create(lease(f"l{i}")) for i in range(MAX_OPERATIONS)])
         with pytest.raises(TooLargeError, match="1001 operations"):
             world.commit(*[delete(core_pb2.Pod, f"l{i}", "default") for i in range(MAX_OPERATIONS + 1)])
 
     def test_and_not_too_large(self):
-        world = World()
+        world = CommitPath()
         large = [create(pod(f"p{i}", annotations={"a": "x" * 200_000})) for i in range(8)]
         world.commit(*large[:7])
         with pytest.raises(TooLargeError, match="bytes"):
-            World().commit(*large)
+            CommitPath().commit(*large)

@@ -8,13 +8,13 @@ from h9s.client import operations
 from h9s.errors import InvalidError
 from tests.builders.pods import pod
 from tests.builders.workloads import replica_set
-from tests.unit.apiserver.support import World
+from tests.unit.apiserver.support import CommitPath
 
 LONGEST = "a" * 4096
 
 
 def test_a_longer_name_is_refused_in_pods_templates_and_updates():
-    world = World()
+    world = CommitPath()
     fitting, with_init, workload = pod(), pod("other"), replica_set()
     fitting.spec.containers[0].image = LONGEST
     changed = world.commit_one(operations.create(fitting))
@@ -27,7 +27,7 @@ def test_a_longer_name_is_refused_in_pods_templates_and_updates():
 
 
 def test_a_stored_workload_with_a_longer_name_can_still_be_scaled(monkeypatch):
-    world, workload = World(), replica_set()
+    world, workload = CommitPath(), replica_set()
     workload.spec.template.spec.containers[0].image = LONGEST + "a"
     with monkeypatch.context() as earlier:
         earlier.setattr("h9s.api.rules.containers.MAX_NAME_LENGTH", 10_000)

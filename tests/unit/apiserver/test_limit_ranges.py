@@ -13,7 +13,7 @@ from h9s.client.operations import create, update, update_status
 from h9s.errors import ForbiddenError, InvalidError
 from tests.builders.metadata import copy_of, meta
 from tests.builders.pods import pod
-from tests.unit.apiserver.support import World
+from tests.unit.apiserver.support import CommitPath
 
 
 def limit_range(name: str = "limits", **fields) -> config_pb2.LimitRange:
@@ -31,8 +31,8 @@ def pod_with(*, requests=(), limits=(), name: str = "web") -> core_pb2.Pod:
     return wanted
 
 
-def world_with(*ranges: config_pb2.LimitRange) -> World:
-    world = World()
+def world_with(*ranges: config_pb2.LimitRange) -> CommitPath:
+    world = CommitPath()
     world.commit(*map(create, ranges))
     return world
 
@@ -72,12 +72,12 @@ class TestDefaults:
         assert resources_of(created) == ({"cpu": "800m"}, {"cpu": "800m"})
 
     def test_limits_of_a_namespace_say_nothing_in_another(self):
-        world = World("default", "other")
+        world = CommitPath("default", "other")
         world.commit(create(limit_range(default={"cpu": "1"})))
         assert resources_of(world.commit_one(create(pod(namespace="other")))) == ({}, {})
 
     def test_pods_that_exist_are_left_alone(self):
-        world = World()
+        world = CommitPath()
         created = world.commit_one(create(pod()))
         world.commit(create(limit_range(default={"cpu": "1"}, max={"cpu": "1"})))
         assert resources_of(world.commit_one(update(created))) == ({}, {})
@@ -138,7 +138,7 @@ class TestBounds:
             world.commit(update(created))
 
     def test_a_limit_made_at_the_same_time_counts(self):
-        world = World()
+        world = CommitPath()
         late = world.decided(create(pod_with(limits={"cpu": "3"})))
         world.commit(create(limit_range(max={"cpu": "1"})))
         outcome = world.apply(late)

@@ -11,7 +11,7 @@ from h9s.api.workloads import pods
 from h9s.client.operations import create, update, update_status
 from h9s.errors import InvalidError
 from tests.builders.pods import pod
-from tests.unit.apiserver.support import World
+from tests.unit.apiserver.support import CommitPath
 
 
 def with_controller(made):
@@ -40,12 +40,12 @@ def as_the_last_release_stored_it(world, stored):
 
 
 def test_a_pod_stays_pinned_when_it_is_edited():
-    world = World()
+    world = CommitPath()
     assert pods.is_pinned(edited(world, world.commit_one(create(with_controller(pod(node="n1"))))))
 
 
 def test_a_manifest_neither_shows_the_record_nor_loses_it():
-    world = World()
+    world = CommitPath()
     stored = edited(world, world.commit_one(create(with_controller(pod(node="n1")))))
     manifest, revision = to_dict(stored), world.revision
     assert set(manifest) == {"apiVersion", "kind", "metadata", "spec", "status"}
@@ -59,7 +59,7 @@ def test_a_manifest_neither_shows_the_record_nor_loses_it():
 @pytest.mark.parametrize("write", [update, update_status])
 @pytest.mark.parametrize("is_named", [True, False])
 def test_no_client_can_forge_the_record(write, is_named):
-    world, sent = World(), pod(node="n1" if is_named else "")
+    world, sent = CommitPath(), pod(node="n1" if is_named else "")
     sent.created_with_node = not is_named
     stored = bound(world, world.commit_one(create(sent)))
     stored.created_with_node = not is_named
@@ -67,14 +67,14 @@ def test_no_client_can_forge_the_record(write, is_named):
 
 
 def test_an_older_pod_gets_the_record_before_an_edit_would_hide_how_it_came():
-    world = World()
+    world = CommitPath()
     stored = as_the_last_release_stored_it(world, world.commit_one(create(with_controller(pod(node="n1")))))
     assert pods.is_pinned(edited(world, edited(world, stored)))
 
 
 @pytest.mark.parametrize(("made", "stays"), [(pod(), True), (with_controller(pod()), False)])
 def test_an_older_pod_that_may_have_been_scheduled_stays_only_if_nothing_would_replace_it(made, stays):
-    world = World()
+    world = CommitPath()
     stored = as_the_last_release_stored_it(world, bound(world, world.commit_one(create(made))))
     assert pods.was_created_with_node(stored) == stays
     assert pods.was_created_with_node(edited(world, stored)) == stays
@@ -82,7 +82,7 @@ def test_an_older_pod_that_may_have_been_scheduled_stays_only_if_nothing_would_r
 
 @pytest.mark.parametrize(("named", "again"), [("n1", "n1"), ("", "")])
 def test_a_pod_that_is_brought_back_keeps_only_a_node_that_its_creator_has_named(named, again):
-    world = World()
+    world = CommitPath()
     stored = edited(world, bound(world, world.commit_one(create(pod(node=named)))))
     new: core_pb2.Pod = new_from_old(stored, existing_owners=())
     assert new.spec.node_name == again

@@ -10,7 +10,7 @@ from h9s.apiserver.commit.context import Context, PreparedTransaction, Rejection
 from h9s.apiserver.commit.transactions import build_transaction
 from h9s.client.operations import create
 from tests.unit.apiserver.network_shares import CRON_JOB, NFS, POD, made
-from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, SEED, World
+from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, SEED, CommitPath
 
 VOLUME = """{kind: PersistentVolume, metadata: {name: a},
   spec: {accessModes: [ReadWriteMany], capacity: {storage: 1Gi}, mountOptions: [hard], SOURCE}}"""
@@ -18,7 +18,7 @@ VOLUME = """{kind: PersistentVolume, metadata: {name: a},
 
 @pytest.mark.parametrize("text", [POD, CRON_JOB, VOLUME])
 def test_they_wait_for_the_upgrade_of_all_replicas(text):
-    world = World()
+    world = CommitPath()
     context = Context(ADMIN, Timestamp(seconds=world.now), world.rng, SEED, FIXED_ROLES)
 
     def build(source, level):

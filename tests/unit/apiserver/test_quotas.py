@@ -12,7 +12,7 @@ from tests.builders.leases import lease
 from tests.builders.metadata import copy_of, meta
 from tests.builders.pods import pod
 from tests.builders.workloads import replica_set
-from tests.unit.apiserver.support import NODE_1, Cluster, World, virtual
+from tests.unit.apiserver.support import NODE_1, Cluster, CommitPath, virtual
 
 
 def quota(name: str = "quota", *, scopes=(), ns: str = "default", **hard: str) -> config_pb2.ResourceQuota:
@@ -50,19 +50,19 @@ def pod_with_deadline() -> core_pb2.Pod:
     return limited
 
 
-def world_with(*quotas: config_pb2.ResourceQuota) -> World:
-    world = World()
+def world_with(*quotas: config_pb2.ResourceQuota) -> CommitPath:
+    world = CommitPath()
     world.commit(*map(create, quotas))
     return world
 
 
-def used(world: World, name: str = "quota") -> dict[str, str]:
+def used(world: CommitPath, name: str = "quota") -> dict[str, str]:
     return dict(world.get(config_pb2.ResourceQuota, name).status.used)
 
 
 class TestCounting:
     def test_the_first_who_needs_it_counts_what_is_there(self):
-        world = World()
+        world = CommitPath()
         world.commit(create(pod("a")), create(pod("b")))
         world.commit(create(quota(pods="3")))
         world.commit(create(pod("c")))
@@ -71,7 +71,7 @@ class TestCounting:
             world.commit(create(pod("d")))
 
     def test_writing_its_status_counts_whatever_the_writer_says(self):
-        world = World()
+        world = CommitPath()
         world.commit(create(pod("a")))
         made = world.commit_one(create(quota(pods="3", count__leases_coordination_k8s_io="9")))
         made.status.used["pods"] = "77"
@@ -80,7 +80,7 @@ class TestCounting:
         assert counted.status.hard == made.spec.hard
 
     def test_more_than_can_be_written_is_as_much_as_can_be_until_it_is_counted_anew(self):
-        world = World()
+        world = CommitPath()
         world.commit(create(claim_of("7Ei", "a")), create(claim_of("7Ei", "b")), create(claim_of("1Gi", "c")))
         made = world.commit_one(create(quota(requests_storage="10Gi")))
         most = {"requests.storage": str(2**63 - 1)}
@@ -127,12 +127,12 @@ class TestCounting:
         assert used(world) == {"pods": "2"}
 
     def test_a_quota_counts_what_its_own_commit_creates(self):
-        world = World()
+        world = CommitPath()
         with pytest.raises(ForbiddenError):
             world.commit(create(quota(pods="1")), create(pod("a")), create(pod("b")))
 
     def test_other_namespaces_have_nothing_to_do_with_it(self):
-        world = World("default", "other")
+        world = CommitPath("default", "other")
         world.commit(create(quota(pods="0")))
         world.commit(create(pod(namespace="other")))
 
@@ -230,7 +230,7 @@ class TestConcurrency:
             world.commit(create(pod("b")))
 
     def test_nothing_slips_in_beside_a_new_quota(self):
-        world = World()
+        world = CommitPath()
         late = world.decided(create(pod("a")))
         world.commit(create(quota(pods="0")))
         assert world.apply(late).failure is not None
@@ -244,7 +244,7 @@ class TestConcurrency:
         ],
     )
     def test_nor_does_what_grows(self, old, new, limit):
-        world = World()
+        world = CommitPath()
         world.commit(create(old))
         late = world.decided(update(new))
         world.commit(create(limit))
@@ -259,7 +259,7 @@ class TestConcurrency:
         assert world.apply(late).failure is not None
 
     def test_a_count_that_others_have_left_behind_is_not_written(self):
-        world = World()
+        world = CommitPath()
         made = world.commit_one(create(quota(pods="9")))
         late = world.decided(update_status(copy_of(made, resource_version="")))
         world.commit(create(pod("a")))

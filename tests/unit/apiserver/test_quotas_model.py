@@ -14,7 +14,7 @@ from h9s.client.operations import create, delete, update, update_status
 from h9s.syntax import quantity
 from tests.builders.metadata import meta
 from tests.builders.pods import pod
-from tests.unit.apiserver.support import World
+from tests.unit.apiserver.support import CommitPath
 
 NAMES = ("a", "b", "c", "d")
 QUOTAS = ("q", "r")
@@ -85,7 +85,7 @@ def operation(step: Step) -> Any:
     return delete(quota_of(step))
 
 
-def there(world: World) -> dict[str, int]:
+def there(world: CommitPath) -> dict[str, int]:
     """What the pods that run take."""
     found = [world.get(core_pb2.Pod, name) for name in NAMES]
     running = [pod for pod in found if pod is not None and pod.status.phase != "Failed"]
@@ -94,7 +94,7 @@ def there(world: World) -> dict[str, int]:
 
 
 # A commit that makes or changes the quota itself ("both", "limit and create") comes with it, not after it.
-def check(world: World, before: dict[str, int], *, created: bool) -> None:
+def check(world: CommitPath, before: dict[str, int], *, created: bool) -> None:
     now = there(world)
     for name in QUOTAS:
         quota = world.get(config_pb2.ResourceQuota, name)
@@ -107,7 +107,7 @@ def check(world: World, before: dict[str, int], *, created: bool) -> None:
                 assert quantity.parse(quota.status.used[resource]) >= amount, (name, resource)
 
 
-def require_exact(world: World) -> None:
+def require_exact(world: CommitPath) -> None:
     for name in QUOTAS:
         quota = world.get(config_pb2.ResourceQuota, name)
         if quota is not None:
@@ -119,7 +119,7 @@ def require_exact(world: World) -> None:
 @settings(max_examples=300, deadline=None)
 @given(steps)
 def test_a_quota_is_never_exceeded(history: list[Step]) -> None:
-    world = World()
+    world = CommitPath()
     pending: list[tuple[int, Step, PreparedTransaction]] = []
     for number, step in enumerate([*history, *[Step("count", "a", 0, 0)] * 4]):
         decision = world.decide(*operations(step))
@@ -136,7 +136,7 @@ def test_a_quota_is_never_exceeded(history: list[Step]) -> None:
 @settings(max_examples=200, deadline=None)
 @given(st.lists(st.tuples(st.sampled_from(["create", "delete", "end"]), st.sampled_from(NAMES)), max_size=20))
 def test_with_a_quota_in_place_its_figures_are_exact(history: list[tuple[str, str]]) -> None:
-    world = World()
+    world = CommitPath()
     world.commit(create(quota_of(Step("", "a", 3, 0))))
     for verb, name in history:
         decision = world.decide(operation(Step(verb, name, 1, 0)))

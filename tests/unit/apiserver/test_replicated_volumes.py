@@ -23,12 +23,12 @@ from h9s.raft.snapshots.new_log import create_log
 from h9s.store.state_snapshot import with_revision_gap
 from tests.builders.nodes import node, ready_node
 from tests.builders.replicated_volumes import NOW, RECORD, VOLUME, database_claim, level_record
-from tests.unit.apiserver.support import SEED, World
+from tests.unit.apiserver.support import SEED, CommitPath
 
 
 @pytest.fixture
 def world():
-    world = World()
+    world = CommitPath()
     world.commit(*map(create, (ready_node("n1"), ready_node("n2"), RECORD, VOLUME)), update_status(RECORD))
     return world
 
@@ -61,7 +61,7 @@ def test_a_record_in_use_is_not_released_deleted_or_taken_back(world):
 
 
 def test_an_old_manifest_gives_a_volume_no_empty_copies():
-    world = World()
+    world = CommitPath()
     world.commit(create(VOLUME))
     with pytest.raises(RefusedError, match="empty copies"):
         world.commit(create(RECORD))

@@ -18,14 +18,14 @@ from h9s.placement.filters import STATIC_FILTERS
 from h9s.placement.node import observed_node
 from h9s.placement.pod_requirements import requirements_of
 from tests.unit.apiserver.network_shares import CRON_JOB, POD, made
-from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, SEED, World
+from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, SEED, CommitPath
 
 SHARE = "csi: {driver: smb.csi.k8s.io, volumeAttributes: {source: //nas/a, secretName: login}}"
 
 
 @pytest.mark.parametrize("text", [POD, CRON_JOB])
 def test_they_wait_for_the_upgrade_of_all_servers(text):
-    world = World()
+    world = CommitPath()
     context = Context(ADMIN, Timestamp(seconds=world.now), world.rng, SEED, FIXED_ROLES)
 
     def build(level):

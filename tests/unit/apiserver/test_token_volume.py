@@ -18,7 +18,7 @@ from h9s.errors import InvalidError
 from tests.builders.metadata import copy_of, meta
 from tests.builders.nodes import node
 from tests.builders.pods import pod
-from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, SEED, World
+from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, SEED, CommitPath
 
 
 def mounts(found: core_pb2.Pod) -> list[list[str]]:
@@ -39,7 +39,7 @@ def with_data(path: str = "/data") -> core_pb2.Pod:
 
 
 def test_every_container_mounts_a_volume_that_is_valid_and_has_its_defaults():
-    created = World().commit_one(create(with_data()))
+    created = CommitPath().commit_one(create(with_data()))
     assert (volumes(created), mounts(created)) == (["data", NAME], [[NAME], ["data", NAME]])
     again = copy_of(created)
     # Defaults are skipped for the volume under its own name.
@@ -53,11 +53,11 @@ def test_every_container_mounts_a_volume_that_is_valid_and_has_its_defaults():
 
 @pytest.mark.parametrize("path", [PATH, f"{PATH}/"])
 def test_a_container_keeps_what_it_mounts_there_itself(path: str):
-    assert mounts(World().commit_one(create(with_data(path)))) == [[NAME], ["data"]]
+    assert mounts(CommitPath().commit_one(create(with_data(path)))) == [[NAME], ["data"]]
 
 
 def test_a_copy_of_a_stored_pod_gets_no_second_volume():
-    world = World()
+    world = CommitPath()
     copied = core_pb2.Pod(metadata=meta("copy", "default"), spec=world.commit_one(create(pod())).spec)
     copied.spec.containers.add(name="debugger", image="busybox:1")
     created = world.commit_one(create(copied))
@@ -69,7 +69,7 @@ def test_a_copy_of_a_stored_pod_gets_no_second_volume():
     [(None, None, True), (None, False, False), (True, False, True), (False, True, False)],
 )
 def test_the_pod_decides_before_its_account(of_pod: bool | None, of_account: bool | None, is_mounted: bool):
-    world, wanted = World(), pod()
+    world, wanted = CommitPath(), pod()
     account = config_pb2.ServiceAccount(
         metadata=meta("robot", "default"), automount_service_account_token=of_account
     )
@@ -81,7 +81,7 @@ def test_the_pod_decides_before_its_account(of_pod: bool | None, of_account: boo
 
 
 def test_a_pod_from_before_the_upgrade_never_gets_the_volume():
-    world = World()
+    world = CommitPath()
     context = Context(ADMIN, Timestamp(seconds=world.now), world.rng, SEED, FIXED_ROLES)
     before = context._replace(cluster_level=lambda: EXTENSIONS_LEVEL - 1)
     built = build_transaction([create(pod())], world.machine.view(), before)
@@ -91,7 +91,7 @@ def test_a_pod_from_before_the_upgrade_never_gets_the_volume():
 
 
 def test_the_unchanged_manifest_changes_nothing():
-    world = World()
+    world = CommitPath()
     created = world.commit_one(create(with_data()))
     assert world.commit_one(update(with_data())) == created
     merged = copy_of(created)
@@ -101,7 +101,7 @@ def test_the_unchanged_manifest_changes_nothing():
 
 
 def test_the_volume_cannot_be_changed_and_neither_can_the_others():
-    world = World()
+    world = CommitPath()
     changed = world.commit_one(create(with_data()))
     changed.spec.volumes[1].projected.sources[0].service_account_token.audience = "vault"
     for wanted in (changed, with_data("/elsewhere")):
@@ -118,7 +118,7 @@ def test_the_volume_cannot_be_changed_and_neither_can_the_others():
     ],
 )
 def test_an_earlier_process_runtime_gets_pods_without_it(runtime: str, features: list[str], is_mounted: bool):
-    world = World()
+    world = CommitPath()
     known = world.commit_one(create(node()))
     known.status.node_info.container_runtime_version = runtime
     known.status.declared_features.extend(features)

@@ -15,7 +15,7 @@ from h9s.client.operations import check, create, delete, update, update_status
 from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError
 from tests.builders.metadata import copy_of
 from tests.builders.workloads import replica_set
-from tests.unit.apiserver.support import World
+from tests.unit.apiserver.support import CommitPath
 
 NAMES = ("a", "b", "c")
 
@@ -110,7 +110,7 @@ def was_made_anew(name: str, commit: list[Step], state: State) -> bool:
     return name in state and "delete" in verbs and "create" in verbs
 
 
-def state_of(world: World) -> State:
+def state_of(world: CommitPath) -> State:
     found = {name: world.get(replica_set(name)) for name in NAMES}
     return {
         name: Entry(
@@ -127,7 +127,7 @@ def state_of(world: World) -> State:
 @given(st.lists(commits, max_size=12))
 @settings(max_examples=250, deadline=None)
 def test_every_commit_does_what_the_rules_say_or_nothing(history):
-    world = World()
+    world = CommitPath()
     state: State = {}
     for commit in history:
         ops = [operation(step, state) for step in commit]
@@ -148,7 +148,7 @@ def test_every_commit_does_what_the_rules_say_or_nothing(history):
 @given(st.lists(commits, max_size=6), commits, commits)
 @settings(max_examples=250, deadline=None)
 def test_decisions_on_the_same_state_come_out_as_if_made_one_after_the_other(history, first, second):
-    world, serial = World(), World()
+    world, serial = CommitPath(), CommitPath()
     for commit in history:
         state = state_of(world)
         ops = [operation(step, state) for step in commit]
@@ -169,7 +169,7 @@ def test_decisions_on_the_same_state_come_out_as_if_made_one_after_the_other(his
     assert state_of(world) == state_of(serial)
 
 
-def attempt(world: World, ops: list[Any]) -> None:
+def attempt(world: CommitPath, ops: list[Any]) -> None:
     try:
         world.commit(*ops)
     except (AlreadyExistsError, ConflictError, NotFoundError):

@@ -12,7 +12,7 @@ from tests.builders.nodes import node
 from tests.builders.pods import pod
 from tests.builders.workloads import replica_set
 from tests.unit.api.sample_objects import load
-from tests.unit.apiserver.support import ADMIN, NODE_1, OPERATOR, World
+from tests.unit.apiserver.support import ADMIN, NODE_1, OPERATOR, CommitPath
 
 CRON_JOB = """
 kind: CronJob
@@ -25,7 +25,7 @@ spec:
 
 @pytest.fixture
 def world():
-    return World()
+    return CommitPath()
 
 
 class TestParts:

@@ -9,7 +9,7 @@ from h9s.api import conditions
 from h9s.controllers.autoscaler.behavior import History
 from h9s.controllers.autoscaler.decide import ObservedAutoscaler, decide
 from h9s.controllers.decision import Decision
-from tests.unit.controllers.world import World, pod_template, set_ready
+from tests.unit.controllers.world import ModelCluster, pod_template, set_ready
 
 #: How long pods have run when they are first measured.
 OLD = 1000
@@ -31,7 +31,7 @@ def average_metric(value: str, resource: str = "memory") -> autoscaling_pb2.Metr
     return metric
 
 
-class AutoscalerWorld(World):
+class AutoscalerWorld(ModelCluster):
     """Pods request `request` of cpu; `use` says what each uses, in millicores (bytes of memory: the same)."""
 
     def __init__(

@@ -14,13 +14,13 @@ from h9s.controllers.daemon_set.nodes import suitability, target_node_of
 from h9s.controllers.decision import Decision
 from h9s.errors import H9sError
 from h9s.syntax import int_or_string
-from tests.unit.controllers.world import World, pod_template, set_ready
+from tests.unit.controllers.world import ModelCluster, pod_template, set_ready
 
 #: Pods of this image never become ready.
 BROKEN = "broken"
 
 
-class DaemonSetWorld(World):
+class DaemonSetWorld(ModelCluster):
     """The DaemonSet is `agent` in namespace `default`; the nodes are `n0`, `n1`..."""
 
     def __init__(self, nodes: int = 3, *, surge: int | str = 0, unavailable: int | str = 1) -> None:

@@ -16,12 +16,12 @@ from h9s.controllers.deployment.rollout import RolloutLimits, limits_of
 from h9s.controllers.replica_set import decide as replica_sets
 from h9s.errors import H9sError
 from h9s.syntax import int_or_string
-from tests.unit.controllers.world import World, pod_template, set_ready
+from tests.unit.controllers.world import ModelCluster, pod_template, set_ready
 
 Op = api_pb2.Operation
 
 
-class DeploymentWorld(World):
+class DeploymentWorld(ModelCluster):
     """The Deployment is `web` in namespace `default`."""
 
     def __init__(

@@ -14,7 +14,7 @@ from h9s.controllers.endpoint_slice.endpoints import ObservedEndpoints, decide_e
 from h9s.errors import AlreadyExistsError, ConflictError, NotFoundError
 from h9s.syntax import int_or_string
 from tests.builders.pods import pod
-from tests.unit.controllers.world import World, set_ready
+from tests.unit.controllers.world import ModelCluster, set_ready
 
 
 def service(name: str = "web", *, ports: tuple[Any, ...] = (8080,), **spec: Any) -> services_pb2.Service:
@@ -50,7 +50,7 @@ def serving_pod(
     return made
 
 
-class SliceWorld(World):
+class SliceWorld(ModelCluster):
     """The cluster of one Service, "web"."""
 
     def observe(self, *, at: int = -1) -> ObservedSlices:

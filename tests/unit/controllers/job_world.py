@@ -12,7 +12,7 @@ from h9s.api.workloads import pods
 from h9s.controllers.decision import Decision
 from h9s.controllers.job.decide import ObservedJob, decide
 from h9s.controllers.job.job_spec import completion_index, is_tracked
-from tests.unit.controllers.world import World, pod_template, set_ready
+from tests.unit.controllers.world import ModelCluster, pod_template, set_ready
 
 
 def job(name: str = "work", *, restart_policy: str = "Never", **spec: Any) -> batch_pb2.Job:
@@ -25,7 +25,7 @@ def job(name: str = "work", *, restart_policy: str = "Never", **spec: Any) -> ba
     )
 
 
-class JobWorld(World):
+class JobWorld(ModelCluster):
     """A world with the Job `work`."""
 
     def __init__(self, **spec: Any) -> None:

@@ -14,13 +14,13 @@ from h9s.controllers.stateful_set.decide import ObservedStatefulSet, decide
 from h9s.controllers.stateful_set.identity import ordinal_in, ordinals
 from h9s.errors import H9sError
 from h9s.syntax import int_or_string
-from tests.unit.controllers.world import World, pod_template, set_ready
+from tests.unit.controllers.world import ModelCluster, pod_template, set_ready
 
 #: Pods of this image never become ready.
 BROKEN = "broken"
 
 
-class StatefulSetWorld(World):
+class StatefulSetWorld(ModelCluster):
     """The StatefulSet is `db` in namespace `default`."""
 
     def __init__(

@@ -18,7 +18,7 @@ from h9s.errors import AlreadyExistsError, ConflictError, NotFoundError
 from tests.builders.nodes import node
 from tests.builders.pods import pod
 from tests.builders.volumes import Claim, Volume, make_claim
-from tests.unit.controllers.world import World
+from tests.unit.controllers.world import ModelCluster
 
 
 def pod_using(name: str, *claim_names: str, node: str = "") -> core_pb2.Pod:
@@ -36,7 +36,7 @@ def storage_node(name: str) -> core_pb2.Node:
     )
 
 
-class StorageWorld(World):
+class StorageWorld(ModelCluster):
     """`at`: the revision that a decision sees; -1 is now."""
 
     def __init__(self) -> None:

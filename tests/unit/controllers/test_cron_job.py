@@ -16,13 +16,13 @@ from h9s.controllers.cron_job import ObservedCronJob, decide
 from h9s.controllers.decision import Decision
 from h9s.errors import ConflictError, ForbiddenError, H9sError
 from tests.unit.controllers.job_world import job
-from tests.unit.controllers.world import World
+from tests.unit.controllers.world import ModelCluster
 
 #: A whole hour.
 START = 1_700_002_800
 
 
-class CronWorld(World):
+class CronWorld(ModelCluster):
     """A world with the CronJob `nightly`, created at a whole hour."""
 
     def __init__(self, **spec) -> None:

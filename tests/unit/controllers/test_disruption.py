@@ -20,7 +20,7 @@ from h9s.controllers.cluster import Cluster
 from h9s.controllers.disruption import DisruptionController, ObservedDisruption, Scale, decide
 from h9s.syntax import int_or_string
 from h9s.testing.fake_api import FakeApi
-from tests.unit.controllers.world import World, set_ready
+from tests.unit.controllers.world import ModelCluster, set_ready
 
 
 def budget(**spec: Any) -> policy_pb2.PodDisruptionBudget:
@@ -49,7 +49,7 @@ def pods(ready: int, unready: int = 0, *, controller: str = "rs") -> tuple[core_
 def status_of(
     members: tuple[core_pb2.Pod, ...], scales: dict[str, Scale], **spec: Any
 ) -> policy_pb2.PodDisruptionBudgetStatus:
-    world = World()
+    world = ModelCluster()
     world.put(budget(**spec))
     for _ in range(2):
         found = world.get(policy_pb2.PodDisruptionBudget, "budget")

@@ -22,7 +22,7 @@ from h9s.controllers.garbage_collector.decide import (
     waiting_owners,
 )
 from h9s.errors import H9sError
-from tests.unit.controllers.world import World, replica_set
+from tests.unit.controllers.world import ModelCluster, replica_set
 
 Op = api_pb2.Operation
 CLASSES = (core_pb2.Pod, apps_pb2.ReplicaSet, apps_pb2.Deployment, core_pb2.Namespace, core_pb2.Node)
@@ -35,11 +35,11 @@ def owned_pod(name: str, *owners: ApiObject) -> core_pb2.Pod:
     )
 
 
-def objects(world: World, at: int = -1) -> list[ApiObject]:
+def objects(world: ModelCluster, at: int = -1) -> list[ApiObject]:
     return [obj for cls in CLASSES for obj in world.all(cls, at=at)]
 
 
-def observed_of(world: World, owner: OwnerKey, at: int = -1) -> ObservedOwner:
+def observed_of(world: ModelCluster, owner: OwnerKey, at: int = -1) -> ObservedOwner:
     """As the controller would put it together from a cache at that revision."""
     everything = objects(world, at)
     refers = {ref.uid for obj in everything for ref in obj.metadata.owner_references}
@@ -57,7 +57,7 @@ def observed_of(world: World, owner: OwnerKey, at: int = -1) -> ObservedOwner:
     return ObservedOwner(owner, dependents, found, frozenset(refers), waiting)
 
 
-def owner_keys(world: World) -> set[OwnerKey]:
+def owner_keys(world: ModelCluster) -> set[OwnerKey]:
     """Everything that is referred to or is being deleted."""
     keys = set()
     for obj in objects(world):
@@ -70,7 +70,7 @@ def owner_keys(world: World) -> set[OwnerKey]:
     return keys
 
 
-def collect(world: World, *, limit: int = 50) -> None:
+def collect(world: ModelCluster, *, limit: int = 50) -> None:
     """Until nothing is left to do. Howbelets stop what is to be stopped."""
     for _ in range(limit):
         before = world.revision
@@ -84,15 +84,15 @@ def collect(world: World, *, limit: int = 50) -> None:
     raise AssertionError("it does not settle")
 
 
-def make_family() -> tuple[World, apps_pb2.ReplicaSet]:
-    world = World()
+def make_family() -> tuple[ModelCluster, apps_pb2.ReplicaSet]:
+    world = ModelCluster()
     world.put(replica_set())
     owner = world.all(apps_pb2.ReplicaSet)[0]
     world.put(owned_pod("a", owner), owned_pod("b", owner), owned_pod("stranger"))
     return world, owner
 
 
-def pod_names(world: World) -> list[str]:
+def pod_names(world: ModelCluster) -> list[str]:
     return [pod.metadata.name for pod in world.all(core_pb2.Pod)]
 
 
@@ -163,7 +163,7 @@ def test_a_dependent_with_another_owner_only_forgets_the_one_that_is_gone():
 
 
 def test_an_owner_of_an_unknown_kind_counts_as_existing():
-    world = World()
+    world = ModelCluster()
     pod = core_pb2.Pod(
         metadata=meta_pb2.ObjectMeta(
             name="a",
@@ -190,7 +190,7 @@ def test_a_cluster_scoped_object_cannot_have_a_namespaced_owner():
 
 
 def test_all_levels_of_dependents_are_deleted():
-    world = World()
+    world = ModelCluster()
     world.put(apps_pb2.Deployment(metadata=meta_pb2.ObjectMeta(name="web")))
     deployment = world.all(apps_pb2.Deployment)[0]
     child = replica_set()
@@ -226,7 +226,7 @@ def test_foreground_deletion_deletes_the_owner_last():
 
 
 def test_foreground_deletion_deletes_grandchildren_before_children():
-    world = World()
+    world = ModelCluster()
     world.put(apps_pb2.Deployment(metadata=meta_pb2.ObjectMeta(name="web")))
     deployment = world.all(apps_pb2.Deployment)[0]
     child = replica_set()
@@ -243,7 +243,7 @@ def test_foreground_deletion_deletes_grandchildren_before_children():
 
 @pytest.mark.parametrize("length", [1, 2, 3])
 def test_foreground_deletion_ends_in_a_cycle_of_owners(length):
-    world = World()
+    world = ModelCluster()
     world.put(*(replica_set(f"r{index}") for index in range(length)))
     cycle = copy.deepcopy(world.all(apps_pb2.ReplicaSet))
     for index, member in enumerate(cycle):
@@ -265,7 +265,7 @@ def test_an_owner_may_be_named_in_an_old_api_version():
 
 
 def test_very_many_dependents_go_in_several_commits():
-    world = World()
+    world = ModelCluster()
     world.put(replica_set())
     owner = world.all(apps_pb2.ReplicaSet)[0]
     world.put(*(owned_pod(f"p{index}", owner) for index in range(BATCH_SIZE + 10)))
@@ -293,7 +293,7 @@ class History:
     """ReplicaSets that own each other: the collector does not care what they are."""
 
     def __init__(self) -> None:
-        self.world = World()
+        self.world = ModelCluster()
         self.world.put(owned_pod("bystander"))
         #: The uids that a user has deleted, and the owners that each was made with.
         self.deleted: set[str] = set()

@@ -22,7 +22,7 @@ from tests.sim.planning import make, workload
 CLAIM = "volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]"
 
 
-class World:
+class ControllerCache:
     """The cache of a controller, with so many nodes of 2 cores."""
 
     def __init__(self, nodes: int) -> None:
@@ -70,7 +70,7 @@ class World:
 
 
 async def test_the_node_of_the_second_copy_stands_by_and_no_other():
-    world = World(9)
+    world = ControllerCache(9)
     claim = make("v1 PersistentVolumeClaim", "data", "spec: {volumeName: v}")
     claim.status.phase = "Bound"
     world.put(claim)
@@ -86,7 +86,7 @@ async def test_the_node_of_the_second_copy_stands_by_and_no_other():
 
 @pytest.mark.parametrize(("has_folder", "expected"), [(False, ["n1"]), (True, [])])
 async def test_the_second_copy_needs_no_image_while_another_volume_ties_the_pod(has_folder, expected):
-    world, record = World(3), ReplicatedVolume()
+    world, record = ControllerCache(3), ReplicatedVolume()
     term = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["n0"]}]}
     on_n0 = {"spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}}
     for name in ("data", "folder"):
@@ -107,7 +107,7 @@ async def test_the_second_copy_needs_no_image_while_another_volume_ties_the_pod(
 
 
 async def test_the_pods_of_a_large_workload_are_not_read_anew_for_each_that_changes():
-    world = World(3)
+    world = ControllerCache(3)
     pod = world.run("n0")
     for number in range(1000):
         another = copy.deepcopy(pod)
@@ -125,7 +125,7 @@ async def test_the_pods_of_a_large_workload_are_not_read_anew_for_each_that_chan
 
 
 async def test_the_further_node_could_take_the_pod_and_has_no_replica():
-    world = World(4)
+    world = ControllerCache(4)
     for name in ("n0", "n1"):
         world.run(name, cpu="1")
     world.put(workload("large", kind="Pod", cpu="1500m", pod="nodeName: n2"))
@@ -145,7 +145,7 @@ async def test_the_further_node_could_take_the_pod_and_has_no_replica():
     ],
 )
 async def test_a_workload_rarely_makes_it_look_at_all_nodes(monkeypatch, pod, standbys, most_tries):
-    world, tried = World(1000), []
+    world, tried = ControllerCache(1000), []
 
     def counted(requirements, node):
         tried.append(node.name)
@@ -158,7 +158,7 @@ async def test_a_workload_rarely_makes_it_look_at_all_nodes(monkeypatch, pod, st
 
 
 async def test_a_workload_remembers_ten_revisions_and_has_a_standby_for_the_latest():
-    world = World(2)
+    world = ControllerCache(2)
     for number in range(14):
         world.now += 1
         pod = world.run("n0", str(number))

@@ -88,7 +88,7 @@ async def test_a_pod_that_is_older_than_the_tie_of_its_host_folder_stays(apart, 
 
 def admitted(*, node, edits):
     """A running pod without an owner on n1, as the apiserver stores it after these changes of its image."""
-    world = support.World()
+    world = support.CommitPath()
     stored = world.commit_one(create(new_pod("db-0", node="n1" if node else "")))
     if not node:
         stored.spec.node_name = "n1"

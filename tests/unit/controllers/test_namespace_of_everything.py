@@ -10,12 +10,12 @@ from h9s.api.objects import collection_prefix, decode, encode, object_key
 from h9s.client.operations import delete
 from h9s.controllers import namespace as controller
 from tests.builders.metadata import namespace
-from tests.unit.apiserver.support import World
+from tests.unit.apiserver.support import CommitPath
 
 NAMESPACED = [kind for kind in KINDS if kind.namespaced]
 
 
-def content(world: World) -> list[ApiObject]:
+def content(world: CommitPath) -> list[ApiObject]:
     view = world.machine.view()
     return [
         decode(kind, found.value, found.mod_revision)
@@ -25,7 +25,7 @@ def content(world: World) -> list[ApiObject]:
 
 
 def test_objects_of_every_kind_are_deleted_before_their_namespace():
-    world = World("default", "shop")
+    world = CommitPath("default", "shop")
     transaction = log_pb2.Transaction()
     for kind in NAMESPACED:
         made = cast(Any, kind.message())

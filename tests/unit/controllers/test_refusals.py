@@ -25,7 +25,7 @@ from tests.unit.controllers.deployment_world import DeploymentWorld
 from tests.unit.controllers.job_world import job
 from tests.unit.controllers.stateful_set_world import StatefulSetWorld
 from tests.unit.controllers.watches import seen_cluster, woken
-from tests.unit.controllers.world import World, replica_set
+from tests.unit.controllers.world import ModelCluster, replica_set
 
 Op = api_pb2.Operation
 QUOTA = ForbiddenError("exceeded quota: pods")
@@ -48,7 +48,7 @@ def created(operations: Sequence[Op]) -> int:
     return sum(op.verb == Op.CREATE and op.object.type_url.endswith(".Pod") for op in operations)
 
 
-def carry_out(world: World, decision: Decision, quota: int) -> list[Decision]:
+def carry_out(world: ModelCluster, decision: Decision, quota: int) -> list[Decision]:
     """As the harness does: what is refused is replaced. All that was tried."""
     tried = [decision]
     while created(tried[-1].operations) + len(world.all(core_pb2.Pod)) > quota:
@@ -59,7 +59,7 @@ def carry_out(world: World, decision: Decision, quota: int) -> list[Decision]:
     return tried
 
 
-def until_it_gives_up(world: World, decide_now: Callable[[], Decision], quota: int) -> Decision:
+def until_it_gives_up(world: ModelCluster, decide_now: Callable[[], Decision], quota: int) -> Decision:
     for _ in range(40):
         last = carry_out(world, decide_now(), quota)[-1]
         if last.failure is not None:
@@ -72,18 +72,18 @@ def failure(status: apps_pb2.ReplicaSetStatus | apps_pb2.DeploymentStatus) -> st
     return f"{found.status} {found.reason}: {found.message}" if found is not None else ""
 
 
-def web(world: World) -> apps_pb2.ReplicaSet:
+def web(world: ModelCluster) -> apps_pb2.ReplicaSet:
     found = world.get(apps_pb2.ReplicaSet, "web")
     assert found is not None
     return found
 
 
-def replica_set_decision(world: World) -> Decision:
+def replica_set_decision(world: ModelCluster) -> Decision:
     return decide(ObservedReplicaSet(web(world), tuple(world.all(core_pb2.Pod)), now=world.now))
 
 
 def test_a_replica_set_makes_as_many_pods_as_it_may_and_says_why_there_are_no_more():
-    world = World()
+    world = ModelCluster()
     world.put(replica_set(replicas=10))
     last = until_it_gives_up(world, lambda: replica_set_decision(world), quota=6)
     assert len(world.all(core_pb2.Pod)) == 6
@@ -94,7 +94,7 @@ def test_a_replica_set_makes_as_many_pods_as_it_may_and_says_why_there_are_no_mo
 
 
 def test_after_a_refusal_a_replica_set_tries_one_pod_at_a_time():
-    world = World()
+    world = ModelCluster()
     world.put(replica_set(replicas=10))
     until_it_gives_up(world, lambda: replica_set_decision(world), quota=6)
     assert created(replica_set_decision(world).operations) == 1

@@ -16,25 +16,25 @@ from h9s.client import operations
 from h9s.controllers.decision import BATCH_SIZE, Decision
 from h9s.controllers.replica_set.decide import ObservedReplicaSet, decide
 from h9s.errors import ConflictError, H9sError
-from tests.unit.controllers.world import World, replica_set, set_ready
+from tests.unit.controllers.world import ModelCluster, replica_set, set_ready
 
 Op = api_pb2.Operation
 
 
-def observed_of(world: World, name: str = "web", *, at: int = -1, **kwargs):
+def observed_of(world: ModelCluster, name: str = "web", *, at: int = -1, **kwargs):
     """As a controller sees it whose cache is at that revision."""
     found = world.get(apps_pb2.ReplicaSet, name, at=at)
     assert found is not None
     return ObservedReplicaSet(found, tuple(world.all(core_pb2.Pod, at=at)), now=world.now, **kwargs)
 
 
-def step(world: World, name: str = "web", **kwargs) -> Decision:
+def step(world: ModelCluster, name: str = "web", **kwargs) -> Decision:
     decision = decide(observed_of(world, name, **kwargs))
     world.commit(decision.operations)
     return decision
 
 
-def settle(world: World, name: str = "web", *, limit: int = 20) -> int:
+def settle(world: ModelCluster, name: str = "web", *, limit: int = 20) -> int:
     """Decide and commit until nothing is left to do; how many commits that took."""
     for count in range(limit):
         if not step(world, name).operations:
@@ -42,25 +42,25 @@ def settle(world: World, name: str = "web", *, limit: int = 20) -> int:
     raise AssertionError("it does not settle")
 
 
-def make_world(replicas: int = 3, **spec) -> World:
-    world = World()
+def make_world(replicas: int = 3, **spec) -> ModelCluster:
+    world = ModelCluster()
     world.put(replica_set(replicas=replicas, **spec))
     return world
 
 
-def active(world: World, name: str = "web") -> list[core_pb2.Pod]:
+def active(world: ModelCluster, name: str = "web") -> list[core_pb2.Pod]:
     owner = world.get(apps_pb2.ReplicaSet, name)
     assert owner is not None
     return [pod for pod in world.all(core_pb2.Pod) if pods.is_active(pod) and is_controlled_by(pod, owner)]
 
 
-def scale(world: World, replicas: int) -> None:
+def scale(world: ModelCluster, replicas: int) -> None:
     found = world.get(apps_pb2.ReplicaSet, "web")
     assert found is not None
     world.change(found, lambda rs: setattr(rs.spec, "replicas", replicas))
 
 
-def status(world: World) -> apps_pb2.ReplicaSetStatus:
+def status(world: ModelCluster) -> apps_pb2.ReplicaSetStatus:
     found = world.get(apps_pb2.ReplicaSet, "web")
     assert found is not None
     return found.status
@@ -171,7 +171,7 @@ def test_a_replica_set_that_is_being_deleted_creates_nothing():
 
 
 def test_very_many_orphans_are_adopted_in_several_commits():
-    world = World()
+    world = ModelCluster()
     orphans = [
         core_pb2.Pod(metadata=meta_pb2.ObjectMeta(name=f"p{n}", labels={"app": "web"})) for n in range(250)
     ]
@@ -364,7 +364,7 @@ def test_a_settled_replica_set_never_deletes_what_it_has_just_created(events, se
 
 
 def test_a_pod_that_has_done_its_work_is_not_replaced_even_when_it_is_deleted() -> None:
-    world, wanted = World(), replica_set(replicas=1)
+    world, wanted = ModelCluster(), replica_set(replicas=1)
     wanted.spec.template.metadata.annotations["h9s.io/restart"] = "on-failure"
     world.put(wanted)
 

@@ -12,11 +12,11 @@ from h9s.api.objects import controller_of, is_controlled_by
 from h9s.api.workloads import pods
 from h9s.controllers.replica_set.decide import ObservedReplicaSet, decide
 from h9s.errors import H9sError
-from tests.unit.controllers.world import World, pod_template
+from tests.unit.controllers.world import ModelCluster, pod_template
 
 
-def make_world(replicas: int) -> World:
-    world = World()
+def make_world(replicas: int) -> ModelCluster:
+    world = ModelCluster()
     world.put(
         apps_pb2.ReplicationController(
             metadata=meta_pb2.ObjectMeta(name="web", generation=1),
@@ -28,28 +28,28 @@ def make_world(replicas: int) -> World:
     return world
 
 
-def controller(world: World) -> apps_pb2.ReplicationController:
+def controller(world: ModelCluster) -> apps_pb2.ReplicationController:
     found = world.get(apps_pb2.ReplicationController, "web")
     assert found is not None
     return found
 
 
-def decision(world: World, *, at: int = -1):
+def decision(world: ModelCluster, *, at: int = -1):
     found = world.get(apps_pb2.ReplicationController, "web", at=at)
     assert found is not None
     return decide(ObservedReplicaSet(found, tuple(world.all(core_pb2.Pod, at=at)), now=world.now))
 
 
-def scale(world: World, replicas: int) -> None:
+def scale(world: ModelCluster, replicas: int) -> None:
     world.change(controller(world), lambda rc: setattr(rc.spec, "replicas", replicas))
 
 
-def settle(world: World) -> None:
+def settle(world: ModelCluster) -> None:
     while operations := decision(world).operations:
         world.commit(operations)
 
 
-def own(world: World) -> list[core_pb2.Pod]:
+def own(world: ModelCluster) -> list[core_pb2.Pod]:
     return [
         pod
         for pod in world.all(core_pb2.Pod)

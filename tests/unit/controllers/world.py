@@ -24,8 +24,11 @@ Op = api_pb2.Operation
 START = 1_700_000_000
 
 
-class World:
-    """`states[r]` is what there is after revision r; `now` is in seconds since 1970."""
+class ModelCluster:
+    """A cluster in memory that remembers its past.
+
+    `states[r]` holds the objects after revision r, and `now` is in seconds since 1970.
+    """
 
     def __init__(self) -> None:
         self.states: list[Map[str, ApiObject]] = [Map()]

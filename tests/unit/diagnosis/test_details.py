@@ -18,7 +18,7 @@ from h9s.errors import ForbiddenError
 from h9s.kubelet.docker.engine_answers import start_error
 from tests.unit.diagnosis.cases import DB
 from tests.unit.diagnosis.objects import event, made, reword, snapshot_of
-from tests.unit.kubelet.world import World
+from tests.unit.kubelet.world import NodeWithPod
 
 
 @pytest.mark.parametrize(
@@ -33,7 +33,7 @@ def test_a_howbelet_names_the_object_that_a_pod_lacks(container, volumes, missin
     mounts = [{"name": each["name"], "mountPath": "/v"} for each in volumes]
     app = {"name": "app", "image": "shop:2", "volumeMounts": mounts, **container}
     stuck = made(Pod, "a", spec={"nodeName": "n1", "containers": [app], "volumes": volumes})
-    with closing(World(stuck)) as world:
+    with closing(NodeWithPod(stuck)) as world:
         world.settle()
         stuck.status.CopyFrom(world.status)
     reword(stuck, "no", {})
@@ -61,7 +61,7 @@ def test_dockers_words_for_a_missing_command_are_classified():
 @pytest.mark.parametrize(("age", "is_unwell"), [(0, False), (30, True)])
 def test_a_stop_for_a_restore_is_no_crash_and_excuses_no_later_one(age, is_unwell):
     pod = made(Pod, "a", spec={"nodeName": "n1", "containers": [{"name": "app", "image": "shop:2"}]})
-    with closing(World(pod)) as world:
+    with closing(NodeWithPod(pod)) as world:
         for hold in (STOPPED, "", STOPPED, ""):
             world.settle_for(5)
             world.change(lambda it, hold=hold: it.metadata.annotations.update({TRANSFER: hold}))
@@ -78,7 +78,7 @@ def test_a_stop_for_a_restore_is_no_crash_and_excuses_no_later_one(age, is_unwel
 def test_a_pod_is_not_unwell_at_any_step_of_a_stop_for_a_restore():
     pod = made(Pod, "a", spec={"nodeName": "n1", "containers": [{"name": "app", "image": "shop:2"}]})
     verdicts = {}
-    with closing(World(pod)) as world:
+    with closing(NodeWithPod(pod)) as world:
         world.settle_for(5)
         stopped_at = int(world.clock.now)
         for hold in (STOPPED, ""):
@@ -102,7 +102,7 @@ def test_a_pod_is_not_unwell_at_any_step_of_a_stop_for_a_restore():
 
 def test_a_pod_whose_sandbox_keeps_dying_is_unwell():
     pod = made(Pod, "a", spec={"nodeName": "n1", "containers": [{"name": "app", "image": "shop:2"}]})
-    with closing(World(pod)) as world:
+    with closing(NodeWithPod(pod)) as world:
         world.settle()
         for _ in range(2):
             world.runtime.lose_sandbox(world.runtime.running()[0].sandbox_id)

@@ -28,7 +28,7 @@ def secret(revision: str = "1", *, like: config_pb2.Secret | None = None) -> con
     return made
 
 
-class World:
+class SecretsAndHaproxy:
     """Secrets, and a HAProxy that is asked about their certificates."""
 
     def __init__(self, **secrets: config_pb2.Secret) -> None:
@@ -60,7 +60,7 @@ class World:
 
 
 async def test_each_version_of_a_secret_is_checked_once():
-    world = World(web=secret("1"))
+    world = SecretsAndHaproxy(web=secret("1"))
     for _ in range(3):
         assert await world.reader.read([WEB]) == {}
     assert len(world.asked) == 1
@@ -75,7 +75,7 @@ async def test_each_version_of_a_secret_is_checked_once():
 
 
 async def test_an_error_is_reported_by_every_read_but_checked_once():
-    world = World(web=secret("1"))
+    world = SecretsAndHaproxy(web=secret("1"))
     world.secrets["web"].data["tls.key"] = b"nonsense"
     world.secrets["shop"] = secret("1")
     world.problem = "too short"
@@ -88,7 +88,7 @@ async def test_an_error_is_reported_by_every_read_but_checked_once():
 
 
 async def test_a_secret_that_cannot_be_checked_keeps_its_last_certificate():
-    world = World(web=secret("1"))
+    world = SecretsAndHaproxy(web=secret("1"))
     await world.reader.read([WEB])
     before = world.reader.bundles[WEB]
     world.secrets["web"] = secret("2")
@@ -104,7 +104,7 @@ async def test_a_secret_that_cannot_be_checked_keeps_its_last_certificate():
 
 
 async def test_deleted_and_unused_secrets_are_released():
-    world = World(web=secret("1"), shop=secret("1"))
+    world = SecretsAndHaproxy(web=secret("1"), shop=secret("1"))
     await world.reader.read([WEB, SHOP])
     del world.secrets["web"]
     assert await world.reader.read([WEB, SHOP]) == {WEB: "there is no such secret"}
@@ -116,7 +116,7 @@ async def test_deleted_and_unused_secrets_are_released():
 
 async def test_the_number_of_parallel_checks_is_limited():
     one = secret("1")
-    world = World(**{f"s{number}": one for number in range(20)})
+    world = SecretsAndHaproxy(**{f"s{number}": one for number in range(20)})
     await world.reader.read([("default", name) for name in world.secrets])
     assert len(world.reader.bundles) == 20
     assert world.most_at_once <= 4
@@ -133,7 +133,9 @@ async def test_a_certificate_of_an_unknown_kind_is_an_error_of_its_secret(field,
     odd.data["tls.crt"] = ssl.DER_cert_to_PEM_cert(
         der.replace(bytes.fromhex(field), bytes.fromhex(unknown), 1)
     ).encode()
-    assert await World(web=odd).reader.read([WEB]) == {WEB: "its tls.crt or tls.key cannot be read"}
+    assert await SecretsAndHaproxy(web=odd).reader.read([WEB]) == {
+        WEB: "its tls.crt or tls.key cannot be read"
+    }
     # `howbectl notify` reads the same Secrets.
     with pytest.raises(InvalidError):
         CertificateInfo.of(odd.data["tls.crt"])

@@ -2,12 +2,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.unit.kubelet.world import World, assigned_pod
+from tests.unit.kubelet.world import NodeWithPod, assigned_pod
 
 
 @pytest.fixture
-def world() -> Iterator[World]:
+def world() -> Iterator[NodeWithPod]:
     """One pod with its worker."""
-    world = World(assigned_pod())
+    world = NodeWithPod(assigned_pod())
     yield world
     world.close()

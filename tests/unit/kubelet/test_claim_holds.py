@@ -8,17 +8,17 @@ import pytest
 
 from h9s._pb import core_pb2
 from h9s.kubelet.pods.claim_holds import Hold
-from tests.unit.kubelet.world import World, assigned_pod
+from tests.unit.kubelet.world import NodeWithPod, assigned_pod
 
 CLAIM = ("default", "data")
 
 
 @pytest.fixture
-def world() -> Iterator[World]:
+def world() -> Iterator[NodeWithPod]:
     pod = assigned_pod(init_containers=[core_pb2.Container(name="prepare", image="app:1")])
     pod.spec.containers[0].liveness_probe.tcp_socket.port.int_value = 80
     pod.spec.volumes.add(name="data").persistent_volume_claim.claim_name = "data"
-    world = World(pod)
+    world = NodeWithPod(pod)
     world.settle()
     world.runtime.exit("prepare-uid-1-0", 0)
     world.settle()
@@ -26,11 +26,11 @@ def world() -> Iterator[World]:
     world.close()
 
 
-def running(world: World) -> list[str]:
+def running(world: NodeWithPod) -> list[str]:
     return [run.id for run in world.there.running]
 
 
-def test_a_frozen_pod_is_not_probed(world: World):
+def test_a_frozen_pod_is_not_probed(world: NodeWithPod):
     world.holds["other", "data"] = Hold.FROZEN
     world.settle()
     assert world.probe_manager.asked() == {("main", "Liveness")}
@@ -42,7 +42,7 @@ def test_a_frozen_pod_is_not_probed(world: World):
     assert world.probe_manager.asked() == {("main", "Liveness")}
 
 
-def test_a_stopped_pod_says_why_and_starts_again_with_its_init_containers_at_once(world: World):
+def test_a_stopped_pod_says_why_and_starts_again_with_its_init_containers_at_once(world: NodeWithPod):
     world.holds[CLAIM] = Hold.STOPPED
     world.settle()
     assert (running(world), world.there.sandboxes) == ([], ())

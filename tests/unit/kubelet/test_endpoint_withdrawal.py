@@ -11,17 +11,17 @@ from h9s.kubelet.status.timestamps import timestamp
 from tests.builders.services import cluster_ip_service
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node, put_service
-from tests.unit.kubelet.world import World, assigned_pod
+from tests.unit.kubelet.world import NodeWithPod, assigned_pod
 
 
-def running(**spec) -> World:
-    world = World(assigned_pod(**spec))
+def running(**spec) -> NodeWithPod:
+    world = NodeWithPod(assigned_pod(**spec))
     world.run_until(lambda: bool(world.there.running))
     world.reconcile()
     return world
 
 
-def was_told_to_stop(world: World) -> bool:
+def was_told_to_stop(world: NodeWithPod) -> bool:
     return "terminate_container" in world.runtime.operations
 
 

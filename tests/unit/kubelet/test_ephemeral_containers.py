@@ -6,7 +6,7 @@ from contextlib import closing
 
 from h9s._pb import core_pb2
 from h9s.api import conditions
-from tests.unit.kubelet.world import World, assigned_pod
+from tests.unit.kubelet.world import NodeWithPod, assigned_pod
 
 
 def debug(world, name="debug", **fields):
@@ -25,7 +25,7 @@ def finish(world, name, code=0):
 
 
 def test_it_is_never_ready_and_never_restarted():
-    with closing(World(assigned_pod(policy="Always"))) as world:
+    with closing(NodeWithPod(assigned_pod(policy="Always"))) as world:
         debug(world)
         assert running(world) == ["debug", "main"]
         assert not world.container("debug").ready
@@ -36,7 +36,7 @@ def test_it_is_never_ready_and_never_restarted():
 
 
 def test_a_new_howbelet_does_not_repeat_one_that_only_the_status_knows():
-    with closing(World(assigned_pod())) as world:
+    with closing(NodeWithPod(assigned_pod())) as world:
         debug(world)
         finish(world, "debug")
         world.deliver()
@@ -48,7 +48,7 @@ def test_a_new_howbelet_does_not_repeat_one_that_only_the_status_knows():
 
 def test_it_waits_for_its_target_but_not_for_init_containers():
     with closing(
-        World(assigned_pod(init_containers=[core_pb2.Container(name="init", image="app:1")]))
+        NodeWithPod(assigned_pod(init_containers=[core_pb2.Container(name="init", image="app:1")]))
     ) as world:
         debug(world, "early", target_container_name="init")
         debug(world, "late", target_container_name="main")
@@ -59,7 +59,7 @@ def test_it_waits_for_its_target_but_not_for_init_containers():
 
 
 def test_it_ends_with_its_pod_and_none_starts_afterwards():
-    with closing(World(assigned_pod(policy="Never"))) as world:
+    with closing(NodeWithPod(assigned_pod(policy="Never"))) as world:
         debug(world)
         finish(world, "main")
         debug(world, "too-late")

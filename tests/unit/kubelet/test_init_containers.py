@@ -12,7 +12,7 @@ from h9s._pb import core_pb2
 from h9s.api import conditions
 from h9s.kubelet.pods.observed import State
 from h9s.kubelet.pods.sync_state import ContainerHealth, HookState, ProbeResult
-from tests.unit.kubelet.world import World, assigned_pod
+from tests.unit.kubelet.world import NodeWithPod, assigned_pod
 
 
 def init(name, **fields):
@@ -28,7 +28,7 @@ def open_world():
     worlds = []
 
     def make(*inits, **fields):
-        world = World(assigned_pod(init_containers=inits, **fields))
+        world = NodeWithPod(assigned_pod(init_containers=inits, **fields))
         worlds.append(world)
         return world
 
@@ -225,7 +225,7 @@ def test_rules_on_exit_codes_override_the_restart_policy(code, attempt):
     rule = container.restart_policy_rules.add(action="Restart")
     rule.exit_codes.operator = "In"
     rule.exit_codes.values.append(42)
-    world = World(assigned_pod(container, core_pb2.Container(name="other", image="app:1")))
+    world = NodeWithPod(assigned_pod(container, core_pb2.Container(name="other", image="app:1")))
     world.settle()
     finish(world, "main", code)
     assert world.run_of("main").attempt == attempt
@@ -295,7 +295,9 @@ def disturb(world, kind, which):
 @settings(max_examples=150, deadline=None)
 def test_whatever_probes_and_hooks_find_a_pod_recovers_and_can_be_deleted(story, stubborn, grace):
     # FakeRuntime fails the test by itself where two runs of a container would run at once.
-    world = World(assigned_pod(probed("main"), init_containers=[probed("proxy", restart_policy="Always")]))
+    world = NodeWithPod(
+        assigned_pod(probed("main"), init_containers=[probed("proxy", restart_policy="Always")])
+    )
     for kind, which in story:
         world.settle()
         disturb(world, kind, which)
@@ -318,7 +320,7 @@ def test_whatever_probes_and_hooks_find_a_pod_recovers_and_can_be_deleted(story,
 
 
 def test_a_restarted_howbelet_does_not_reuse_the_attempt_of_a_removed_sandbox():
-    world = World(assigned_pod(init_containers=[init("c0")]))
+    world = NodeWithPod(assigned_pod(init_containers=[init("c0")]))
     world.settle()
     world.runtime.exit(world.run_of("c0").id, 0)
     world.settle()
@@ -364,7 +366,7 @@ def test_whatever_happens_the_order_holds_and_the_work_gets_done(parts, events, 
         for number, part in enumerate(parts)
     ]
     names = [*(one.name for one in inits), "main"]
-    world = World(assigned_pod(init_containers=inits, policy=policy))
+    world = NodeWithPod(assigned_pod(init_containers=inits, policy=policy))
     #: Somebody removed their runs: they may be waiting to run again.
     lost: set[str] = set()
     for event, which in events:

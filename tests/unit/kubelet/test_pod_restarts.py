@@ -3,7 +3,7 @@ import pytest
 from h9s._pb import core_pb2
 from h9s.api import conditions
 from h9s.kubelet.pods.observed import State
-from tests.unit.kubelet.world import World, assigned_pod, two_containers
+from tests.unit.kubelet.world import NodeWithPod, assigned_pod, two_containers
 
 
 def test_a_restart_keeps_the_address(world):
@@ -29,7 +29,7 @@ def test_pods_that_an_engine_ended_when_it_stopped_start_again_at_once(world):
 
 
 def test_what_runs_in_an_outdated_sandbox_stays_until_something_has_to_start():
-    world = World(two_containers())
+    world = NodeWithPod(two_containers())
     world.settle()
     old = world.there.sandbox
     assert old is not None
@@ -47,7 +47,7 @@ def test_what_runs_in_an_outdated_sandbox_stays_until_something_has_to_start():
 @pytest.mark.parametrize("policy", ["Never", "OnFailure"])
 def test_running_jobs_are_not_stopped_for_a_new_sandbox(policy):
     first, second = (core_pb2.Container(name=f"c{number}", image=f"app:{number}") for number in (1, 2))
-    world = World(assigned_pod(first, second, policy=policy))
+    world = NodeWithPod(assigned_pod(first, second, policy=policy))
     world.runtime.missing_images = {"app:2"}
     world.settle()
     (working,) = world.there.running
@@ -163,7 +163,7 @@ def test_completing_is_no_reason_to_stay_away_where_the_policy_is_always(world):
     [("Never", 0, "Succeeded"), ("Never", 3, "Failed"), ("OnFailure", 0, "Succeeded")],
 )
 def test_a_pod_that_is_over_keeps_its_containers_without_a_network(policy, code, phase):
-    world = World(assigned_pod(policy=policy))
+    world = NodeWithPod(assigned_pod(policy=policy))
     world.settle()
     address = world.status.pod_ip
     world.runtime.exit(world.run_of().id, code)
@@ -180,7 +180,7 @@ def test_a_pod_that_is_over_keeps_its_containers_without_a_network(policy, code,
 
 
 def test_a_pod_that_is_over_stays_over_when_nothing_of_it_is_left():
-    world = World(assigned_pod(policy="OnFailure"))
+    world = NodeWithPod(assigned_pod(policy="OnFailure"))
     world.settle()
     world.runtime.exit(world.run_of().id, 0)
     world.settle()
@@ -194,7 +194,7 @@ def test_a_pod_that_is_over_stays_over_when_nothing_of_it_is_left():
 
 
 def test_a_pod_on_failure_runs_on_while_one_container_has_completed():
-    world = World(two_containers(policy="OnFailure"))
+    world = NodeWithPod(two_containers(policy="OnFailure"))
     world.settle()
     world.runtime.exit(world.run_of("side").id, 0)
     world.settle()
@@ -209,7 +209,7 @@ def test_a_pod_on_failure_runs_on_while_one_container_has_completed():
 
 
 def test_a_container_that_vanishes_is_not_run_again_where_the_policy_is_never():
-    world = World(assigned_pod(policy="Never"))
+    world = NodeWithPod(assigned_pod(policy="Never"))
     world.settle()
     world.runtime.lose_container(world.run_of().id)
     world.settle()

@@ -9,7 +9,7 @@ from h9s.api import conditions
 from h9s.api.details import Check, Details
 from h9s.kubelet.pods.observed import State
 from h9s.kubelet.pods.sync_state import HookKind, ProbeResult
-from tests.unit.kubelet.world import World, assigned_pod
+from tests.unit.kubelet.world import NodeWithPod, assigned_pod
 
 
 def container(*probes, name="main", hooks=(), **fields):
@@ -26,7 +26,7 @@ def open_world():
     worlds = []
 
     def make(*containers, **fields):
-        world = World(assigned_pod(*containers, **fields))
+        world = NodeWithPod(assigned_pod(*containers, **fields))
         worlds.append(world)
         world.settle()
         return world

@@ -8,10 +8,10 @@ import pytest
 
 from h9s._pb import core_pb2
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
-from tests.unit.kubelet.world import FakeStatusReporter, World, assigned_pod, two_containers
+from tests.unit.kubelet.world import FakeStatusReporter, NodeWithPod, assigned_pod, two_containers
 
 
-def start_anew(world: World) -> None:
+def start_anew(world: NodeWithPod) -> None:
     """All that was in memory or in the runtime is gone, and the apiservers do not answer."""
     for run in world.there.containers:
         world.runtime.lose_container(run.id)
@@ -26,7 +26,7 @@ def start_anew(world: World) -> None:
 
 @pytest.mark.parametrize(("policy", "code"), [("Never", 3), ("OnFailure", 0)])
 def test_how_a_pod_has_ended_stays_known(policy, code):
-    world = World(assigned_pod(policy=policy))
+    world = NodeWithPod(assigned_pod(policy=policy))
     world.settle()
     world.runtime.exit(world.run_of().id, code)
     world.settle()
@@ -41,7 +41,7 @@ def test_how_a_pod_has_ended_stays_known(policy, code):
 
 
 def test_a_completed_container_does_not_restart_while_another_one_runs():
-    world = World(two_containers(policy="OnFailure"))
+    world = NodeWithPod(two_containers(policy="OnFailure"))
     world.settle()
     world.runtime.exit(world.run_of("side").id, 0)
     world.settle()
@@ -56,7 +56,7 @@ def test_a_completed_container_does_not_restart_while_another_one_runs():
 def test_of_a_pod_that_is_known_to_be_over_and_no_more_nothing_is_said():
     pod = assigned_pod(policy="Never")
     pod.status.CopyFrom(core_pb2.PodStatus(phase="Failed", reason="Evicted"))
-    world = World(pod)
+    world = NodeWithPod(pod)
     world.settle()
     assert not world.reports.history
     assert not world.there.containers

@@ -10,7 +10,7 @@ from h9s.api.workloads import resize
 from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
 from h9s.kubelet.runtime import ContainerSample, RuntimeFailureError, Size
-from tests.unit.kubelet.world import World, assigned_pod
+from tests.unit.kubelet.world import NodeWithPod, assigned_pod
 
 RESTARTS_FOR_MEMORY = [{"resource_name": "memory", "restart_policy": "RestartContainer"}]
 
@@ -25,7 +25,7 @@ def running():
     worlds = []
 
     def make(*containers, **spec):
-        world = World(assigned_pod(*(containers or [container()]), **spec))
+        world = NodeWithPod(assigned_pod(*(containers or [container()]), **spec))
         worlds.append(world)
         world.run_options.allocatable = Allocatable(4000, 8 << 30)
         world.settle()

@@ -11,7 +11,7 @@ from h9s.kubelet.containers.environment import service_variables
 from tests.builders.services import cluster_ip_service
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node, put_service
-from tests.unit.kubelet.world import World, assigned_pod
+from tests.unit.kubelet.world import NodeWithPod, assigned_pod
 
 API = cluster_ip_service("kubernetes", ("https", 443, "TCP"), ip="10.96.0.1")
 OF_API = {
@@ -81,8 +81,8 @@ class TestVariables:
         assert found["WEB_PORT_80_TCP_ADDR"] == "fd00::5"
 
 
-def with_variables(*variables: core_pb2.EnvVar) -> World:
-    world = World(assigned_pod(core_pb2.Container(name="main", image="app:1", env=variables)))
+def with_variables(*variables: core_pb2.EnvVar) -> NodeWithPod:
+    world = NodeWithPod(assigned_pod(core_pb2.Container(name="main", image="app:1", env=variables)))
     world.services.services = [API]
     return world
 

@@ -8,7 +8,7 @@ import pytest
 
 from h9s.api.stacks import stack_labels
 from h9s.kubelet.docker import health
-from tests.unit.kubelet.world import World, assigned_pod
+from tests.unit.kubelet.world import NodeWithPod, assigned_pod
 
 
 def test_the_settings_of_an_annotation_reach_the_engine() -> None:
@@ -36,17 +36,17 @@ def test_health_follows_the_checks(status: str, codes: list[int], streak: int, w
 
 
 @pytest.fixture
-def task() -> Iterator[World]:
+def task() -> Iterator[NodeWithPod]:
     pod = assigned_pod()
     pod.metadata.annotations[stack_labels.RESTART] = stack_labels.ON_FAILURE
-    world = World(pod)
+    world = NodeWithPod(pod)
     world.settle()
     world.deliver()
     yield world
     world.close()
 
 
-def test_a_crash_is_restarted_and_a_success_is_not(task: World) -> None:
+def test_a_crash_is_restarted_and_a_success_is_not(task: NodeWithPod) -> None:
     task.runtime.exit(task.run_of().id, 1)
     task.settle()
     task.runtime.exit(task.run_of().id, 0)
@@ -61,7 +61,7 @@ def test_a_crash_is_restarted_and_a_success_is_not(task: World) -> None:
 
 
 @pytest.mark.parametrize("leave_dead", [True, False])
-def test_a_server_that_was_stopped_with_its_machine_comes_back(task: World, leave_dead: bool) -> None:
+def test_a_server_that_was_stopped_with_its_machine_comes_back(task: NodeWithPod, leave_dead: bool) -> None:
     task.runtime.exit(task.run_of().id, 0)
     task.runtime.lose_sandbox(task.run_of().sandbox_id, leave_dead=leave_dead)
     task.worker = task.new_worker()

@@ -195,7 +195,7 @@ class NoTokens:
         pass
 
 
-class World:
+class NodeWithPod:
     """A node with one pod on it."""
 
     def __init__(self, pod: core_pb2.Pod | None = None) -> None:

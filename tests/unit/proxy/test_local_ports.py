@@ -38,7 +38,9 @@ def rules(*frontends):
     return ServiceRules(frontends=frontends)
 
 
-class World:
+class HostWithListeners:
+    """A host on which other programs already listen on some ports."""
+
     def __init__(self, *listening):
         self.listening = set(listening)
         self.inner = FakeBackend()
@@ -60,7 +62,7 @@ class World:
 
 @virtual
 async def test_a_port_in_use_is_not_forwarded_and_is_reported_once():
-    world = World((OWN, 22))
+    world = HostWithListeners((OWN, 22))
     asked = [frontend(OWN, 22), frontend(OWN, 80), frontend(CLUSTER, 22, kind=AddressKind.CLUSTER_IP)]
     assert await world.apply(*asked, machine=MACHINE) == {(OWN, 80), (CLUSTER, 22)}
     await world.apply(*asked)
@@ -69,7 +71,7 @@ async def test_a_port_in_use_is_not_forwarded_and_is_reported_once():
 
 @virtual
 async def test_the_apiservers_ports_are_never_forwarded_at_node_addresses():
-    world = World()
+    world = HostWithListeners()
     led = await world.apply(frontend(OWN, 7400), frontend(POOL, 7400), machine=MACHINE)
     assert led == {(POOL, 7400)}
     assert world.told == [(WEB, OWN, 7400)]
@@ -77,7 +79,7 @@ async def test_the_apiservers_ports_are_never_forwarded_at_node_addresses():
 
 @virtual
 async def test_addresses_of_other_nodes_are_left_to_their_proxies():
-    world = World()
+    world = HostWithListeners()
     assert await world.apply(frontend(OWN, 80), frontend(OTHER, 80), machine=MACHINE) == {(OWN, 80)}
     assert world.told == []
     await world.backend.apply(Changes({}, Machine(node_addresses=frozenset({OTHER}))))
@@ -86,14 +88,14 @@ async def test_addresses_of_other_nodes_are_left_to_their_proxies():
 
 @virtual
 async def test_an_address_from_a_pool_belongs_to_its_service():
-    world = World((POOL, 80), (OWN, 80))
+    world = HostWithListeners((POOL, 80), (OWN, 80))
     machine = replace(MACHINE, load_balancer_pools=("198.51.100.0/28",))
     assert await world.apply(frontend(POOL, 80), frontend(OWN, 80), machine=machine) == {(POOL, 80)}
 
 
 @virtual
 async def test_new_and_closed_listeners_are_detected():
-    world = World()
+    world = HostWithListeners()
     assert await world.apply(frontend(OWN, 80), machine=MACHINE) == {(OWN, 80)}
     looking = asyncio.create_task(world.backend.run())
     world.listening.add((OWN, 80))

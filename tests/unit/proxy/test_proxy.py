@@ -16,7 +16,7 @@ from tests.unit.client.virtual import new_client, until, virtual
 from tests.unit.proxy.support import FakeBackend
 
 
-class World:
+class ProxiedService:
     """A cluster's API with a service, and a proxy that follows it."""
 
     def __init__(self, api: FakeApi, backend: FakeBackend) -> None:
@@ -36,8 +36,8 @@ class World:
 @asynccontextmanager
 async def proxy(
     api: FakeApi, backend: FakeBackend | None = None, checkpoint: CheckpointFile | None = None
-) -> AsyncIterator[World]:
-    world = World(api, backend or FakeBackend())
+) -> AsyncIterator[ProxiedService]:
+    world = ProxiedService(api, backend or FakeBackend())
 
     async def open_backend(machine: Machine) -> FakeBackend:
         assert machine.service_range == "10.96.0.0/16"

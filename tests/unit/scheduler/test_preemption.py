@@ -37,7 +37,7 @@ def budget(app: str, *, allowed: int, desired: int) -> policy_pb2.PodDisruptionB
     return made
 
 
-class World:
+class ScheduledNodes:
     """Nodes of 4 cores, on which the scheduler's commits are carried out."""
 
     def __init__(self, nodes: int, *objects) -> None:
@@ -73,27 +73,27 @@ class World:
 
 
 def test_the_higher_priority_goes_first():
-    world = World(1, ranked_pod("low"), ranked_pod("high", 1))
+    world = ScheduledNodes(1, ranked_pod("low"), ranked_pod("high", 1))
     assert (world.place("high"), world.place("low"), world.victims) == ("n1", "()", [])
 
 
 @pytest.mark.parametrize("restarts", [False, True])
 def test_room_is_made_and_kept_for_the_pod(restarts):
-    world = World(1, ranked_pod("a", 0, "n1", 2), ranked_pod("b", 0, "n1", 2), ranked_pod("high", 5))
+    world = ScheduledNodes(1, ranked_pod("a", 0, "n1", 2), ranked_pod("b", 0, "n1", 2), ranked_pod("high", 5))
     assert (world.place("high"), world.victims) == ("(n1)", ["a", "b"])
     target = conditions.get(world.objects["a"].status.conditions, "DisruptionTarget")
     assert target is not None
     assert (target.status, target.reason) == ("True", "PreemptionByScheduler")
     world.remove("a")
     if restarts:
-        world = World(0, ranked_pod("equal", 5, cpu=1), *world.objects.values())
+        world = ScheduledNodes(0, ranked_pod("equal", 5, cpu=1), *world.objects.values())
     world.add(ranked_pod("equal", 5, cpu=1), ranked_pod("low", cpu=1))
     world.remove("b")
     assert [*map(world.place, ("high", "equal", "low"))] == ["n1", "()", "()"]
 
 
 def test_kept_room_goes_to_a_higher_priority_and_is_free_when_its_pod_is_deleted():
-    world = World(1, ranked_pod("a", 0, "n1", 2), ranked_pod("high", 5), ranked_pod("low", cpu=1))
+    world = ScheduledNodes(1, ranked_pod("a", 0, "n1", 2), ranked_pod("high", 5), ranked_pod("low", cpu=1))
     world.add(ranked_pod("higher", 6))
     assert [*map(world.place, ("higher", "high", "low")), *world.victims] == ["(n1)", "()", "()", "a"]
     world.remove("high")
@@ -131,12 +131,14 @@ def test_kept_room_goes_to_a_higher_priority_and_is_free_when_its_pod_is_deleted
     ],
 )
 def test_victims_are_as_few_and_as_unimportant_as_can_be(running, victims):
-    assert World(2, *running, ranked_pod("high", 5, cpu=2)).victims == victims
+    assert ScheduledNodes(2, *running, ranked_pod("high", 5, cpu=2)).victims == victims
 
 
 def test_a_budget_is_spent_once_and_broken_last():
     running = ranked_pod("db-1", 0, "n1"), ranked_pod("db-2", 0, "n2"), ranked_pod("web", 1, "n3")
-    world = World(3, *running, budget("db", allowed=1, desired=1), ranked_pod("x", 5), ranked_pod("y", 5))
+    world = ScheduledNodes(
+        3, *running, budget("db", allowed=1, desired=1), ranked_pod("x", 5), ranked_pod("y", 5)
+    )
     assert world.victims == ["db-1", "web"]
     world.add(ranked_pod("z", 5))
     assert "breaking PodDisruptionBudget budget" in world.objects["db-2"].status.conditions[-1].message
@@ -152,7 +154,7 @@ def test_a_preemption_within_a_budget_depends_on_the_pods_that_the_budget_needs(
     )
     for each in staying:
         each.metadata.resource_version = "7"
-    world = World(5, ranked_pod("db-1", 0, "n1"), *staying, budget("db", allowed=allowed, desired=2))
+    world = ScheduledNodes(5, ranked_pod("db-1", 0, "n1"), *staying, budget("db", allowed=allowed, desired=2))
     world.put(ranked_pod("high", 5))
     (commit,) = commits_of(world.state.schedule(), Timestamp(seconds=1))
     assert [each.key.name for each in commit if each.verb == api_pb2.Operation.DELETE] == ["db-1"]
@@ -162,7 +164,7 @@ def test_a_preemption_within_a_budget_depends_on_the_pods_that_the_budget_needs(
 
 def test_a_budget_does_not_count_on_a_pod_whose_node_is_lost():
     running = ranked_pod("db-1", 0, "n1"), ranked_pod("db-2", 0, "n2"), ranked_pod("web", 1, "n3")
-    world = World(3, *running, budget("db", allowed=1, desired=1))
+    world = ScheduledNodes(3, *running, budget("db", allowed=1, desired=1))
     lost = copy.deepcopy(world.objects["n2"])
     lost.status.conditions[0].status = "Unknown"
     world.add(lost, ranked_pod("high", 5))
@@ -173,13 +175,13 @@ def test_a_budget_does_not_count_on_a_pod_whose_node_is_lost():
 def test_only_the_policy_lets_a_pod_preempt(policy):
     high = ranked_pod("high", 5)
     high.spec.preemption_policy = policy
-    assert World(1, ranked_pod("a", 0, "n1"), high).victims == []
+    assert ScheduledNodes(1, ranked_pod("a", 0, "n1"), high).victims == []
 
 
 def test_a_number_that_no_class_has_given_preempts_nobody():
     high = ranked_pod("high", 5)
     high.spec.priority_class_name = ""
-    assert World(1, ranked_pod("a", 0, "n1"), high).victims == []
+    assert ScheduledNodes(1, ranked_pod("a", 0, "n1"), high).victims == []
 
 
 @pytest.mark.parametrize("class_name", ["important", ""])
@@ -188,13 +190,15 @@ def test_pods_of_unknown_priority_and_those_that_would_be_back_at_once_are_spare
     earlier.spec.priority_class_name = class_name
     pinned.metadata.generation = 1
     pinned.metadata.owner_references.add(uid="owner", controller=True)
-    assert World(2, earlier, pinned, ranked_pod("high", 5)).victims == []
+    assert ScheduledNodes(2, earlier, pinned, ranked_pod("high", 5)).victims == []
 
 
 def test_nobody_waits_for_victims_on_a_lost_node():
     high = ranked_pod("high", 5)
     high.spec.tolerations.add(operator="Exists")
-    world = World(3, ranked_pod("a", 0, "n1"), ranked_pod("b", 1, "n2"), ranked_pod("c", 2, "n3"), high)
+    world = ScheduledNodes(
+        3, ranked_pod("a", 0, "n1"), ranked_pod("b", 1, "n2"), ranked_pod("c", 2, "n3"), high
+    )
     world.add(node_offering("n1", ready=False))
     assert world.place("high") == "(n2)"
     world.remove("n2")
@@ -210,7 +214,7 @@ def test_the_pod_that_is_in_the_way_goes(what):
     for container in (held.spec.containers[0], high.spec.containers[0]):
         container.ports.add(container_port=80, host_port=80 * (what == "port"))
         container.resources.requests["example.com/gpu"] = str(int(what == "device"))
-    world = World(0, node, ranked_pod("other", 0, "n1", 1), held, high)
+    world = ScheduledNodes(0, node, ranked_pod("other", 0, "n1", 1), held, high)
     world.remove("held")
     assert (world.victims, world.place("high")) == (["held"], "n1")
 
@@ -218,14 +222,16 @@ def test_the_pod_that_is_in_the_way_goes(what):
 def test_a_nominated_pod_is_no_company_yet():
     friend = related("friend", near="high")
     friend.spec.containers[0].ClearField("resources")
-    world = World(1, ranked_pod("a", 0, "n1"), ranked_pod("high", 5), friend)
+    world = ScheduledNodes(1, ranked_pod("a", 0, "n1"), ranked_pod("high", 5), friend)
     assert world.place("friend") == "()"
     world.remove("a")
     assert world.place("friend") == "n1"
 
 
 def test_many_important_pods_that_fit_nowhere_starve_nobody():
-    state = World(1, *(ranked_pod(f"huge-{number}", 5, cpu=9) for number in range(MAX_PODS_PER_ROUND))).state
+    state = ScheduledNodes(
+        1, *(ranked_pod(f"huge-{number}", 5, cpu=9) for number in range(MAX_PODS_PER_ROUND))
+    ).state
     state.observe(None, ranked_pod("small", cpu=1))
     found: dict[str, str] = {}
     for cpu in "56":
@@ -235,7 +241,7 @@ def test_many_important_pods_that_fit_nowhere_starve_nobody():
 
 
 def test_costs_name_the_nodes_that_fit_with_the_best_first():
-    state = World(3, ranked_pod("a", 0, "n1"), ranked_pod("b", 0, "n2", 2)).state
+    state = ScheduledNodes(3, ranked_pod("a", 0, "n1"), ranked_pod("b", 0, "n2", 2)).state
     costs = state.costs(ranked_pod("new", cpu=1))
     assert list(costs) == ["n3", "n2"]
     assert costs["n2"] - costs["n3"] == pytest.approx((2 / 4 + 200 / 8192) / 2)
@@ -253,7 +259,7 @@ def random_pod(rng: random.Random, name: str) -> core_pb2.Pod:
 
 @pytest.mark.parametrize("seed", range(40))
 def test_it_comes_to_rest_although_victims_are_replaced(seed):
-    rng, world, leaving = random.Random(seed), World(3), []
+    rng, world, leaving = random.Random(seed), ScheduledNodes(3), []
     for step in range(200):
         if step < 16:
             world.add(random_pod(rng, f"p{step}"))
@@ -272,7 +278,7 @@ def test_it_comes_to_rest_although_victims_are_replaced(seed):
         there = (each for each in found if each.spec.node_name == node)
         assert sum(pods.cpu_and_memory_requests(each).cpu_millis for each in there) <= 4000
     # A scheduler that has kept nothing finds nothing to do, and answers the same.
-    fresh = World(0, *world.objects.values())
+    fresh = ScheduledNodes(0, *world.objects.values())
     assert not fresh.victims
     for each in found:
         assert (

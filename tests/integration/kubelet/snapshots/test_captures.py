@@ -25,22 +25,22 @@ from h9s.kubelet.volume_snapshots import claim_users, thaw_guard
 from h9s.kubelet.volume_snapshots.captures import FreezeLimitError
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from tests.integration.kubelet.drivers import Bench, Driver
-from tests.integration.kubelet.snapshots.two_nodes import CLAIM, POD, Claim, Gate, World, small_disk
+from tests.integration.kubelet.snapshots.two_nodes import CLAIM, POD, Claim, Gate, TwoNodes, small_disk
 from tests.integration.kubelet.snapshots.two_nodes import world as world
 from tests.waiting import until
 
 
-def volume_of(world: World, claim: str = "data") -> PersistentVolume:
+def volume_of(world: TwoNodes, claim: str = "data") -> PersistentVolume:
     return world.plane.get(PersistentVolume, world.plane.get(Claim, claim).spec.volume_name, "")
 
 
-async def kept_note(world: World, seconds: float | None = None) -> Path:
+async def kept_note(world: TwoNodes, seconds: float | None = None) -> Path:
     async with world.n1.captures.taken([volume_of(world)], freeze_seconds=seconds, keep=True) as capture:
         return capture.folders[volume_of(world).metadata.name] / "note"
 
 
 async def test_all_volumes_are_taken_in_one_freeze_between_the_hooks(
-    world: World, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    world: TwoNodes, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ):
     await world.plane.apply(CLAIM.replace("name: data", "name: more"))
     await world.plane.apply((POD % ("second", "Always")).replace("claimName: data", "claimName: more"))
@@ -97,7 +97,7 @@ async def test_nothing_is_frozen_without_a_guard(world, monkeypatch, tmp_path, p
 
 
 async def test_a_kept_copy_outlasts_a_missed_limit_but_not_its_use_or_volume(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: TwoNodes, monkeypatch: pytest.MonkeyPatch
 ):
     node, note = world.n1, await kept_note(world)
     before = note.stat().st_ctime_ns
@@ -116,7 +116,7 @@ async def test_a_kept_copy_outlasts_a_missed_limit_but_not_its_use_or_volume(
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a small disk")
-async def test_copies_give_way_on_a_short_disk(world: World):
+async def test_copies_give_way_on_a_short_disk(world: TwoNodes):
     node, is_read = world.n1, asyncio.Event()
 
     async def read_for_ever() -> None:
@@ -199,7 +199,7 @@ if __name__ == "__main__":
     asyncio.run(freeze_and_hang(*sys.argv[1:]))
 
 
-async def test_a_freeze_removes_the_lock_files_of_other_namespaces_unless_a_guard_holds_them(world: World):
+async def test_a_freeze_removes_the_lock_files_of_other_namespaces_unless_a_guard_holds_them(world: TwoNodes):
     locks = world.n1.folder / "thaw-guards"
     locks.mkdir()
     (locks / "removed").touch()

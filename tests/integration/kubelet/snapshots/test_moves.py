@@ -21,7 +21,7 @@ from h9s.errors import ForbiddenError, UnsupportedError
 from h9s.kubelet.replication.manager import ReplicationManager
 from h9s.kubelet.volume_snapshots import archives
 from tests.integration.controllers.replicating_machines import Machines
-from tests.integration.kubelet.snapshots.two_nodes import POD, Claim, Gate, World
+from tests.integration.kubelet.snapshots.two_nodes import POD, Claim, Gate, TwoNodes
 from tests.integration.kubelet.snapshots.two_nodes import world as world
 
 OTHER = """
@@ -42,16 +42,16 @@ spec:
 """
 
 
-async def move(world: World, **spec: Any) -> str:
+async def move(world: TwoNodes, **spec: Any) -> str:
     return await world.restore(snapshot_name="", move=True, **spec)
 
 
-def waits(world: World, name: str) -> bool:
+def waits(world: TwoNodes, name: str) -> bool:
     return "is getting a new volume" in str(world.plane.get(Pod, name).status)
 
 
 async def test_no_pod_starts_during_a_move_and_all_do_after_a_cancel_or_its_end(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: TwoNodes, monkeypatch: pytest.MonkeyPatch
 ):
     gate, node, old = Gate(monkeypatch, "unpack"), world.n1, world.note()
     await world.plane.apply(OTHER)
@@ -79,7 +79,7 @@ async def test_no_pod_starts_during_a_move_and_all_do_after_a_cancel_or_its_end(
         await world.plane.edit(Claim, "data", lambda c: c.metadata.annotations.pop(storage.MOVED_TO_CLASS))
 
 
-async def test_pods_with_an_owner_follow_to_another_node(world: World):
+async def test_pods_with_an_owner_follow_to_another_node(world: TwoNodes):
     assert "it has no owner" in await move(world, node_name="n2")
     await world.client.delete(Pod, "db", "default")
     await world.plane.apply(SET)
@@ -94,7 +94,7 @@ async def test_pods_with_an_owner_follow_to_another_node(world: World):
 
 
 async def test_no_pod_is_stopped_for_a_move_whose_archive_would_not_fit(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: TwoNodes, monkeypatch: pytest.MonkeyPatch
 ):
     monkeypatch.setattr(archives, "measure", lambda _: (1 << 50, 1))
     before = world.n1.running()
@@ -103,14 +103,14 @@ async def test_no_pod_is_stopped_for_a_move_whose_archive_would_not_fit(
     assert world.n1.running() == before
 
 
-async def test_a_volume_that_no_node_can_replicate_is_measured_and_stays_in_use(world: World):
+async def test_a_volume_that_no_node_can_replicate_is_measured_and_stays_in_use(world: TwoNodes):
     before = world.n1.running()
     assert "no node can store a copy" in await move(world, storage_class_name="replicated")
     await world.until(lambda: not world.plane.all(ReplicatedVolume))
     assert world.n1.running() == before
 
 
-async def test_a_push_waits_for_room_or_is_refused_before_it_writes(world: World):
+async def test_a_push_waits_for_room_or_is_refused_before_it_writes(world: TwoNodes):
     transfer = Transfer(world.client, "default", "data", 0)
     await transfer._make_room(2 << 30, 1)
     claim = await world.client.get(Claim, "data", "default")
@@ -131,7 +131,7 @@ async def test_a_push_waits_for_room_or_is_refused_before_it_writes(world: World
 
 
 async def test_the_content_passes_through_replicated_volumes(
-    world: World, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    world: TwoNodes, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ):
     """Plain folders stand in for DRBD."""
 

@@ -24,7 +24,7 @@ from h9s.errors import DiskFullError, RefusedError
 from h9s.kubelet.replication.manager import ReplicationManager
 from h9s.kubelet.server.streaming import whole_input
 from h9s.kubelet.volume_snapshots import archives
-from tests.integration.kubelet.snapshots.two_nodes import World
+from tests.integration.kubelet.snapshots.two_nodes import TwoNodes
 from tests.integration.kubelet.snapshots.two_nodes import world as world
 
 DATA = "default", "data"
@@ -38,7 +38,7 @@ def folder(tmp_path: Path) -> Path:
     return made
 
 
-def content(world: World) -> list[str]:
+def content(world: TwoNodes) -> list[str]:
     return sorted(os.listdir(world.note().parent))
 
 
@@ -59,11 +59,11 @@ async def requests(archive: bytes, *, is_whole: bool = True) -> AsyncIterator[Ex
         yield ExecRequest(stdin_eof=True)
 
 
-async def push(world: World, folder: Path) -> None:
+async def push(world: TwoNodes, folder: Path) -> None:
     await Transfer(world.client, *DATA, 0).push(folder, replace=True)
 
 
-async def test_the_whole_content_is_replaced_and_the_pods_start_again(world: World, folder: Path):
+async def test_the_whole_content_is_replaced_and_the_pods_start_again(world: TwoNodes, folder: Path):
     before = world.n1.running()
     await push(world, folder)
     assert content(world) == ["rows"]
@@ -74,7 +74,7 @@ async def test_the_whole_content_is_replaced_and_the_pods_start_again(world: Wor
 
 
 async def test_a_full_disk_leaves_the_content_and_stops_no_pod(
-    world: World, folder: Path, monkeypatch: pytest.MonkeyPatch
+    world: TwoNodes, folder: Path, monkeypatch: pytest.MonkeyPatch
 ):
     def require_space(_: Path) -> None:
         if any(world.n1.store.root.rglob("rows")):
@@ -89,7 +89,7 @@ async def test_a_full_disk_leaves_the_content_and_stops_no_pod(
 
 
 async def test_a_plain_push_marks_the_claim_until_it_has_ended(
-    world: World, folder: Path, monkeypatch: pytest.MonkeyPatch
+    world: TwoNodes, folder: Path, monkeypatch: pytest.MonkeyPatch
 ):
     marks = []
 
@@ -103,7 +103,7 @@ async def test_a_plain_push_marks_the_claim_until_it_has_ended(
     assert [each == PARTIAL for each in marks] == [True, False]
 
 
-async def test_an_interrupted_push_leaves_the_content(world: World):
+async def test_an_interrupted_push_leaves_the_content(world: TwoNodes):
     async def stalling() -> AsyncIterator[bytes]:
         yield archive_of(*((f"files/{index}", "") for index in range(100)))
         await asyncio.Event().wait()
@@ -118,7 +118,7 @@ async def test_an_interrupted_push_leaves_the_content(world: World):
     assert not any(world.n1.store.root.rglob("0"))
 
 
-async def test_bad_archives_leave_the_content(world: World, tmp_path: Path):
+async def test_bad_archives_leave_the_content(world: TwoNodes, tmp_path: Path):
     outside = tmp_path / "outside"
     outside.mkdir()
     for cause, sent in (
@@ -134,7 +134,7 @@ async def test_bad_archives_leave_the_content(world: World, tmp_path: Path):
 
 
 async def test_a_replicated_volume_is_swapped_in_its_own_file_system(
-    world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    world: TwoNodes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     """A plain folder stands in for DRBD."""
     mount = tmp_path / "mount"
@@ -147,7 +147,7 @@ async def test_a_replicated_volume_is_swapped_in_its_own_file_system(
 
 
 async def test_a_folder_that_h9s_has_not_made_is_not_replaced(
-    world: World, folder: Path, monkeypatch: pytest.MonkeyPatch
+    world: TwoNodes, folder: Path, monkeypatch: pytest.MonkeyPatch
 ):
     monkeypatch.setattr(storage, "is_local_path", lambda _: False)
     with pytest.raises(CommandError, match="did not create the volume"):
@@ -155,7 +155,7 @@ async def test_a_folder_that_h9s_has_not_made_is_not_replaced(
     assert content(world) == ["note"]
 
 
-async def test_an_older_node_writes_nothing(world: World, folder: Path, monkeypatch: pytest.MonkeyPatch):
+async def test_an_older_node_writes_nothing(world: TwoNodes, folder: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("h9s.kubelet.server.server.stack_volumes.REPLACE", "unknown")
     with pytest.raises(CommandError, match="upgrade it"):
         await push(world, folder)

@@ -20,12 +20,12 @@ from h9s.errors import ForbiddenError, RefusedError
 from h9s.kubelet.runtime import RuntimeUnavailableError
 from h9s.kubelet.volume_snapshots import transfer
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
-from tests.integration.kubelet.snapshots.two_nodes import POD, Claim, Gate, World, small_disk
+from tests.integration.kubelet.snapshots.two_nodes import POD, Claim, Gate, TwoNodes, small_disk
 from tests.integration.kubelet.snapshots.two_nodes import world as world
 
 
 async def test_pods_are_frozen_and_none_starts_while_a_snapshot_is_taken(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: TwoNodes, monkeypatch: pytest.MonkeyPatch
 ):
     gate, node = Gate(monkeypatch, "_take", of=world.n1.captures), world.n1
     before = node.running()
@@ -45,7 +45,7 @@ async def test_pods_are_frozen_and_none_starts_while_a_snapshot_is_taken(
 
 
 async def test_a_deleted_snapshot_and_a_new_howbelet_thaw_the_pods(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: TwoNodes, monkeypatch: pytest.MonkeyPatch
 ):
     gate, node = Gate(monkeypatch, "_take", of=world.n1.captures), world.n1
     await world.order_snapshot("deleted")
@@ -69,7 +69,7 @@ async def test_a_deleted_snapshot_and_a_new_howbelet_thaw_the_pods(
     await world.until(lambda: not node.runtime.paused and not node.files())
 
 
-async def test_a_thaw_that_is_interrupted_is_repeated(world: World, monkeypatch: pytest.MonkeyPatch):
+async def test_a_thaw_that_is_interrupted_is_repeated(world: TwoNodes, monkeypatch: pytest.MonkeyPatch):
     runtime, hangs = world.n1.runtime, asyncio.Event()
 
     async def hang_once(_: str) -> None:
@@ -85,7 +85,7 @@ async def test_a_thaw_that_is_interrupted_is_repeated(world: World, monkeypatch:
 
 
 async def test_a_restore_replaces_the_content_while_the_pods_are_stopped_and_only_once(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: TwoNodes, monkeypatch: pytest.MonkeyPatch
 ):
     await world.snapshot()
     world.note().write_text("new")
@@ -111,7 +111,7 @@ async def test_a_restore_replaces_the_content_while_the_pods_are_stopped_and_onl
     assert world.note().read_text() == "written since"
 
 
-async def test_a_damaged_archive_is_replaced_by_the_other_or_changes_nothing(world: World):
+async def test_a_damaged_archive_is_replaced_by_the_other_or_changes_nothing(world: TwoNodes):
     snapshot = await world.snapshot(node_name="n2")
     here, there = (node.store.archive(snapshot.metadata.uid) for node in (world.n1, world.n2))
     with pytest.raises(ForbiddenError, match="no copy of snapshot 's' to node 'n2' was ordered"):
@@ -133,7 +133,7 @@ async def test_a_damaged_archive_is_replaced_by_the_other_or_changes_nothing(wor
     await world.until(lambda: not world.n1.files())
 
 
-async def test_a_copy_on_another_node_is_whole_or_leaves_nothing(world: World):
+async def test_a_copy_on_another_node_is_whole_or_leaves_nothing(world: TwoNodes):
     copy = {"snapshot_name": "", "source_claim_name": "data", "node_name": "n2", "create_only": True}
     assert await world.restore(**copy, claim_name="copy") == ""
     assert world.note("copy").is_relative_to(world.n2.folder)
@@ -150,7 +150,7 @@ async def test_a_copy_on_another_node_is_whole_or_leaves_nothing(world: World):
     assert (len(world.plane.all(Claim)), world.plane.all(ClaimSnapshot)) == (2, [])
 
 
-async def test_an_undo_neither_takes_a_claim_from_its_volume_nor_repeats_an_order(world: World):
+async def test_an_undo_neither_takes_a_claim_from_its_volume_nor_repeats_an_order(world: TwoNodes):
     snapshot = await world.snapshot()
     there = await world.end_of(
         await world.order_restore(snapshot_name="s", claim_name="data", node_name="n2")
@@ -169,7 +169,7 @@ async def test_an_undo_neither_takes_a_claim_from_its_volume_nor_repeats_an_orde
             await undo(world.client, [target], revision, world.client.commit)
 
 
-async def test_a_node_cannot_redirect_a_restore(world: World, monkeypatch: pytest.MonkeyPatch):
+async def test_a_node_cannot_redirect_a_restore(world: TwoNodes, monkeypatch: pytest.MonkeyPatch):
     await world.snapshot()
     gate = Gate(monkeypatch, "unpack")
     name = (await world.order_restore(snapshot_name="s", claim_name="data", node_name="n2")).metadata.name
@@ -183,7 +183,7 @@ async def test_a_node_cannot_redirect_a_restore(world: World, monkeypatch: pytes
         await world.n2.client.update_status(skipped)
 
 
-async def test_an_archive_that_a_restored_cluster_does_not_know_is_kept(world: World):
+async def test_an_archive_that_a_restored_cluster_does_not_know_is_kept(world: TwoNodes):
     node, snapshot = world.n1, await world.snapshot()
     await world.until(node.store.noted_revision)
     await world.plane.stop("n1")
@@ -201,7 +201,7 @@ async def test_an_archive_that_a_restored_cluster_does_not_know_is_kept(world: W
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a small disk")
-async def test_a_full_disk_leaves_the_volume_and_its_pods_as_they_were(world: World):
+async def test_a_full_disk_leaves_the_volume_and_its_pods_as_they_were(world: TwoNodes):
     node, running = world.n1, world.n1.running()
     with small_disk(node.store.root):
         world.note().write_bytes(b"x" * 3 * 2**20)

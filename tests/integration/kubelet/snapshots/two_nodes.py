@@ -106,7 +106,7 @@ class Node:
         return {run.id for run in self.runtime.running()}
 
 
-class World:
+class TwoNodes:
     """Two nodes. On the first, the pod `db` runs on the claim `data`, which has the file `note`."""
 
     def __init__(self, plane: ControlPlane, folder: Path) -> None:
@@ -146,9 +146,9 @@ class World:
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[World]:
+async def world(tmp_path: Path) -> AsyncIterator[TwoNodes]:
     async with control_plane(nodes=0) as plane, AsyncExitStack() as stack:
-        world = World(plane, tmp_path)
+        world = TwoNodes(plane, tmp_path)
         for node in (world.n1, world.n2):
             await node.open(stack)
         await plane.until(lambda: plane.is_ready("n1") and plane.is_ready("n2"))

@@ -12,11 +12,11 @@ from h9s.errors import ForbiddenError, InvalidError
 from tests.builders.metadata import namespace
 from tests.builders.pods import pod
 from tests.unit.apiserver.confined import LIST, confined, cron_job, deployment, member, on
-from tests.unit.apiserver.support import World
+from tests.unit.apiserver.support import CommitPath
 
 
 def world_with(listed=None):
-    world = World("bank")
+    world = CommitPath("bank")
     world.commit(operations.create(confined(listed)))
     return world
 
@@ -53,14 +53,14 @@ def test_a_label_cannot_be_added_later():
 
 
 def test_a_namespace_that_is_not_confined_joins_any_network():
-    world = World("bank")
+    world = CommitPath("bank")
     world.commit(operations.create(namespace("default", annotations={LIST: "mail"})))
     assert warnings_of(world, operations.create(member("backend"))) == []
 
 
 @pytest.mark.parametrize("before", [confined("backend"), namespace("default", annotations={LIST: "backend"})])
 def test_an_update_without_the_list_keeps_it_and_says_how_to_empty_it(before):
-    world = World("bank")
+    world = CommitPath("bank")
     world.commit(operations.create(before))
     world.commit(operations.create(member("backend")))
     (warning,) = warnings_of(world, operations.update(confined()))
@@ -76,7 +76,7 @@ def test_an_update_without_the_list_gets_no_warning_if_the_list_is_empty():
     ("before", "after"), [(namespace("default"), confined()), (confined("backend"), confined(""))]
 )
 def test_what_loses_its_network_is_named_and_can_still_be_changed(before, after):
-    world = World("bank")
+    world = CommitPath("bank")
     world.commit(operations.create(before))
     old_pod, workload = world.commit(
         operations.create(member("backend")), operations.create(deployment("backend"))

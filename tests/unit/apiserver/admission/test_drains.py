@@ -16,7 +16,7 @@ from tests.builders.metadata import meta
 from tests.builders.nodes import node, ready_node
 from tests.builders.pods import pod
 from tests.builders.replicated_volumes import NOW, RECORD, VOLUME
-from tests.unit.apiserver.support import NODE_1, World
+from tests.unit.apiserver.support import NODE_1, CommitPath
 from tests.unit.controllers.watches import seen_cluster
 
 DEGRADED = update_status(records.fenced(RECORD, NOW))
@@ -29,7 +29,7 @@ LOSSES = [
 
 @pytest.fixture
 def world():
-    world = World("default", "other", NAMESPACE)
+    world = CommitPath("default", "other", NAMESPACE)
     world.commit(*map(create, (ready_node("n1"), ready_node("n2"), node("n3"), RECORD, VOLUME)))
     world.commit(update_status(RECORD))
     return world

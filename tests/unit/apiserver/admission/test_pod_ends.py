@@ -10,14 +10,14 @@ from h9s.errors import RefusedError
 from h9s.kubelet.containers.container_config import grace_seconds
 from tests.builders.nodes import node
 from tests.builders.pods import pod
-from tests.unit.apiserver.support import ADMIN, NODE_1, World
+from tests.unit.apiserver.support import ADMIN, NODE_1, CommitPath
 
 SINGLE = [{POD_NAME_LABEL: "web"}, {f"{WRITER_LABEL}data": "only"}]
 
 
 @pytest.fixture
 def world():
-    world, machine = World(), node()
+    world, machine = CommitPath(), node()
     machine.status.node_info.kubelet_version = "v1"
     world.commit(create(machine))
     return world

@@ -18,7 +18,7 @@ from h9s.machine.checks.editors import Access, editor_findings
 from tests.builders.metadata import meta, namespace
 from tests.builders.pods import pod
 from tests.builders.workloads import replica_set
-from tests.unit.apiserver.support import Cluster, World, virtual
+from tests.unit.apiserver.support import Cluster, CommitPath, virtual
 
 ENFORCE = "pod-security.kubernetes.io/enforce"
 CONFINED = {"h9s.io/confined": "true"}
@@ -29,7 +29,7 @@ PRIVILEGED = (
 
 
 def world_with(labels, **fields):
-    world = World("bank")
+    world = CommitPath("bank")
     world.commit(operations.create(namespace("default", labels=labels, **fields)))
     return world
 
@@ -84,7 +84,7 @@ def test_a_misspelt_label_is_refused(labels):
 
 
 def test_older_pods_are_named_and_can_be_labelled_but_get_no_other_image():
-    world = World()
+    world = CommitPath()
     old, _ = world.commit(operations.create(privileged("a")), operations.create(privileged("b")))
     stricter = operations.update(namespace("default", labels={ENFORCE: "baseline"}))
     decided: Any = world.decide(stricter)

@@ -5,7 +5,7 @@ import pytest
 from h9s._pb.apps_pb2 import Deployment
 from h9s.api.manifests.codec import load_manifests
 from h9s.client.operations import create, update
-from tests.unit.apiserver.support import World
+from tests.unit.apiserver.support import CommitPath
 
 WRITER = "writer.h9s.io/data"
 DEPLOYMENT = """
@@ -36,7 +36,7 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 
 
 def world_with(sort):
-    world, (db,) = World(), load_manifests(DEPLOYMENT)
+    world, (db,) = CommitPath(), load_manifests(DEPLOYMENT)
     assert isinstance(db, Deployment)
     if sort == "named volume":
         db.spec.template.metadata.labels[WRITER] = "only"

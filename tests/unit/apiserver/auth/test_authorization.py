@@ -25,7 +25,7 @@ from tests.builders.metadata import meta, namespace
 from tests.builders.nodes import node
 from tests.builders.pods import pod
 from tests.builders.workloads import replica_set
-from tests.unit.apiserver.support import ADMIN, NODE_1, OPERATOR, REPLICA, World
+from tests.unit.apiserver.support import ADMIN, NODE_1, OPERATOR, REPLICA, CommitPath
 
 Op = api_pb2.Operation
 POD, NODE, TOKEN = kind_of(core_pb2.Pod), kind_of(core_pb2.Node), kind_of(cluster_pb2.JoinToken)
@@ -58,7 +58,7 @@ def test_everybody_reads_everything_but_join_tokens(caller):
 )
 def test_a_kind_is_refused_before_anything_of_it_is_looked_at(caller, message):
     for op in (update(message), delete(message), check(message)):
-        refusal = World().decide(op, caller=caller)
+        refusal = CommitPath().decide(op, caller=caller)
         assert isinstance(refusal, Rejection)
         assert isinstance(refusal.error, ForbiddenError)
         assert refusal.final
@@ -94,7 +94,7 @@ class TestNodes:
 
     @pytest.fixture
     def world(self):
-        world = World("default", "h9s-system")
+        world = CommitPath("default", "h9s-system")
         world.commit(create(pod("mine", node="n1")), create(pod("other", node="n2")), create(pod("free")))
         world.commit(create(node("n2")))
         return world
@@ -213,7 +213,7 @@ def test_only_administrators_order_upgrades_and_every_node_reads_them():
         for verb in (Op.CREATE, Op.UPDATE):
             writers = [caller for caller in ALL if allowed(authorize_write, caller, verb, kind, name, None)]
             assert writers == [ADMIN]
-        view = World().machine.view()
+        view = CommitPath().machine.view()
         assert allowed(authorize_reference, NODE_1, kind, "h9s-system", name, view)
         assert not allowed(authorize_reference, NODE_1, kind, "default", name, view)
         assert not allowed(authorize_reference, REPLICA, kind, "h9s-system", name, view)
@@ -225,7 +225,7 @@ def test_a_generated_name_does_not_get_round_the_rule_for_upgrades():
     part = config_pb2.ConfigMap()
     part.metadata.namespace, part.metadata.generate_name = "h9s-system", "h9s-upgrade-"
     with pytest.raises(ForbiddenError):
-        World("h9s-system").commit(create(part), caller=OPERATOR)
+        CommitPath("h9s-system").commit(create(part), caller=OPERATOR)
 
 
 def test_a_node_may_say_that_it_is_being_upgraded():

@@ -14,7 +14,7 @@ from h9s.client.operations import create, update
 from h9s.errors import ForbiddenError
 from h9s.pki import ROLE_COMPONENT, Identity
 from tests.builders.nodes import node
-from tests.unit.apiserver.support import NODE_1, OPERATOR, World
+from tests.unit.apiserver.support import NODE_1, OPERATOR, CommitPath
 
 Op = api_pb2.Operation
 MANAGER = Identity("controller-manager", ROLE_COMPONENT)
@@ -99,7 +99,7 @@ ALLOWED = [
 
 @pytest.mark.parametrize("label", FORBIDDEN)
 def test_a_node_gives_itself_no_label_that_pods_are_led_by(label):
-    world = World()
+    world = CommitPath()
     with pytest.raises(ForbiddenError, match=label):
         world.commit(create(node(labels={label: ""})), caller=NODE_1)
     world.commit(create(node(labels={label: "x"})))
@@ -110,7 +110,7 @@ def test_a_node_gives_itself_no_label_that_pods_are_led_by(label):
 
 
 def test_a_node_sets_its_own_labels():
-    world = World()
+    world = CommitPath()
     world.commit(create(node(labels=dict.fromkeys(ALLOWED, "x"))), caller=NODE_1)
     world.commit(update(node(labels=dict.fromkeys(ALLOWED, "y"))), caller=NODE_1)
 
@@ -118,7 +118,7 @@ def test_a_node_sets_its_own_labels():
 def test_a_node_begins_with_taints_and_does_not_change_them():
     tainted = node()
     tainted.spec.taints.add(key="dedicated", value="db", effect="NoSchedule")
-    world = World()
+    world = CommitPath()
     world.commit(create(tainted), caller=NODE_1)
     world.commit(update(tainted), caller=NODE_1)
     with pytest.raises(ForbiddenError, match="taints"):

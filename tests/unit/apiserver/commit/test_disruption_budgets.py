@@ -12,16 +12,16 @@ from h9s.errors import ForbiddenError, InvalidError, RefusedError, TooManyDisrup
 from tests.builders.metadata import meta
 from tests.builders.nodes import node
 from tests.builders.pods import pod
-from tests.unit.apiserver.support import NODE_1, World
+from tests.unit.apiserver.support import NODE_1, CommitPath
 
 
 @pytest.fixture
 def world():
-    return World()
+    return CommitPath()
 
 
 def running(
-    world: World, name: str = "web", *, ready: bool = True, app: str = "web", on: str = "n1"
+    world: CommitPath, name: str = "web", *, ready: bool = True, app: str = "web", on: str = "n1"
 ) -> core_pb2.Pod:
     created: core_pb2.Pod = world.commit_one(create(pod(name, node=on, labels={"app": app})))
     created.status.phase = "Running"
@@ -31,7 +31,7 @@ def running(
 
 
 def protect(
-    world: World,
+    world: CommitPath,
     name: str = "budget",
     *,
     allowed: int,
@@ -79,7 +79,7 @@ def test_several_evictions_of_one_commit_pay_one_by_one(world):
     assert not world.get(one).metadata.HasField("deletion_timestamp")
 
 
-def lose(world: World, lost: core_pb2.Pod, way: str) -> None:
+def lose(world: CommitPath, lost: core_pb2.Pod, way: str) -> None:
     if way == "not ready":
         lost = world.get(lost)
         lost.status.conditions[-1].status = "False"
@@ -178,7 +178,7 @@ def test_a_node_evicts_nothing(world):
 @settings(max_examples=50, deadline=None)
 @given(st.integers(0, 4), st.lists(st.integers(0, 5), max_size=12))
 def test_never_more_go_than_the_budget_allows(allowed, picks):
-    world = World()
+    world = CommitPath()
     protect(world, allowed=allowed)
     pods = [running(world, f"p{number}") for number in range(6)]
     for pick in picks:

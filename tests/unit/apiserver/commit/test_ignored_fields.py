@@ -12,7 +12,7 @@ from tests.builders.leases import lease
 from tests.builders.metadata import meta
 from tests.builders.pods import pod
 from tests.builders.workloads import replica_set
-from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, NOW, SEED, Cluster, World, virtual
+from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, NOW, SEED, Cluster, CommitPath, virtual
 
 
 @pytest.fixture(autouse=True)
@@ -45,12 +45,12 @@ def warnings_of(decision):
 
 
 def test_a_create_is_warned_of_with_the_operation_that_it_is():
-    decision = World().decide(create(pod("plain")), create(odd_pod()))
+    decision = CommitPath().decide(create(pod("plain")), create(odd_pod()))
     assert warnings_of(decision) == [(1, "spec.hostUsers", "why")]
 
 
 def test_the_event_counts_for_a_quota_that_need_not_have_room_for_it():
-    world = World()
+    world = CommitPath()
     limit = config_pb2.ResourceQuota(metadata=meta("quota", "default"))
     limit.spec.hard["count/events"] = "1"
     world.commit(create(limit))
@@ -60,7 +60,7 @@ def test_the_event_counts_for_a_quota_that_need_not_have_room_for_it():
 
 
 def test_the_event_of_an_update_is_not_beside_a_new_quota():
-    world = World()
+    world = CommitPath()
     changed = replica_set()
     world.commit(create(changed))
     changed.spec.template.spec.host_users = False
@@ -72,14 +72,14 @@ def test_the_event_of_an_update_is_not_beside_a_new_quota():
 
 
 def test_what_acts_is_not_warned_of():
-    world = World()
+    world = CommitPath()
     assert warnings_of(world.decide(create(pod()))) == []
     world.commit(create(pod()))
     assert events(world) == []
 
 
 def test_an_event_in_the_same_transaction_tells_those_who_look_later():
-    world = World()
+    world = CommitPath()
     created = world.commit_one(create(odd_pod()))
     (event,) = events(world)
     assert (event.type, event.reason, event.count) == ("Warning", "NotActedOn", 1)
@@ -91,7 +91,7 @@ def test_an_event_in_the_same_transaction_tells_those_who_look_later():
 
 def test_a_whole_kind_is_told_in_plain_words(monkeypatch):
     monkeypatch.setattr("h9s.api.manifests.unsupported_fields.IGNORED", {"Lease": "is only kept"})
-    world = World()
+    world = CommitPath()
     assert warnings_of(world.decide(create(lease()))) == [(0, "kind", "is only kept")]
     world.commit(create(lease()))
     (event,) = events(world)
@@ -103,7 +103,7 @@ def test_a_whole_kind_is_told_in_plain_words(monkeypatch):
 
 
 def test_an_update_is_warned_of_what_is_new_in_it():
-    world = World()
+    world = CommitPath()
     created = world.commit_one(create(odd_pod(labels={"a": "1"})))
     created.metadata.labels["a"] = "2"
     assert warnings_of(world.decide(update(created))) == []
@@ -116,11 +116,11 @@ def test_what_a_controller_makes_is_not_judged():
     owned.metadata.owner_references.append(
         meta_pb2.OwnerReference(api_version="apps/v1", kind="ReplicaSet", name="w", uid="u", controller=True)
     )
-    assert warnings_of(World().decide(create(owned))) == []
+    assert warnings_of(CommitPath().decide(create(owned))) == []
 
 
 def test_strict_refuses_with_the_path():
-    world = World()
+    world = CommitPath()
     context = Context(ADMIN, Timestamp(seconds=NOW), world.rng, SEED, FIXED_ROLES, strict=True)
     refusal = build_transaction([create(odd_pod())], world.machine.view(), context)
     assert isinstance(refusal, Rejection)
@@ -130,7 +130,7 @@ def test_strict_refuses_with_the_path():
 
 
 def test_strict_refuses_an_update_of_what_was_accepted_before():
-    world = World()
+    world = CommitPath()
     created = world.commit_one(create(odd_pod()))
     context = Context(ADMIN, Timestamp(seconds=NOW), world.rng, SEED, FIXED_ROLES, strict=True)
     assert isinstance(build_transaction([update(created)], world.machine.view(), context), Rejection)

@@ -12,7 +12,7 @@ from h9s.pki import ROLE_ADMIN, Identity
 from h9s.placement.pod_info import read_pod_info
 from tests.builders.pods import pod
 from tests.unit.apiserver.commit.extended import definition, extended_cluster
-from tests.unit.apiserver.support import OPERATOR, Cluster, World, virtual
+from tests.unit.apiserver.support import OPERATOR, Cluster, CommitPath, virtual
 
 
 def spread_pod() -> Any:
@@ -31,7 +31,7 @@ def requirements(stored: Any) -> list[tuple[str, ...]]:
 
 
 def test_label_keys_are_merged_once_and_the_manifest_can_be_sent_again():
-    world = World("default")
+    world = CommitPath("default")
     stored = world.commit_one(create(spread_pod()))
     assert requirements(stored) == [("rev", "In", "1")]
     again = copy.deepcopy(stored)
@@ -49,7 +49,7 @@ def test_label_keys_are_merged_once_and_the_manifest_can_be_sent_again():
 def test_a_new_pod_says_that_it_is_gated():
     new = pod("a")
     new.spec.scheduling_gates.add(name="example.com/wait")
-    (condition,) = World("default").commit_one(create(new)).status.conditions
+    (condition,) = CommitPath("default").commit_one(create(new)).status.conditions
     assert (condition.type, condition.status, condition.reason) == (
         "PodScheduled",
         "False",
@@ -61,7 +61,7 @@ def test_a_new_pod_says_that_it_is_gated():
     "program", [OPERATOR, Identity("s1.machine-controller", ROLE_ADMIN)], ids=["controller", "restore"]
 )
 def test_own_programs_make_objects_from_what_is_older_than_a_rule(program):
-    world, new = World("default"), pod("a")
+    world, new = CommitPath("default"), pod("a")
     new.spec.containers[0].lifecycle.pre_stop.sleep.seconds = 31
     with pytest.raises(InvalidError, match="longer than terminationGracePeriodSeconds"):
         world.commit(create(new))

@@ -59,7 +59,7 @@ class Howbelet:
             yield message
 
 
-class World(NamedTuple):
+class ReplicaAndLeader(NamedTuple):
     """One replica, and the leader as it calls it."""
 
     cluster: Cluster
@@ -81,7 +81,7 @@ def streaming(test: Any) -> Any:
             cluster.store, monitor, transport=replicas, clock=cluster.clock, grace_period=5.0
         )
         tasks = [asyncio.create_task(monitor.run()), asyncio.create_task(streams.run())]
-        await test(World(cluster, streams, replicas))
+        await test(ReplicaAndLeader(cluster, streams, replicas))
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -99,7 +99,7 @@ def ready(cluster: Cluster) -> str:
 
 
 @streaming
-async def test_a_node_is_ready_while_its_stream_is_open(world: World) -> None:
+async def test_a_node_is_ready_while_its_stream_is_open(world: ReplicaAndLeader) -> None:
     howbelet = Howbelet(world.streams, "n1")
     await asyncio.sleep(0.2)
     assert ready(world.cluster) == "True HowbeletReady"
@@ -114,7 +114,7 @@ async def test_a_node_is_ready_while_its_stream_is_open(world: World) -> None:
 
 
 @streaming
-async def test_a_howbelet_that_stops_on_purpose_leaves_a_ready_node(world: World) -> None:
+async def test_a_howbelet_that_stops_on_purpose_leaves_a_ready_node(world: ReplicaAndLeader) -> None:
     howbelet = Howbelet(world.streams, "n1")
     await asyncio.sleep(0.2)
     howbelet.say(stopping=True)
@@ -127,20 +127,20 @@ async def test_a_howbelet_that_stops_on_purpose_leaves_a_ready_node(world: World
 
 
 @streaming
-async def test_a_howbelet_that_hangs_is_not_alive(world: World) -> None:
+async def test_a_howbelet_that_hangs_is_not_alive(world: ReplicaAndLeader) -> None:
     howbelet = Howbelet(world.streams, "n1")
     with pytest.raises(UnavailableError, match="sent no message"):
         await howbelet.call
 
 
 @streaming
-async def test_a_node_without_an_object_is_told_so(world: World) -> None:
+async def test_a_node_without_an_object_is_told_so(world: ReplicaAndLeader) -> None:
     with pytest.raises(NotFoundError):
         await Howbelet(world.streams, "stranger").call
 
 
 @streaming
-async def test_a_follower_tells_the_leader_of_all_its_nodes_at_once(world: World) -> None:
+async def test_a_follower_tells_the_leader_of_all_its_nodes_at_once(world: ReplicaAndLeader) -> None:
     world.cluster.store.set_leadership(FOLLOWER)
     howbelets = [Howbelet(world.streams, f"n{number}") for number in range(1, 101)]
     await asyncio.sleep(0.2)
@@ -161,7 +161,7 @@ async def test_a_follower_tells_the_leader_of_all_its_nodes_at_once(world: World
 
 
 @streaming
-async def test_a_follower_does_not_wait_for_a_hung_leader_that_was_replaced(world: World) -> None:
+async def test_a_follower_does_not_wait_for_a_hung_leader_that_was_replaced(world: ReplicaAndLeader) -> None:
     world.replicas.hung_address = "10.0.0.3:7400"
     world.cluster.store.set_leadership(FOLLOWER._replace(leader_id="r3", leader_api_address="10.0.0.3:7400"))
     howbelet = Howbelet(world.streams, "n1")
@@ -173,7 +173,7 @@ async def test_a_follower_does_not_wait_for_a_hung_leader_that_was_replaced(worl
 
 
 @streaming
-async def test_one_that_reaches_no_leader_sends_its_nodes_elsewhere(world: World) -> None:
+async def test_one_that_reaches_no_leader_sends_its_nodes_elsewhere(world: ReplicaAndLeader) -> None:
     world.cluster.store.set_leadership(FOLLOWER)
     howbelet = Howbelet(world.streams, "n1")
     await asyncio.sleep(0.2)
@@ -191,7 +191,7 @@ async def test_one_that_reaches_no_leader_sends_its_nodes_elsewhere(world: World
 
 
 @streaming
-async def test_why_a_stream_ended_is_told_whenever_the_report_is_made(world: World) -> None:
+async def test_why_a_stream_ended_is_told_whenever_the_report_is_made(world: ReplicaAndLeader) -> None:
     world.cluster.store.set_leadership(FOLLOWER)
     howbelet = Howbelet(world.streams, "n1")
     await asyncio.sleep(0.2)
@@ -204,7 +204,7 @@ async def test_why_a_stream_ended_is_told_whenever_the_report_is_made(world: Wor
 
 
 @streaming
-async def test_a_howbelet_may_disconnect_just_as_it_is_sent_elsewhere(world: World) -> None:
+async def test_a_howbelet_may_disconnect_just_as_it_is_sent_elsewhere(world: ReplicaAndLeader) -> None:
     loose = LooseErrors()
     world.cluster.store.set_leadership(FOLLOWER)
     call = Howbelet(world.streams, "n1").call

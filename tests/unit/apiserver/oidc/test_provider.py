@@ -26,7 +26,7 @@ SETTING = Oidc(issuer="https://id.example.com", client_id="h9s")
 NOW = 1_700_000_000
 
 
-class World(Issuer):
+class FakeProvider(Issuer):
     """The provider's side of the network, and the clock."""
 
     def __init__(self) -> None:
@@ -59,7 +59,7 @@ class World(Issuer):
 
 @pytest.fixture
 def world():
-    return World()
+    return FakeProvider()
 
 
 @pytest.mark.parametrize(
@@ -291,7 +291,7 @@ async def test_user_info_adds_only_what_is_missing(world):
 
 
 async def test_user_info_that_is_down_stops_only_those_whose_name_it_has(caplog):
-    assert not (await with_user_info(World(), None, groups=None)).user.groups
+    assert not (await with_user_info(FakeProvider(), None, groups=None)).user.groups
     assert "signs in without groups" in caplog.text
     with pytest.raises(ProviderError, match="it is down"):
-        await with_user_info(World(), None, email=None)
+        await with_user_info(FakeProvider(), None, email=None)

@@ -38,7 +38,9 @@ class SlowWorkers(WatchedWorkers):
             raise error
 
 
-class World:
+class StoreWithSlowWorkers:
+    """A store of custom objects, and the slow workers that convert them for reads."""
+
     def __init__(self) -> None:
         self.store = Cluster().store
         self.workers = SlowWorkers()
@@ -75,7 +77,7 @@ def seen(response):
 @pytest.mark.parametrize("text", ["", LARGE], ids=["small", "large"])
 @virtual
 async def test_selectors_select_by_content_metadata_and_labels(text):
-    world, long = World(), "c" * 100
+    world, long = StoreWithSlowWorkers(), "c" * 100
     await world.put({"a": "red", "b": "red", "c": f"{long}1", "d": f"{long}2", "e": None}, text)
     assert await world.names("spec.color=red") == await world.names("spec.color=red", kind=None) == ["a", "b"]
     assert await world.names("spec.color!=red,spec.color!=") == ["c", "d"]
@@ -86,7 +88,7 @@ async def test_selectors_select_by_content_metadata_and_labels(text):
 
 @virtual
 async def test_a_large_object_is_parsed_by_a_worker_once_for_all_lists_and_watches(monkeypatch):
-    world = World()
+    world = StoreWithSlowWorkers()
     await world.put({"a": "red"}, LARGE)
     await world.put({"a": "blue"}, LARGE)
     world.workers.watch_parsing(monkeypatch)
@@ -99,7 +101,7 @@ async def test_a_large_object_is_parsed_by_a_worker_once_for_all_lists_and_watch
 
 @virtual
 async def test_a_job_outlasts_a_list_that_gives_up_and_its_failure_is_not_kept():
-    world = World()
+    world = StoreWithSlowWorkers()
     await world.put({"a": "red"}, LARGE)
     world.workers.errors = (OverloadedError("too busy"),)
     with pytest.raises(OverloadedError):
@@ -111,7 +113,7 @@ async def test_a_job_outlasts_a_list_that_gives_up_and_its_failure_is_not_kept()
 
 @virtual
 async def test_a_watch_misses_nothing_that_changes_while_it_waits_for_a_worker():
-    world = World()
+    world = StoreWithSlowWorkers()
     await world.put({"a": "red"}, LARGE)
     hub = WatchHub(world.store, bookmark_seconds=1e6)
     running = asyncio.create_task(hub.run())
@@ -128,7 +130,7 @@ async def test_a_watch_misses_nothing_that_changes_while_it_waits_for_a_worker()
 @virtual
 async def test_a_watch_that_selects_none_of_many_large_objects_reports_its_progress(monkeypatch):
     monkeypatch.setattr(watch_hub, "_MAX_BYTES", len(LARGE))
-    world = World()
+    world = StoreWithSlowWorkers()
     for name in "abc":
         await world.put({name: "red"}, LARGE)
     with world.watch("spec.color=blue") as watcher:
@@ -141,7 +143,7 @@ async def test_a_watch_that_selects_none_of_many_large_objects_reports_its_progr
 )
 @virtual
 async def test_all_reads_together_copy_only_so_much_in_one_turn(monkeypatch, fields, count, text, most):
-    world, copies = World(), Counter[int]()
+    world, copies = StoreWithSlowWorkers(), Counter[int]()
     await world.put({f"w{each}": "red" for each in range(count)}, text)
     await world.names(fields)
     with Turns() as turns, ExitStack() as stack:

@@ -10,12 +10,12 @@ from h9s.client.operations import create, update_status
 from h9s.errors import AlreadyExistsError, UnauthenticatedError
 from tests.builders.metadata import meta
 from tests.builders.nodes import node
-from tests.unit.apiserver.support import NOW, World
+from tests.unit.apiserver.support import NOW, CommitPath
 
 
 @pytest.fixture
 def world():
-    world = World()
+    world = CommitPath()
     spec = cluster_pb2.JoinTokenSpec(secret_sha256=hashlib.sha256(b"secret").hexdigest())
     spec.expires_at.seconds = NOW + 60
     world.commit(create(cluster_pb2.JoinToken(metadata=meta("abc"), spec=spec)))

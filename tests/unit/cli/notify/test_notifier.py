@@ -18,7 +18,9 @@ CRASHES = Verdict("error", "Fault", "it crashes")
 UNWELL, WELL = "Deployment shop/web is unhealthy: it crashes", "Deployment shop/web is healthy again"
 
 
-class World:
+class WatchedCluster:
+    """A cluster whose problems the test sets, and which a notifier watches."""
+
     def __init__(self):
         self.cluster = FakeCluster()
         self.problems = {}
@@ -63,7 +65,7 @@ class World:
 
 def in_world(test):
     def run():
-        run_virtual(lambda: test(World()))
+        run_virtual(lambda: test(WatchedCluster()))
 
     return run
 

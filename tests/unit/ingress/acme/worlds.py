@@ -249,7 +249,7 @@ def _token(url: str) -> str:
     return url.replace("/", "_").replace(".", "-")
 
 
-class World:
+class AcmeCluster:
     """A cluster, its machines and the authority."""
 
     def __init__(self, group: asyncio.TaskGroup) -> None:
@@ -336,9 +336,9 @@ class World:
 
 
 @asynccontextmanager
-async def cluster(*machines: str) -> AsyncIterator[World]:
+async def cluster(*machines: str) -> AsyncIterator[AcmeCluster]:
     async with asyncio.TaskGroup() as group:
-        world = World(group)
+        world = AcmeCluster(group)
         for name in machines:
             await world.start(name)
         yield world

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from h9s._pb import config_pb2, core_pb2, meta_pb2, volumes_pb2
-from tests.unit.kubelet.world import World, assigned_pod
+from tests.unit.kubelet.world import NodeWithPod, assigned_pod
 
 
 def needing_config():
@@ -22,7 +22,7 @@ def settings(**data):
 
 
 def test_a_container_waits_for_a_missing_config_map():
-    world = World(assigned_pod(needing_config()))
+    world = NodeWithPod(assigned_pod(needing_config()))
     world.settle()
     waiting = world.container().state.waiting
     assert waiting.reason == "CreateContainerConfigError"
@@ -33,7 +33,7 @@ def test_a_container_waits_for_a_missing_config_map():
 
 
 def test_it_starts_as_soon_as_the_config_map_exists():
-    world = World(assigned_pod(needing_config()))
+    world = NodeWithPod(assigned_pod(needing_config()))
     world.settle()
     world.objects.put(settings(colour="red"))
     assert not world.settle().acted
@@ -46,7 +46,7 @@ def test_it_starts_as_soon_as_the_config_map_exists():
 
 
 def test_it_finds_the_config_map_by_itself_after_a_while():
-    world = World(assigned_pod(needing_config()))
+    world = NodeWithPod(assigned_pod(needing_config()))
     world.settle()
     world.objects.put(settings(colour="red"))
     world.settle_for(10)
@@ -55,7 +55,7 @@ def test_it_finds_the_config_map_by_itself_after_a_while():
 
 
 def test_objects_are_released_when_their_pod_is_gone():
-    world = World(assigned_pod(needing_config()))
+    world = NodeWithPod(assigned_pod(needing_config()))
     world.objects.put(settings(colour="red"))
     world.settle()
     assert world.objects.users == {"uid-1"}
@@ -66,7 +66,7 @@ def test_objects_are_released_when_their_pod_is_gone():
 
 
 def test_what_a_container_has_written_into_its_hosts_file_does_not_keep_it_from_its_next_start():
-    world = World(assigned_pod(host_aliases=[core_pb2.HostAlias(ip="192.0.2.7", hostnames=["gate"])]))
+    world = NodeWithPod(assigned_pod(host_aliases=[core_pb2.HostAlias(ip="192.0.2.7", hostnames=["gate"])]))
     world.settle()
     mounts = world.runtime.configs[world.run_of().id].mounts
     hosts = Path(next(mount.host_path for mount in mounts if mount.container_path == "/etc/hosts"))
@@ -81,7 +81,7 @@ def test_what_a_container_has_written_into_its_hosts_file_does_not_keep_it_from_
 
 
 def test_a_missing_pull_secret_causes_a_warning_and_the_image_is_pulled_without_it():
-    world = World(assigned_pod(image_pull_secrets=[meta_pb2.LocalObjectReference(name="pull")]))
+    world = NodeWithPod(assigned_pod(image_pull_secrets=[meta_pb2.LocalObjectReference(name="pull")]))
     world.settle()
     assert world.there.running
     (message,) = [
@@ -140,7 +140,7 @@ def waiting_message(world):
     ],
 )
 def test_a_claim_that_is_of_no_use_yet_is_waited_for(objects, message):
-    world = World(with_volume(of_claim()))
+    world = NodeWithPod(with_volume(of_claim()))
     for obj in objects:
         world.objects.put(obj)
     assert message in waiting_message(world)
@@ -148,7 +148,7 @@ def test_a_claim_that_is_of_no_use_yet_is_waited_for(objects, message):
 
 
 def test_a_bound_claim_is_mounted_from_where_its_volume_is(tmp_path):
-    world = World(with_volume(of_claim(), read_only=True))
+    world = NodeWithPod(with_volume(of_claim(), read_only=True))
     world.objects.put(claim())
     world.objects.put(persistent_volume(tmp_path / "disk"))
     world.settle()
@@ -162,7 +162,7 @@ def test_a_bound_claim_is_mounted_from_where_its_volume_is(tmp_path):
 def test_an_ephemeral_volume_does_not_use_a_claim_of_another_owner():
     volume = volumes_pb2.Volume()
     volume.ephemeral.SetInParent()
-    world = World(with_volume(volume))
+    world = NodeWithPod(with_volume(volume))
     other = claim()
     other.metadata.name = "web-v"
     world.objects.put(other)
@@ -175,7 +175,7 @@ def test_volumes_of_a_pod_that_is_over_are_removed():
     volume.empty_dir.SetInParent()
     pod = with_volume(volume)
     pod.spec.restart_policy = "Never"
-    world = World(pod)
+    world = NodeWithPod(pod)
     world.settle()
     (running,) = world.there.running
     (mount,) = [one for one in world.runtime.configs[running.id].mounts if one.container_path == "/v"]
@@ -192,7 +192,7 @@ def test_volumes_of_a_pod_that_is_over_are_removed():
 def test_a_volume_that_no_container_mounts_is_not_waited_for():
     volume = volumes_pb2.Volume(name="v")
     volume.config_map.name = "none"
-    world = World(assigned_pod(volumes=[volume]))
+    world = NodeWithPod(assigned_pod(volumes=[volume]))
     world.settle()
     assert world.there.running
     world.close()
@@ -201,7 +201,7 @@ def test_a_volume_that_no_container_mounts_is_not_waited_for():
 def test_unsupported_volume_settings_cause_warnings():
     volume = volumes_pb2.Volume()
     volume.empty_dir.medium, volume.empty_dir.size_limit = "Memory", "1Mi"
-    world = World(with_volume(volume))
+    world = NodeWithPod(with_volume(volume))
     world.settle()
     assert world.there.running
     told = [message for _, reason, message in world.recorder.events if reason == "NotEnforced"]
@@ -219,7 +219,7 @@ def test_a_volume_that_cannot_be_brought_up_to_date_does_not_hold_up_the_others(
         volume.config_map.name = "settings"
         volume.config_map.items.add(key=key, path="file")
         volumes.append(volume)
-    world = World(assigned_pod(container, volumes=volumes))
+    world = NodeWithPod(assigned_pod(container, volumes=volumes))
     world.objects.put(settings(going="1", staying="1"))
     world.settle()
     (running,) = world.there.running
@@ -236,7 +236,7 @@ def test_a_volume_that_cannot_be_brought_up_to_date_does_not_hold_up_the_others(
 
 
 async def test_objects_read_while_a_pod_is_removed_are_released_too(monkeypatch):
-    world = World(assigned_pod(needing_config()))
+    world = NodeWithPod(assigned_pod(needing_config()))
     world.objects.put(settings(colour="red"))
     asked, answered = asyncio.Event(), asyncio.Event()
     get = world.objects.get

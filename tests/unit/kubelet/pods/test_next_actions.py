@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from h9s._pb import core_pb2
 from h9s.kubelet.pods.observed import State
-from tests.unit.kubelet.world import World, assigned_pod
+from tests.unit.kubelet.world import NodeWithPod, assigned_pod
 
 EVENTS = st.sampled_from(
     [
@@ -34,7 +34,7 @@ def containers(count: int) -> list[core_pb2.Container]:
     return [core_pb2.Container(name=f"c{number}", image="app:1") for number in range(count)]
 
 
-def happen(world: World, event: tuple[str, int], which: int) -> None:
+def happen(world: NodeWithPod, event: tuple[str, int], which: int) -> None:
     kind, value = event
     running = world.there.running
     victim = running[which % len(running)] if running else None
@@ -63,7 +63,7 @@ def happen(world: World, event: tuple[str, int], which: int) -> None:
             world.runtime.missing_images = {"app:1", "app:2"} if not world.runtime.missing_images else set()
 
 
-def play(world: World, story: list[tuple[tuple[str, int], int]]) -> None:
+def play(world: NodeWithPod, story: list[tuple[tuple[str, int], int]]) -> None:
     world.settle()
     for event, which in story:
         happen(world, event, which)
@@ -80,7 +80,7 @@ STORY = st.lists(st.tuples(EVENTS, st.integers(0, 5)), max_size=12)
 @settings(max_examples=150, deadline=None)
 def test_whatever_happens_a_pod_that_always_restarts_ends_up_running(story, count):
     # FakeRuntime fails the test by itself where two runs of a container would run at once.
-    world = World(assigned_pod(*containers(count)))
+    world = NodeWithPod(assigned_pod(*containers(count)))
     play(world, story)
     assert {run.name for run in world.there.running} == {f"c{number}" for number in range(count)}
     assert len(world.there.running) == count
@@ -95,7 +95,7 @@ def test_whatever_happens_a_pod_that_always_restarts_ends_up_running(story, coun
 @given(story=STORY, count=st.integers(1, 3))
 @settings(max_examples=150, deadline=None)
 def test_whatever_happens_a_pod_that_never_restarts_starts_each_container_at_most_once(story, count):
-    world = World(assigned_pod(*containers(count), policy="Never"))
+    world = NodeWithPod(assigned_pod(*containers(count), policy="Never"))
     starts: list[str] = []
     world.runtime.before = lambda operation: (
         starts.append(operation) if operation == "start_container" else None
@@ -109,7 +109,7 @@ def test_whatever_happens_a_pod_that_never_restarts_starts_each_container_at_mos
 @given(story=STORY, count=st.integers(1, 3))
 @settings(max_examples=100, deadline=None)
 def test_a_pod_that_restarts_on_failure_ends_when_all_its_containers_succeed(story, count):
-    world = World(assigned_pod(*containers(count), policy="OnFailure"))
+    world = NodeWithPod(assigned_pod(*containers(count), policy="OnFailure"))
     play(world, story)
     for run in world.there.running:
         world.runtime.exit(run.id, 0)
@@ -132,7 +132,7 @@ def test_a_pod_that_restarts_on_failure_ends_when_all_its_containers_succeed(sto
 )
 @settings(max_examples=150, deadline=None)
 def test_nothing_is_left_of_a_deleted_pod(story, count, grace, stubborn, forced):
-    world = World(assigned_pod(*containers(count)))
+    world = NodeWithPod(assigned_pod(*containers(count)))
     world.settle()
     for event, which in story:
         happen(world, event, which)
@@ -154,7 +154,7 @@ def test_nothing_is_left_of_a_deleted_pod(story, count, grace, stubborn, forced)
 @given(story=STORY)
 @settings(max_examples=100, deadline=None)
 def test_of_each_container_only_two_runs_are_kept(story):
-    world = World(assigned_pod(*containers(2)))
+    world = NodeWithPod(assigned_pod(*containers(2)))
     play(world, story)
     for name in ("c0", "c1"):
         runs = [run for run in world.there.containers if run.name == name]

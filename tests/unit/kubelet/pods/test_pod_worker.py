@@ -4,7 +4,7 @@ from h9s._pb import core_pb2
 from h9s.api import conditions
 from h9s.kubelet.pods.observed import State
 from h9s.kubelet.runtime import RuntimeUnavailableError, SandboxError
-from tests.unit.kubelet.world import World, assigned_pod, two_containers
+from tests.unit.kubelet.world import NodeWithPod, assigned_pod, two_containers
 
 
 def test_a_new_pod_gets_a_sandbox_and_its_containers(world):
@@ -40,7 +40,7 @@ def test_while_it_starts_its_status_says_container_creating(world):
 
 
 def test_containers_of_a_pod_share_one_sandbox_and_its_address():
-    world = World(two_containers())
+    world = NodeWithPod(two_containers())
     world.settle()
     assert {run.sandbox_id for run in world.there.running} == {"sandbox-uid-1-0"}
     assert len(world.there.running) == 2
@@ -49,7 +49,7 @@ def test_containers_of_a_pod_share_one_sandbox_and_its_address():
 
 @pytest.mark.parametrize("leave_dead", [False, True])
 def test_containers_of_a_dead_sandbox_restart_in_a_new_one(leave_dead):
-    world = World(two_containers())
+    world = NodeWithPod(two_containers())
     world.settle()
     old = world.status.pod_ip
     assert world.there.sandbox is not None
@@ -115,7 +115,7 @@ def test_another_image_for_a_running_container_replaces_it(world):
 
 def test_an_image_with_pull_policy_never_must_exist():
     pod = assigned_pod(core_pb2.Container(name="main", image="app:1", image_pull_policy="Never"))
-    world = World(pod)
+    world = NodeWithPod(pod)
     world.runtime.missing_images = {"app:1"}
     world.settle()
     assert world.container().state.waiting.reason == "ErrImageNeverPull"
@@ -148,7 +148,7 @@ def test_the_reason_of_a_failed_start_is_not_shown_if_it_may_quote_a_secret(word
     reference.name, reference.key, reference.optional = "passwords", "key", True
     container.env.add(name="URL", value="db://$(KEY)")
     container.env.add(name="MODE", value="fast")
-    world = World(assigned_pod(container))
+    world = NodeWithPod(assigned_pod(container))
     world.runtime.broken_images = {"app:1"}
     world.settle()
     for said in (str(world.container()), str(world.recorder.events)):
@@ -160,7 +160,7 @@ def test_the_reason_of_a_failed_start_is_not_shown_if_it_may_quote_a_secret(word
 def test_a_reference_to_a_field_that_pods_do_not_have_is_a_config_error():
     variable = core_pb2.EnvVar(name="X")
     variable.value_from.field_ref.field_path = "spec.nonsense"
-    world = World(assigned_pod(core_pb2.Container(name="main", image="app:1", env=[variable])))
+    world = NodeWithPod(assigned_pod(core_pb2.Container(name="main", image="app:1", env=[variable])))
     world.settle()
     waiting = world.container().state.waiting
     assert waiting.reason == "CreateContainerConfigError"
@@ -267,7 +267,7 @@ def test_the_last_dead_run_is_kept_for_its_output_and_older_ones_are_not(world):
 
 
 def test_containers_that_the_spec_does_not_have_are_removed():
-    world = World(two_containers())
+    world = NodeWithPod(two_containers())
     world.settle()
     world.change(lambda pod: pod.spec.containers.pop())
     world.settle()

@@ -5,24 +5,24 @@ from collections.abc import Iterator
 import pytest
 
 from h9s.kubelet.pods import port_conflicts
-from tests.unit.kubelet.world import World, assigned_pod
+from tests.unit.kubelet.world import NodeWithPod, assigned_pod
 
 NGINX = b"nginx: [emerg] bind() to 0.0.0.0:80 failed (98: Address already in use)\n"
 
 
 @pytest.fixture
-def world() -> Iterator[World]:
-    made = World(assigned_pod())
+def world() -> Iterator[NodeWithPod]:
+    made = NodeWithPod(assigned_pod())
     made.runtime.has_own_network = False
     yield made
     made.close()
 
 
-def told(world: World) -> list[str]:
+def told(world: NodeWithPod) -> list[str]:
     return [message for _, reason, message in world.recorder.events if reason == "AddressInUse"]
 
 
-def end(world: World, *output: bytes, code: int = 1, after: float = 1.0) -> None:
+def end(world: NodeWithPod, *output: bytes, code: int = 1, after: float = 1.0) -> None:
     world.settle()
     run = world.run_of().id
     for line in output:

@@ -4,7 +4,7 @@ import pytest
 
 from h9s._pb import core_pb2
 from h9s.kubelet.status.termination_messages import sweep
-from tests.unit.kubelet.world import World, assigned_pod
+from tests.unit.kubelet.world import NodeWithPod, assigned_pod
 
 
 def message_file(world):
@@ -37,7 +37,7 @@ def test_the_termination_message_is_reported_and_kept(world):
 )
 def test_the_end_of_its_output_may_be_its_message(policy, code, message):
     made = core_pb2.Container(name="main", image="app:1", termination_message_policy=policy)
-    world = World(assigned_pod(made, policy="Never"))
+    world = NodeWithPod(assigned_pod(made, policy="Never"))
     world.settle()
     world.runtime.write(world.run_of().id, b"oh no")
     world.runtime.exit(world.run_of().id, code)

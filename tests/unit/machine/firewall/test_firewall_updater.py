@@ -19,7 +19,7 @@ from h9s.machine_parts.settings import MachineSettings
 ONE, OTHER = Needs(forwarded="10.1.0.0/16"), Needs(forwarded="10.2.0.0/16")
 
 
-class World:
+class RecordingFirewall:
     """A firewall that notes what it gets, and a clock."""
 
     name = "ufw"
@@ -47,7 +47,7 @@ class World:
 
 
 async def test_a_firewall_is_asked_only_when_it_is_on_and_something_has_changed(tmp_path: Path) -> None:
-    world = World(tmp_path)
+    world = RecordingFirewall(tmp_path)
     for state, needs in ((None, ONE), (1, ONE), (1, ONE), (1, OTHER), (1, OTHER), (2, OTHER)):
         world.state = state
         await world.updater.update(needs)
@@ -57,7 +57,7 @@ async def test_a_firewall_is_asked_only_when_it_is_on_and_something_has_changed(
 async def test_a_failure_is_logged_once_and_tried_again_later(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    world = World(tmp_path)
+    world = RecordingFirewall(tmp_path)
     world.state, world.problem = 1, "it is broken"
     for world.now in (0, 1, 11):
         await world.updater.update(ONE)
@@ -96,7 +96,7 @@ async def test_a_port_that_is_restricted_during_an_update_is_never_opened_again(
         return RESTRICTING[line][sum(moment < listings for moment in moments)]
 
     firewall = kind(run)
-    world = World(tmp_path, firewall)
+    world = RecordingFirewall(tmp_path, firewall)
     firewall.stamp = world.stamp
     for world.state in range(4):
         await world.updater.update(Needs((Opening("APIs", "tcp", (7400,)),), members=("192.0.2.2",)))

@@ -17,7 +17,7 @@ from tests.unit.proxy.dns.objects import all_records
 SVC = "default.svc.cluster.local"
 
 
-class World:
+class ResolverWithUpstream:
     """A resolver whose other name server answers every name with one address."""
 
     def __init__(self, *services):
@@ -54,7 +54,7 @@ def shown(records):
 
 
 async def test_answers_for_the_clusters_names_are_authoritative():
-    reply = await World([service()]).ask(f"web.{SVC}")
+    reply = await ResolverWithUpstream([service()]).ask(f"web.{SVC}")
     assert reply.flags & dns.flags.AA
     assert reply.flags & dns.flags.RA
     assert shown(reply.answer) == [f"web.{SVC}. 5 IN A 10.96.0.7"]
@@ -69,7 +69,7 @@ async def test_answers_for_the_clusters_names_are_authoritative():
     ],
 )
 async def test_negative_answers_have_a_ttl(name, rcode, apex):
-    reply = await World([service()]).ask(name)
+    reply = await ResolverWithUpstream([service()]).ask(name)
     assert (reply.rcode(), reply.answer) == (rcode, [])
     (soa,) = reply.authority
     assert soa.name.to_text() == apex
@@ -78,14 +78,14 @@ async def test_negative_answers_have_a_ttl(name, rcode, apex):
 
 async def test_srv_records_come_with_the_addresses_of_their_targets():
     pods = [endpoint(f"10.244.0.{number}", hostname=f"db-{number}") for number in (1, 2)]
-    world = World([service(ip="None", ports=[port("sql")]), endpoint_slice(*pods)])
+    world = ResolverWithUpstream([service(ip="None", ports=[port("sql")]), endpoint_slice(*pods)])
     reply = await world.ask(f"web.{SVC}", "SRV")
     assert len(reply.answer[0]) == 2
     assert sorted(shown(reply.additional)) == [f"db-{n}.web.{SVC}. 5 IN A 10.244.0.{n}" for n in (1, 2)]
 
 
 async def test_other_names_are_forwarded():
-    world = World()
+    world = ResolverWithUpstream()
     reply = await world.ask("example.com")
     assert shown(reply.answer) == ["example.com. 60 IN A 198.51.100.7"]
     assert not reply.flags & dns.flags.AA
@@ -94,7 +94,7 @@ async def test_other_names_are_forwarded():
 
 
 async def test_an_external_name_is_resolved():
-    world = World([service("db", type="ExternalName", ip="", external_name="example.com")])
+    world = ResolverWithUpstream([service("db", type="ExternalName", ip="", external_name="example.com")])
     expected = [f"db.{SVC}. 5 IN CNAME example.com.", "example.com. 60 IN A 198.51.100.7"]
     for _ in range(2):
         assert shown((await world.ask(f"db.{SVC}")).answer) == expected
@@ -103,7 +103,7 @@ async def test_an_external_name_is_resolved():
 
 async def test_an_external_name_may_be_in_the_cluster():
     alias = service("alias", type="ExternalName", ip="", external_name=f"web.{SVC}")
-    reply = await World([service()], [alias]).ask(f"alias.{SVC}")
+    reply = await ResolverWithUpstream([service()], [alias]).ask(f"alias.{SVC}")
     assert shown(reply.answer)[-1] == f"web.{SVC}. 5 IN A 10.96.0.7"
 
 
@@ -112,11 +112,13 @@ async def test_a_loop_of_external_names_is_a_failure():
         [service(name, type="ExternalName", ip="", external_name=f"{other}.{SVC}")]
         for name, other in ("ab", "ba")
     ]
-    assert (await World(*ring).ask(f"a.{SVC}")).rcode() == dns.rcode.SERVFAIL
+    assert (await ResolverWithUpstream(*ring).ask(f"a.{SVC}")).rcode() == dns.rcode.SERVFAIL
 
 
 async def test_without_upstream_servers_only_other_names_fail():
-    world = World([service()], [service("db", type="ExternalName", ip="", external_name="example.com")])
+    world = ResolverWithUpstream(
+        [service()], [service("db", type="ExternalName", ip="", external_name="example.com")]
+    )
     world.is_away = True
     assert (await world.ask("example.com")).rcode() == dns.rcode.SERVFAIL
     assert (await world.ask(f"db.{SVC}")).rcode() == dns.rcode.SERVFAIL
@@ -124,7 +126,7 @@ async def test_without_upstream_servers_only_other_names_fail():
 
 
 async def test_before_the_zone_is_complete_no_name_is_denied():
-    world = World()
+    world = ResolverWithUpstream()
     world.resolver.is_ready = False
     assert (await world.ask(f"web.{SVC}")).rcode() == dns.rcode.SERVFAIL
     assert (await world.ask("example.com")).rcode() == dns.rcode.NOERROR
@@ -141,7 +143,7 @@ def told(made, resolver, query):
 
 
 def test_responses_are_cached_until_a_record_changes():
-    world = World([service()])
+    world = ResolverWithUpstream([service()])
     made = PacketCache(world.resolver)
     query = dns.message.make_query(f"web.{SVC}", "A", id=7)
     made.get(query.to_wire())
@@ -156,7 +158,7 @@ def test_responses_are_cached_until_a_record_changes():
 
 def test_cached_responses_have_different_orders():
     pods = [endpoint(f"10.244.0.{number}") for number in range(6)]
-    world = World([service(ip="None"), endpoint_slice(*pods)])
+    world = ResolverWithUpstream([service(ip="None"), endpoint_slice(*pods)])
     made = PacketCache(world.resolver)
     query = dns.message.make_query(f"web.{SVC}", "A")
     made.get(query.to_wire())
@@ -170,7 +172,7 @@ def test_cached_responses_have_different_orders():
 
 
 def test_long_queries_are_answered_but_not_cached():
-    world = World([service()])
+    world = ResolverWithUpstream([service()])
     made = PacketCache(world.resolver)
     query = dns.message.make_query(f"web.{SVC}", "A", use_edns=0, pad=1200)
     assert len(query.to_wire()) > 1000

@@ -34,8 +34,8 @@ ON = "networks: [t2_proxy]"
 NETWORKS = "{t2_proxy: {external: true}, other: {name: other}, infra_default: {external: true}}"
 
 
-class World:
-    """Upstream knows the names that end with .com."""
+class SharedNameResolver:
+    """A resolver of shared names, whose upstream server knows the names that end with .com."""
 
     def __init__(self):
         self.shared = SharedNames(["n1"])
@@ -104,7 +104,7 @@ class World:
 
 @pytest.fixture
 def world():
-    made = World()
+    made = SharedNameResolver()
     made.deploy("site", web=ON, inner="")
     aliases = "networks: {t2_proxy: {aliases: [sql, db.lan, example.com, hidden.infra, localhost]}}"
     made.deploy(

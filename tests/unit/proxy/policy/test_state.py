@@ -13,7 +13,7 @@ from h9s._pb import core_pb2, meta_pb2, networking_pb2
 from h9s.proxy.policy.rules import compile_policy
 from h9s.proxy.policy.state import PolicyState
 from h9s.proxy.policy.table import PolicyTable
-from tests.unit.proxy.policy.worlds import NODE, OWN_RANGE, Packet, World, objects, packets
+from tests.unit.proxy.policy.worlds import NODE, OWN_RANGE, Packet, PolicyCluster, objects, packets
 
 
 class Kernel:
@@ -93,7 +93,7 @@ def nothing_empty(contents: PolicyTable) -> Any:
 @given(st.lists(objects, min_size=4, max_size=14), st.lists(packets, min_size=20, max_size=40))
 @settings(max_examples=150, deadline=None)
 def test_the_rules_accept_exactly_what_the_policies_allow(found, sent):
-    world = World()
+    world = PolicyCluster()
     for obj in found:
         world.set(obj)
     state = world.state()
@@ -108,7 +108,7 @@ def test_the_rules_accept_exactly_what_the_policies_allow(found, sent):
 )
 @settings(max_examples=120, deadline=None)
 def test_incremental_changes_lead_to_the_same_table(history):
-    world, state = World(), PolicyState([NODE])
+    world, state = PolicyCluster(), PolicyState([NODE])
     state.ranges_changed(frozenset([str(OWN_RANGE)]))
     for obj, verb, takes in history:
         (world.set if verb == "set" else world.delete)(obj, state)
@@ -134,7 +134,7 @@ def test_adjacent_port_ranges_are_merged():
 
 
 def test_a_changed_namespace_label_affects_its_pods():
-    world = World()
+    world = PolicyCluster()
     for name, number in (("a", 3), ("b", 4)):
         pod = core_pb2.Pod(metadata=meta_pb2.ObjectMeta(namespace=name, name=f"p{number}"))
         pod.spec.node_name, pod.status.phase, pod.status.pod_ip = NODE, "Running", f"10.0.1.{number}"
@@ -153,7 +153,7 @@ def test_a_changed_namespace_label_affects_its_pods():
 
 def test_a_running_pod_of_a_confined_namespace_is_on_a_shared_network_only_while_that_is_listed():
     member = {"shared-network.h9s.io/data-backend": "true"}
-    world = World()
+    world = PolicyCluster()
     for name, number in (("a", 3), ("b", 4)):
         pod = core_pb2.Pod(metadata=meta_pb2.ObjectMeta(namespace=name, name="p", labels=member))
         pod.spec.node_name, pod.status.phase, pod.status.pod_ip = NODE, "Running", f"10.0.1.{number}"
@@ -187,7 +187,7 @@ def test_a_running_pod_of_a_confined_namespace_is_on_a_shared_network_only_while
 
 
 def test_nothing_is_remembered_of_a_namespace_that_is_empty():
-    world, state = World(), PolicyState([NODE])
+    world, state = PolicyCluster(), PolicyState([NODE])
     metadata = meta_pb2.ObjectMeta(namespace="preview-17", name="p")
     pod = core_pb2.Pod(metadata=metadata)
     pod.spec.node_name, pod.status.phase, pod.status.pod_ip = NODE, "Running", "10.0.1.3"

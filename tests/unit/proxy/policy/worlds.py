@@ -161,7 +161,7 @@ packets = st.builds(
 )
 
 
-class World:
+class PolicyCluster:
     """Objects by kind and name, which a state is told of as well."""
 
     def __init__(self) -> None:

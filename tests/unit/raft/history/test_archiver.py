@@ -32,7 +32,9 @@ class SteppedClock:
         return self.now
 
 
-class World:
+class ArchivingReplica:
+    """A replica's state machine with its archiver, on a clock that the test moves."""
+
     def __init__(self, *, archived_everywhere=True, **settings) -> None:
         self.clock = SteppedClock()
         self.machine = StateMachine()
@@ -69,7 +71,7 @@ class World:
 
 
 async def test_old_revisions_move_from_memory_to_the_archive():
-    world = World(recent_max_bytes=5000)
+    world = ArchivingReplica(recent_max_bytes=5000)
     world.write(100)
     await world.archiver.run()
     assert world.files.last_revision == 100
@@ -80,7 +82,7 @@ async def test_old_revisions_move_from_memory_to_the_archive():
 
 
 async def test_old_revisions_leave_the_memory_even_if_they_are_small():
-    world = World(recent_max_age=60.0)
+    world = ArchivingReplica(recent_max_age=60.0)
     world.write(10)
     await world.archiver.run()
     world.clock.now += 61
@@ -90,7 +92,7 @@ async def test_old_revisions_leave_the_memory_even_if_they_are_small():
 
 
 async def test_a_small_batch_is_archived_after_a_while():
-    world = World(batch_min_bytes=1 << 20, batch_max_age=60.0, recent_max_bytes=0)
+    world = ArchivingReplica(batch_min_bytes=1 << 20, batch_max_age=60.0, recent_max_bytes=0)
     world.write(10)
     await world.archiver.run()
     assert (world.files.last_revision, world.recent) == (0, 0)
@@ -103,7 +105,7 @@ async def test_revisions_stay_in_memory_until_they_are_archived(monkeypatch, cap
     def fail(records):
         raise OSError(errno.ENOSPC, "no space left")
 
-    world = World(recent_max_bytes=10_000)
+    world = ArchivingReplica(recent_max_bytes=10_000)
     monkeypatch.setattr(world.files, "append", fail)
     world.write(30)
     with caplog.at_level(logging.WARNING):
@@ -126,7 +128,7 @@ async def test_revisions_stay_in_memory_until_they_are_archived(monkeypatch, cap
 
 
 async def test_a_damaged_archive_is_replaced(caplog):
-    world = World(recent_max_bytes=2000)
+    world = ArchivingReplica(recent_max_bytes=2000)
     world.write(20)
     await world.archiver.run()
     old, world.files = world.files, MemoryArchive()
@@ -144,7 +146,7 @@ async def test_damage_found_while_writing_does_not_stop_the_replica(monkeypatch)
     def fail(records):
         raise ArchiveDamagedError("malformed")
 
-    world = World(recent_max_bytes=2000)
+    world = ArchivingReplica(recent_max_bytes=2000)
     monkeypatch.setattr(world.files, "append", fail)
     world.write(20)
     await world.archiver.run()
@@ -155,7 +157,7 @@ async def test_damage_found_while_writing_does_not_stop_the_replica(monkeypatch)
 
 
 async def test_an_archive_that_cannot_be_opened_is_tried_again_later(monkeypatch):
-    world = World(recent_max_bytes=2000)
+    world = ArchivingReplica(recent_max_bytes=2000)
     opens = world.open
     monkeypatch.setattr(world, "open", lambda: (_ for _ in ()).throw(OSError("no such device")))
     world.archiver = world.start()
@@ -173,7 +175,7 @@ async def test_an_archive_that_cannot_be_opened_is_tried_again_later(monkeypatch
 
 
 async def test_after_a_restart_revisions_are_archived_again_from_the_log():
-    world = World(recent_max_bytes=0)
+    world = ArchivingReplica(recent_max_bytes=0)
     world.write(10)
     await world.archiver.run()
     snapshot = world.machine.capture()
@@ -191,7 +193,7 @@ async def test_after_a_restart_revisions_are_archived_again_from_the_log():
 
 
 async def test_a_snapshot_with_a_gap_to_the_archive_replaces_it():
-    world, leader = World(recent_max_bytes=0), World(recent_max_bytes=1500)
+    world, leader = ArchivingReplica(recent_max_bytes=0), ArchivingReplica(recent_max_bytes=1500)
     world.write(10)
     await world.archiver.run()
     leader.write(40)
@@ -207,7 +209,7 @@ async def test_a_snapshot_with_a_gap_to_the_archive_replaces_it():
 
 
 async def test_the_floor_follows_the_age_into_the_archive():
-    world = World(max_age=3600.0, recent_max_bytes=0)
+    world = ArchivingReplica(max_age=3600.0, recent_max_bytes=0)
     for _ in range(4):
         world.write(10)
         world.clock.now += 1000
@@ -220,7 +222,7 @@ async def test_the_floor_follows_the_age_into_the_archive():
 
 @pytest.mark.parametrize("ahead", [-50 * YEAR, 3 * 3600.0, 10 * YEAR])
 async def test_a_clock_that_jumps_does_not_change_the_age_of_revisions(ahead):
-    world = World(max_age=3600.0, recent_max_age=600.0, recent_max_bytes=1 << 20)
+    world = ArchivingReplica(max_age=3600.0, recent_max_age=600.0, recent_max_bytes=1 << 20)
     world.write(10)
     world.clock.ahead = ahead
     await world.archiver.run()
@@ -238,7 +240,7 @@ async def test_a_clock_that_jumps_does_not_change_the_age_of_revisions(ahead):
 
 
 async def test_a_replica_that_was_just_started_believes_old_times_after_a_while():
-    world = World(max_age=3600.0, recent_max_bytes=0)
+    world = ArchivingReplica(max_age=3600.0, recent_max_bytes=0)
     world.write(10)
     await world.archiver.run()
     world.clock.now += 3000
@@ -253,7 +255,7 @@ async def test_a_replica_that_was_just_started_believes_old_times_after_a_while(
 
 
 async def test_the_floor_follows_the_size():
-    world = World(max_bytes=10_000, recent_max_bytes=0)
+    world = ArchivingReplica(max_bytes=10_000, recent_max_bytes=0)
     world.write(80, size=100)
     await world.archiver.run()
     assert world.archiver.horizon() == 0
@@ -263,7 +265,7 @@ async def test_the_floor_follows_the_size():
 
 
 async def test_as_long_as_some_replica_has_no_archive_less_is_kept():
-    world = World(archived_everywhere=False, unarchived_max_age=100.0, max_age=1000.0)
+    world = ArchivingReplica(archived_everywhere=False, unarchived_max_age=100.0, max_age=1000.0)
     world.write(10)
     assert world.archiver.horizon() == 0
     world.clock.now += 101
@@ -276,7 +278,7 @@ async def test_as_long_as_some_replica_has_no_archive_less_is_kept():
 
 
 async def test_an_archive_that_shows_its_damage_at_the_start_is_set_aside(caplog):
-    world = World(recent_max_bytes=0)
+    world = ArchivingReplica(recent_max_bytes=0)
     world.write(10)
     await world.archiver.run()
     broken, world.files = world.files, MemoryArchive()
@@ -299,7 +301,7 @@ async def test_an_archive_that_shows_its_damage_at_the_start_is_set_aside(caplog
 
 
 async def test_an_archive_is_bounded_even_if_the_leader_forgets_nothing():
-    world = World(max_bytes=10_000, recent_max_bytes=0)
+    world = ArchivingReplica(max_bytes=10_000, recent_max_bytes=0)
     for _ in range(10):
         world.write(50, size=100)
         await world.archiver.run()
@@ -310,7 +312,7 @@ async def test_an_archive_is_bounded_even_if_the_leader_forgets_nothing():
 
 
 async def test_at_rest_the_archive_is_rarely_searched_and_the_horizon_rarely_moves(monkeypatch):
-    world, searches, horizons = World(max_age=6400.0, batch_min_bytes=1 << 20), [], set()
+    world, searches, horizons = ArchivingReplica(max_age=6400.0, batch_min_bytes=1 << 20), [], set()
     search = world.files.revision_at
 
     def counted(time_ms):
