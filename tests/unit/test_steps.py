@@ -86,7 +86,7 @@ def test_the_table_of_paths_names_only_what_exists_and_every_area(files):
         ("h9s/restic/deleted_module.py", "backups restore"),
         ("scripts/install", "machines upgrade"),
         ("tests/lab/volumes/test_drbd.py", "drbd"),
-        ("tests/web/support.py", "web page-machines"),
+        ("tests/web/locators.py", "web page-machines"),
         ("tests/kubernetes/chart/values.yaml", "kubernetes comparison"),
     ],
 )
@@ -135,7 +135,7 @@ def test_subjects_and_importers_name_only_what_exists(files):
         ("tests/integration/apiserver/serving.py", "ingress"),
         ("tests/integration/cli/memory_apiserver.py", "network"),
         ("tests/kubernetes/tools.py", "fuzzing"),
-        ("tests/lab/volumes/test_power_cut.py", "qemu"),
+        ("tests/lab/volumes/scenarios.py", "qemu"),
     ],
 )
 def test_a_helper_touches_the_areas_of_its_users_in_other_folders(path, user):
