@@ -9,9 +9,27 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from enum import StrEnum
 from types import MappingProxyType
-from typing import ClassVar
+from typing import ClassVar, Self
+
+
+class FieldCode(StrEnum):
+    """The sort of rule that a field breaks. The values are sent between versions, so they never change.
+
+    All but IMMUTABLE are Kubernetes' names for the causes of a Status.
+    """
+
+    INVALID = "FieldValueInvalid"
+    REQUIRED = "FieldValueRequired"
+    FORBIDDEN = "FieldValueForbidden"
+    TOO_LONG = "FieldValueTooLong"
+    TOO_MANY = "FieldValueTooMany"
+    NOT_SUPPORTED = "FieldValueNotSupported"
+    DUPLICATE = "FieldValueDuplicate"
+    WRONG_TYPE = "FieldValueTypeInvalid"
+    IMMUTABLE = "FieldValueImmutable"
 
 
 @dataclass(frozen=True)
@@ -20,6 +38,9 @@ class FieldError:
 
     path: str
     message: str
+    #: A FieldCode, or one that only a newer version knows. Equality ignores it, so that a program can compare
+    #: an error with `FieldError(path, message)`.
+    code: str = field(default=FieldCode.INVALID, compare=False)
 
     def __str__(self) -> str:
         return f"{self.path}: {self.message}" if self.path else self.message
@@ -45,6 +66,16 @@ class H9sError(Exception):
         self.message = message
         #: Which operation of a Commit failed, from 0.
         self.operation = operation
+
+    @property
+    def fault(self) -> str:
+        """The code of the particular failure, a `h9s.api.details.Fault`. It is "" if the class says all."""
+        return self.details.get("fault", "")
+
+    def with_details(self, **details: str) -> Self:
+        """Add details to the error, and return it."""
+        self.details = {**self.details, **details}
+        return self
 
 
 class InternalError(H9sError):

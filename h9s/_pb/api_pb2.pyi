@@ -769,7 +769,9 @@ class ErrorDetail(_message.Message):
 
     @_builtins.property
     def details(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """What the message says, for programs, such as the name of the quota that refuses an object."""
+        """What the message says, for programs. `fault` is the code of the failure, such as QuotaExceeded. Other
+        keys describe it, such as the `name` of the quota.
+        """
 
     def __init__(
         self,
@@ -801,17 +803,21 @@ class FieldError(_message.Message):
 
     PATH_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    CODE_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     message: _builtins.str
+    code: _builtins.str
+    """The sort of rule that the field breaks, such as FieldValueRequired. Versions up to 0.4.0 send none."""
     def __init__(
         self,
         *,
         path: _builtins.str = ...,
         message: _builtins.str = ...,
+        code: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "path", b"path"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "message", b"message", "path", b"path"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -10,8 +10,8 @@ import re
 
 from h9s._pb import core_pb2
 from h9s.api.kinds import KINDS, ApiObject, Kind, kind_of
-from h9s.api.rules import ephemeral_containers, rules_of
-from h9s.api.rules.check import REQUIRED, FieldErrors, RecentError
+from h9s.api.rules import check, ephemeral_containers, rules_of
+from h9s.api.rules.check import FieldErrors, RecentError
 from h9s.api.rules.metadata import condition_errors, metadata_errors, metadata_update_errors, name_problem
 from h9s.errors import FieldError
 
@@ -69,5 +69,4 @@ def validate_status(message: ApiObject) -> list[FieldError]:
 
 def validate_name(kind: Kind, name: str) -> list[FieldError]:
     """Errors of a name for an object of this kind."""
-    message = name_problem(kind, name) if name else REQUIRED
-    return [FieldError("metadata.name", message)] if message else []
+    return check.required("metadata.name", name) or check.error("metadata.name", name_problem(kind, name))

@@ -15,7 +15,7 @@ from multidict import MultiMapping
 
 from h9s.api.kinds import Kind, is_custom_group
 from h9s.client import Client
-from h9s.errors import FieldError, InvalidError
+from h9s.errors import FieldCode, FieldError, InvalidError
 from h9s.gateway.bodies import Parsed, parse_json, parse_yaml, read_body
 from h9s.gateway.encoding import protobuf
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
@@ -192,9 +192,9 @@ class ApiRequest:
         message = f"the body has the media type {self.content_type!r}; supported are {', '.join(supported)}"
         return StatusError(415, "UnsupportedMediaType", message)
 
-    def invalid(self, path: str, message: str) -> StatusError:
+    def invalid(self, path: str, message: str, code: FieldCode = FieldCode.INVALID) -> StatusError:
         """Return the error about a field of the body, for a kind whose objects have no name."""
-        return invalid(self.resource.group, self.resource.kind, "", [FieldError(path, message)])
+        return invalid(self.resource.group, self.resource.kind, "", [FieldError(path, message, code)])
 
 
 def _parse_protobuf(body: bytes) -> Parsed:

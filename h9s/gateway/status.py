@@ -11,7 +11,7 @@ from aiohttp import web
 
 from h9s import errors
 from h9s.api.kinds import KINDS, is_unknown_kind
-from h9s.errors import FieldError, H9sError
+from h9s.errors import FieldCode, FieldError, H9sError
 from h9s.gateway.resources import RESOURCES, Resource
 
 _CODES: dict[type[H9sError], tuple[int, str]] = {
@@ -38,15 +38,15 @@ _OBJECT = re.compile(r'(\w+) "(.*?)"(?: in namespace "[^"]*")? (not found|alread
 _REFUSAL = re.compile(r'[\w.-]+( ".*?")? is forbidden: ')
 _BY_SINGULAR = {kind.singular: RESOURCES.get((kind.api_version, kind.plural)) for kind in KINDS}
 _MAX_CAUSES = 100
-#: By the beginning of an error's message.
-_CAUSE_TYPES = {
-    "forbidden": "FieldValueForbidden",
-    "required": "FieldValueRequired",
-    "too long": "FieldValueTooLong",
-    "too many": "FieldValueTooMany",
-    "unsupported value": "FieldValueNotSupported",
-    "duplicate value": "FieldValueDuplicate",
-}
+#: The codes that a Status shows as they are. It shows any other one as FieldValueInvalid.
+_CAUSE_TYPES = (
+    FieldCode.FORBIDDEN,
+    FieldCode.REQUIRED,
+    FieldCode.TOO_LONG,
+    FieldCode.TOO_MANY,
+    FieldCode.NOT_SUPPORTED,
+    FieldCode.DUPLICATE,
+)
 
 
 class StatusError(Exception):
@@ -112,7 +112,7 @@ def invalid(group: str, kind: str, name: str, field_errors: Sequence[FieldError]
     # Deployment tools search for Kubernetes' words to decide that they must replace the object.
     field_errors = [
         FieldError(each.path, f"{each.message} (field is immutable)")
-        if "cannot be changed" in each.message
+        if each.code == FieldCode.IMMUTABLE
         else each
         for each in field_errors[:_MAX_CAUSES]
     ]
@@ -125,9 +125,9 @@ def invalid(group: str, kind: str, name: str, field_errors: Sequence[FieldError]
     return StatusError(422, "Invalid", message, {key: value for key, value in details.items() if value})
 
 
-def invalid_option(options: str, name: str, message: str) -> StatusError:
+def invalid_option(options: str, name: str, message: str, code: FieldCode = FieldCode.INVALID) -> StatusError:
     """An option of the request has a value that is not allowed. `options`: as in `ListOptions`."""
-    return invalid("meta.k8s.io", options, "", [FieldError(name, message)])
+    return invalid("meta.k8s.io", options, "", [FieldError(name, message, code)])
 
 
 def status_of(error: H9sError, resource: Resource | None = None, name: str = "") -> StatusError:
@@ -200,5 +200,4 @@ def _cause(reason: str, message: str, **more: str) -> dict[str, Any]:
 
 
 def _cause_type(problem: FieldError) -> str:
-    found = (name for start, name in _CAUSE_TYPES.items() if problem.message.lower().startswith(start))
-    return next(found, "FieldValueInvalid")
+    return str(problem.code if problem.code in _CAUSE_TYPES else FieldCode.INVALID)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from h9s.api.custom_resources.json_values import printable, shown, type_name
-from h9s.errors import FieldError
+from h9s.errors import FieldCode, FieldError
 from h9s.syntax.suggestions import suggestion
 
 JUNCTORS = ("allOf", "anyOf", "oneOf")
@@ -72,7 +72,7 @@ def keyword_errors(node: Any, path: str) -> Iterator[FieldError]:
         if value is None or name in _ANNOTATIONS:
             continue
         if name in _UNSUPPORTED:
-            yield FieldError(where, f"Forbidden: {name} is not supported")
+            yield FieldError(where, f"Forbidden: {name} is not supported", FieldCode.FORBIDDEN)
         elif name not in _TYPES:
             hint = suggestion(name, _TYPES)
             if not name.startswith("x-") or (hint and name.startswith("x-k")):
@@ -101,14 +101,18 @@ def _value_errors(name: str, value: Any, path: str) -> Iterator[FieldError]:
             yield from _rule_errors(rule, f"{path}[{index}]")
     elif name in _CHOICES and value and value not in _CHOICES[name]:
         supported = ", ".join(map(shown, _CHOICES[name]))
-        yield FieldError(path, f"Unsupported value: {shown(value)}: supported values: {supported}")
+        yield FieldError(
+            path, f"Unsupported value: {shown(value)}: supported values: {supported}", FieldCode.NOT_SUPPORTED
+        )
     elif name in _COUNTS and value < 0:
         yield FieldError(path, f"Invalid value: {value}: must not be negative")
     elif name == "multipleOf" and value <= 0:
         yield FieldError(path, f"Invalid value: {value}: must be greater than 0")
     elif name == "uniqueItems" and value:
         yield FieldError(
-            path, "Forbidden: uniqueItems cannot be set to true: use x-kubernetes-list-type: set"
+            path,
+            "Forbidden: uniqueItems cannot be set to true: use x-kubernetes-list-type: set",
+            FieldCode.FORBIDDEN,
         )
     elif name == "x-kubernetes-preserve-unknown-fields" and not value:
         yield FieldError(path, "Invalid value: false: must be true or undefined")
@@ -126,4 +130,6 @@ def _rule_errors(rule: Any, path: str) -> Iterator[FieldError]:
 
 
 def _wrong_type(path: str, value: Any, types: tuple[str, ...]) -> FieldError:
-    return FieldError(path, f"Invalid value: {shown(value)}: must be of type {' or '.join(types)}")
+    return FieldError(
+        path, f"Invalid value: {shown(value)}: must be of type {' or '.join(types)}", FieldCode.WRONG_TYPE
+    )

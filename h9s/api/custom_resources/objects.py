@@ -15,16 +15,22 @@ from h9s.api.custom_resources.json_values import canonical, is_deeper
 from h9s.api.custom_resources.pruning import prune, with_defaults
 from h9s.api.custom_resources.scale import scale_errors
 from h9s.api.custom_resources.schema import RESOURCE_FIELDS, Schema, schema_of
-from h9s.api.custom_resources.value_validation import REQUIRED, value_errors
+from h9s.api.custom_resources.value_validation import value_errors
 from h9s.api.custom_resources.versions import content_as_read
-from h9s.errors import FieldError, InvalidError
+from h9s.errors import FieldCode, FieldError, InvalidError
 
 #: Of objects and lists in each other.
 MAX_DEPTH = 64
 _CHEAP_SCHEMA_BYTES = 16 * 1024
 _CHEAP_CONTENT_BYTES = 4 * 1024
 #: Rules rely on types, required fields and limits of size.
-_BLOCK_RULES = (REQUIRED, "Too long", "Too many", "Unsupported value")
+_BLOCK_RULES = (
+    FieldCode.WRONG_TYPE,
+    FieldCode.REQUIRED,
+    FieldCode.TOO_LONG,
+    FieldCode.TOO_MANY,
+    FieldCode.NOT_SUPPORTED,
+)
 _RULES_NOT_CHECKED = FieldError(
     "",
     "some validation rules were not checked because the object was invalid; correct the existing errors to"
@@ -110,9 +116,7 @@ def object_errors(
     field_errors += scale_errors(declared, document, before or {})
     if not schema.has_rules:
         return field_errors
-    if any(
-        each.message.startswith(_BLOCK_RULES) or "must be of type" in each.message for each in field_errors
-    ):
+    if any(each.code in _BLOCK_RULES for each in field_errors):
         return [*field_errors, _RULES_NOT_CHECKED]
     from h9s.api.custom_resources.rule_validation import rule_errors
 

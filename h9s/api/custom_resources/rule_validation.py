@@ -20,7 +20,7 @@ from h9s.api.custom_resources.json_values import (
 )
 from h9s.api.custom_resources.schema import Schema, ValidationRule
 from h9s.api.custom_resources.value_validation import old_items
-from h9s.errors import FieldError
+from h9s.errors import FieldCode, FieldError
 from h9s.syntax.patterns import possessive
 
 VARIABLES = ("self", "oldSelf")
@@ -115,10 +115,12 @@ class _Evaluation:
             return FieldError(path_text(at), f'Invalid value: "{type_name(value)}": {cause}')
         for name in field_path_names(rule.field_path) or ():
             at = (at, name)
-        start = REASONS[rule.reason or "FieldValueInvalid"]
-        if start in ("Invalid value", "Duplicate value") and not isinstance(value, dict | list):
+        code = rule.reason or FieldCode.INVALID
+        start = REASONS[code]
+        if code in (FieldCode.INVALID, FieldCode.DUPLICATE) and not isinstance(value, dict | list):
             start += f": {shown(value)}"
-        return FieldError(path_text(at), f"{start}: {printable(self._message(rule, bindings), _MAX_MESSAGE)}")
+        message = printable(self._message(rule, bindings), _MAX_MESSAGE)
+        return FieldError(path_text(at), f"{start}: {message}", code)
 
     def _message(self, rule: ValidationRule, bindings: dict[str, Any]) -> str:
         fixed = rule.message.strip() or f"failed rule: {rule.rule.strip()}"

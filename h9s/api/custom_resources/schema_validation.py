@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from functools import cache, partial
 from itertools import islice
 from typing import Any, NamedTuple
@@ -19,7 +20,7 @@ from h9s.api.custom_resources.rule_validation import REASONS, VARIABLES, field_p
 from h9s.api.custom_resources.schema import Schema, ValidationRule, schema_of
 from h9s.api.custom_resources.structure import Node, node_errors, root_errors
 from h9s.api.custom_resources.value_validation import value_errors
-from h9s.errors import FieldError, InvalidError
+from h9s.errors import FieldCode, FieldError, InvalidError
 
 #: Of the schema's JSON, in which each level of fields takes two.
 MAX_SCHEMA_DEPTH = 100
@@ -123,41 +124,51 @@ def _places_below(place: _Place) -> Iterator[_Place]:
 
 def _rules_errors(place: _Place) -> _FieldErrors:
     for index, rule in enumerate(place.schema.rules):
-        for field, message in _rule_errors(rule, place):
-            yield FieldError(f"{place.path}.x-kubernetes-validations[{index}].{field}", message)
+        for error in _rule_errors(rule, place):
+            yield replace(error, path=f"{place.path}.x-kubernetes-validations[{index}].{error.path}")
 
 
-def _rule_errors(rule: ValidationRule, place: _Place) -> Iterator[tuple[str, str]]:
-    """Each with the field of the rule that has it."""
+def _rule_errors(rule: ValidationRule, place: _Place) -> _FieldErrors:
+    """Yield the errors of one rule, with paths that are relative to the rule."""
     if not rule.rule.strip():
-        yield "rule", "Required value: rule is not specified"
+        yield FieldError("rule", "Required value: rule is not specified", FieldCode.REQUIRED)
         return
     if "\n" in rule.message.strip():
-        yield "message", "Invalid value: message must not contain line breaks"
+        yield FieldError("message", "Invalid value: message must not contain line breaks")
     if rule.reason and rule.reason not in REASONS:
-        yield "reason", f"Unsupported value: {shown(rule.reason)}: supported values: {', '.join(REASONS)}"
+        yield FieldError(
+            "reason",
+            f"Unsupported value: {shown(rule.reason)}: supported values: {', '.join(REASONS)}",
+            FieldCode.NOT_SUPPORTED,
+        )
     steps = field_path_names(rule.field_path)
     if steps is None or _schema_at(place.schema, steps) is None:
-        yield "fieldPath", f"Invalid value: {shown(rule.field_path)}: must be a valid path to a field"
+        yield FieldError(
+            "fieldPath", f"Invalid value: {shown(rule.field_path)}: must be a valid path to a field"
+        )
     schemas = dict.fromkeys(("self",) if rule.optional_old_self else VARIABLES, place.node)
     try:
         program = cel.compile_expression(rule.rule, variables=VARIABLES, result=bool, schemas=schemas)
     except cel.CompileError as error:
-        yield "rule", f"Invalid value: {shown(rule.rule)}: compilation failed: {error}"
+        yield FieldError("rule", f"Invalid value: {shown(rule.rule)}: compilation failed: {error}")
         return
     if "oldSelf" not in program.variables:
         if rule.optional_old_self:
-            yield "optionalOldSelf", "Invalid value: true: may not be set if oldSelf is not used in rule"
+            yield FieldError(
+                "optionalOldSelf", "Invalid value: true: may not be set if oldSelf is not used in rule"
+            )
     elif not place.has_old:
         demand = (
             "oldSelf cannot be used on the uncorrelatable portion of the schema: in a list not of type map"
         )
-        yield "rule", f"Invalid value: {shown(rule.rule)}: {demand}"
+        yield FieldError("rule", f"Invalid value: {shown(rule.rule)}: {demand}")
     if expression := rule.message_expression:
         try:
             cel.compile_expression(expression, variables=VARIABLES, result=str, schemas=schemas)
         except cel.CompileError as error:
-            yield "messageExpression", f"Invalid value: {shown(expression)}: compilation failed: {error}"
+            yield FieldError(
+                "messageExpression", f"Invalid value: {shown(expression)}: compilation failed: {error}"
+            )
 
 
 def _cost_errors(place: _Place, tolerated: Callable[[], set[str]]) -> _FieldErrors:
@@ -166,6 +177,7 @@ def _cost_errors(place: _Place, tolerated: Callable[[], set[str]]) -> _FieldErro
             yield FieldError(
                 f"{place.path}.x-kubernetes-validations[{index}].{field}",
                 f"Forbidden: estimated {field} cost exceeds budget: {_cost_cause(expression, place.schema)}",
+                FieldCode.FORBIDDEN,
             )
 
 
@@ -211,7 +223,7 @@ def _default_errors(place: _Place) -> _FieldErrors:
         return
     at = (None, "default")
     for problem in value_errors(value, schema, None, at) or rule_errors(value, schema, None, at):
-        yield FieldError(f"{place.path}.{problem.path}", problem.message)
+        yield replace(problem, path=f"{place.path}.{problem.path}")
 
 
 def _selectable_errors(version: CustomResourceDefinitionVersion, schema: Schema, path: str) -> _FieldErrors:

@@ -10,7 +10,7 @@ from h9s.api.custom_resources.json_values import printable, shown
 from h9s.api.custom_resources.keywords import JUNCTORS
 from h9s.api.custom_resources.schema import RESOURCE_FIELDS, Schema
 from h9s.cel.patterns import PatternError, compile_pattern
-from h9s.errors import FieldError
+from h9s.errors import FieldCode, FieldError
 
 Node = dict[str, Any]
 _FieldErrors = Iterator[FieldError]
@@ -40,7 +40,7 @@ def root_errors(node: Node, schema: Schema, path: str) -> _FieldErrors:
         yield FieldError(f"{path}.type", f"Invalid value: {shown(schema.type)}: must be object at the root")
     for name in ("additionalProperties", "nullable", "default"):
         if node.get(name) not in (None, False) or (name == "additionalProperties" and schema.values):
-            yield FieldError(f"{path}.{name}", "Forbidden: must not be used at the root")
+            yield FieldError(f"{path}.{name}", "Forbidden: must not be used at the root", FieldCode.FORBIDDEN)
     yield from _resource_errors(schema, path)
     metadata = (node.get("properties") or {}).get("metadata") or {}
     keywords = {name for name, value in metadata.items() if value} - {"type", "description", "properties"}
@@ -49,10 +49,15 @@ def root_errors(node: Node, schema: Schema, path: str) -> _FieldErrors:
             f"{path}.properties[metadata]",
             "Forbidden: must not specify anything other than name and generateName, but metadata is"
             " implicitly specified",
+            FieldCode.FORBIDDEN,
         )
     for name in RESOURCE_FIELDS:
         if name in schema.properties and any(each.default for each in schema.properties[name].nodes()):
-            yield FieldError(f"{path}.properties[{name}]", "Forbidden: must not have a default at the root")
+            yield FieldError(
+                f"{path}.properties[{name}]",
+                "Forbidden: must not have a default at the root",
+                FieldCode.FORBIDDEN,
+            )
     # Like Kubernetes, only here. Below the root, published definitions break this rule.
     for part, where in _junctors(node, path):
         yield from _undeclared_errors(Schema(part), schema, path, where)
@@ -62,21 +67,25 @@ def node_errors(node: Node, schema: Schema, path: str) -> _FieldErrors:
     """Errors of one node and of its allOf, anyOf, oneOf and not, but not of its fields or items."""
     if schema.embedded and schema.type != "object":
         message = "Required value: must be object if x-kubernetes-embedded-resource is true"
-        yield FieldError(f"{path}.type", message)
+        yield FieldError(f"{path}.type", message, FieldCode.REQUIRED)
     elif not (schema.type or schema.int_or_string or schema.preserves_unknown):
-        yield FieldError(f"{path}.type", "Required value: must not be empty for specified fields and items")
+        yield FieldError(
+            f"{path}.type",
+            "Required value: must not be empty for specified fields and items",
+            FieldCode.REQUIRED,
+        )
     if schema.type == "array" and schema.items is None:
-        yield FieldError(f"{path}.items", "Required value: must be specified")
+        yield FieldError(f"{path}.items", "Required value: must be specified", FieldCode.REQUIRED)
     if schema.properties and schema.values and node["additionalProperties"] is not True:
         message = "Forbidden: additionalProperties and properties are mutual exclusive"
-        yield FieldError(f"{path}.additionalProperties", message)
+        yield FieldError(f"{path}.additionalProperties", message, FieldCode.FORBIDDEN)
     if schema.embedded:
         yield from _resource_errors(schema, path)
         if not (schema.properties or schema.preserves_unknown):
             message = (
                 "Required value: an embedded resource needs them, or x-kubernetes-preserve-unknown-fields"
             )
-            yield FieldError(f"{path}.properties", message)
+            yield FieldError(f"{path}.properties", message, FieldCode.REQUIRED)
     if node.get("x-kubernetes-map-type") and schema.type != "object":
         yield FieldError(
             f"{path}.type", "Invalid value: must be object if x-kubernetes-map-type is specified"
@@ -100,17 +109,21 @@ def _resource_errors(schema: Schema, path: str) -> _FieldErrors:
 def _list_errors(schema: Schema, path: str) -> _FieldErrors:
     items, keys = schema.items, f"{path}.x-kubernetes-list-map-keys"
     if schema.list_keys and schema.list_type != "map":
-        yield FieldError(keys, "Forbidden: must be empty if x-kubernetes-list-type is not map")
+        yield FieldError(
+            keys, "Forbidden: must be empty if x-kubernetes-list-type is not map", FieldCode.FORBIDDEN
+        )
     if items is None or schema.list_type == "atomic":
         return
     demand = f"if x-kubernetes-list-type is {schema.list_type}"
     if items.nullable:
-        yield FieldError(f"{path}.items.nullable", f"Forbidden: cannot be nullable {demand}")
+        yield FieldError(
+            f"{path}.items.nullable", f"Forbidden: cannot be nullable {demand}", FieldCode.FORBIDDEN
+        )
     if schema.list_type == "set":
         if items.list_type != "atomic" or (items.type == "object" and items.map_type != "atomic"):
             yield FieldError(f"{path}.items", f"Invalid value: must be scalar or atomic {demand}")
     elif not schema.list_keys:
-        yield FieldError(keys, f"Required value: must not be empty {demand}")
+        yield FieldError(keys, f"Required value: must not be empty {demand}", FieldCode.REQUIRED)
     elif items.type != "object":
         yield FieldError(f"{path}.items.type", f"Invalid value: must be object {demand}")
     elif len(set(schema.list_keys) & items.properties.keys()) < len(schema.list_keys):
@@ -148,7 +161,9 @@ def _junctors(node: Node, path: str) -> Iterator[tuple[Node, str]]:
 def _junctor_errors(node: Node, path: str) -> _FieldErrors:
     for name in _NOT_IN_JUNCTORS:
         if node.get(name):
-            yield FieldError(f"{path}.{name}", "Forbidden: must be empty to be structural")
+            yield FieldError(
+                f"{path}.{name}", "Forbidden: must be empty to be structural", FieldCode.FORBIDDEN
+            )
     yield from _pattern_errors(node, path)
     for name, field in (node.get("properties") or {}).items():
         yield from _junctor_errors(field or {}, f"{path}.properties[{printable(name)}]")
@@ -160,7 +175,7 @@ def _junctor_errors(node: Node, path: str) -> _FieldErrors:
 
 def _undeclared_errors(part: Schema, declared: Schema | None, path: str, where: str) -> _FieldErrors:
     if declared is None:
-        yield FieldError(path, f"Required value: because it is defined in {where}")
+        yield FieldError(path, f"Required value: because it is defined in {where}", FieldCode.REQUIRED)
         return
     for name, field in part.properties.items():
         step = f".properties[{printable(name)}]"

@@ -24,7 +24,7 @@ from h9s.api.custom_resources.json_values import (
     type_name,
 )
 from h9s.api.custom_resources.schema import Schema
-from h9s.errors import FieldError
+from h9s.errors import FieldCode, FieldError
 from h9s.syntax import names
 
 REQUIRED = "Required value"
@@ -49,7 +49,7 @@ def value_errors(value: Any, schema: Schema, old: Any = None, location: Location
 
 
 def _is_duplicate(error: FieldError) -> bool:
-    return error.message.startswith(_DUPLICATE)
+    return error.code == FieldCode.DUPLICATE
 
 
 def old_items(items: list[Any], schema: Schema, old: Any) -> list[Any]:
@@ -66,7 +66,7 @@ def _errors(value: Any, schema: Schema, old: Any, at: Location) -> _FieldErrors:
     found = type_name(value)
     expected = "integer,string" if schema.int_or_string else schema.type
     if expected and found not in expected and (found, expected) != ("integer", "number"):
-        yield _invalid(at, found, f'must be of type {expected}: "{found}"')
+        yield _invalid(at, found, f'must be of type {expected}: "{found}"', FieldCode.WRONG_TYPE)
         return
     if found == "object":
         yield from _object_errors(value, schema, old if isinstance(old, dict) else {}, at)
@@ -79,7 +79,11 @@ def _errors(value: Any, schema: Schema, old: Any, at: Location) -> _FieldErrors:
     if schema.enum and canonical(value) not in schema.enum and not _is_listed_number(value, schema):
         listed = [shown(each) for each in islice(schema.enum.values(), _MAX_LISTED)]
         supported = ", ".join(listed + ["..."] * (len(schema.enum) > _MAX_LISTED))
-        yield FieldError(path_text(at), f"Unsupported value: {shown(value)}: supported values: {supported}")
+        yield FieldError(
+            path_text(at),
+            f"Unsupported value: {shown(value)}: supported values: {supported}",
+            FieldCode.NOT_SUPPORTED,
+        )
     if schema.junctors:
         yield from _junctor_errors(value, schema, at)
 
@@ -92,7 +96,7 @@ def _is_listed_number(value: Any, schema: Schema) -> bool:
 def _object_errors(value: dict[str, Any], schema: Schema, old: dict[str, Any], at: Location) -> _FieldErrors:
     for name in schema.required:
         if name not in value:
-            yield FieldError(path_text((at, name)), REQUIRED)
+            yield FieldError(path_text((at, name)), REQUIRED, FieldCode.REQUIRED)
     if schema.bounds:
         yield from _count_errors(len(value), schema, "Properties", at)
     # The root is checked as any object's metadata is.
@@ -115,14 +119,18 @@ def _list_errors(value: list[Any], schema: Schema, old: Any, at: Location) -> _F
         seen = set()
         for index, key in enumerate(map(schema.item_key, value)):
             if key in seen:
-                yield FieldError(path_text((at, index)), f"{_DUPLICATE}: {printable(key.decode())}")
+                yield FieldError(
+                    path_text((at, index)), f"{_DUPLICATE}: {printable(key.decode())}", FieldCode.DUPLICATE
+                )
             seen.add(key)
 
 
 def _count_errors(count: int, schema: Schema, what: str, at: Location) -> _FieldErrors:
     if count > (most := schema.bounds.get(f"max{what}", math.inf)):
         yield FieldError(
-            path_text(at), f"Too many: {count}: must have at most {most} item{'s' * (most != 1)}"
+            path_text(at),
+            f"Too many: {count}: must have at most {most} item{'s' * (most != 1)}",
+            FieldCode.TOO_MANY,
         )
     if count < (least := schema.bounds.get(f"min{what}", 0)):
         yield _invalid(at, count, f"should have at least {least} {what.lower()}")
@@ -130,7 +138,11 @@ def _count_errors(count: int, schema: Schema, what: str, at: Location) -> _Field
 
 def _string_errors(value: str, schema: Schema, at: Location) -> _FieldErrors:
     if len(value) > (most := schema.bounds.get("maxLength", math.inf)):
-        yield FieldError(path_text(at), f"Too long: may not be more than {most} byte{'s' * (most != 1)}")
+        yield FieldError(
+            path_text(at),
+            f"Too long: may not be more than {most} byte{'s' * (most != 1)}",
+            FieldCode.TOO_LONG,
+        )
     elif len(value) < (least := schema.bounds.get("minLength", 0)):
         yield _invalid(at, value, f"should be at least {least} chars long")
     elif schema.pattern:
@@ -139,14 +151,14 @@ def _string_errors(value: str, schema: Schema, at: Location) -> _FieldErrors:
         if compile_pattern(schema.pattern).search(value) is None:
             yield _invalid(at, value, f"should match '{printable(schema.pattern)}'")
     if schema.format and not formats.is_valid(schema.format, value):
-        yield _invalid(at, value, f"must be of type {schema.format}: {shown(value)}")
+        yield _invalid(at, value, f"must be of type {schema.format}: {shown(value)}", FieldCode.WRONG_TYPE)
 
 
 def _number_errors(value: float, schema: Schema, at: Location) -> _FieldErrors:
     if schema.type == "integer":
         bits = _INTEGER_BITS.get(schema.format, 64)
         if not -(2 ** (bits - 1)) <= value < 2 ** (bits - 1):
-            yield _invalid(at, value, f"must be of type integer with format int{bits}")
+            yield _invalid(at, value, f"must be of type integer with format int{bits}", FieldCode.WRONG_TYPE)
     if not (bounds := schema.bounds):
         return
     most, least = bounds.get("maximum", math.inf), bounds.get("minimum", -math.inf)
@@ -196,7 +208,7 @@ def _resource_errors(resource: dict[str, Any], at: Location) -> _FieldErrors:
     for name in ("apiVersion", "kind"):
         text, path = resource.get(name), (at, name)
         if text is None or text == "":
-            yield FieldError(path_text(path), f"{REQUIRED}: must not be empty")
+            yield FieldError(path_text(path), f"{REQUIRED}: must not be empty", FieldCode.REQUIRED)
         elif not isinstance(text, str):
             yield _invalid(path, text, "must be a string")
         elif text.count("/") > 1 if name == "apiVersion" else names.dns_label_problem(text.lower()):
@@ -228,6 +240,6 @@ def _metadata_errors(written: Any, at: Location) -> _FieldErrors:
         yield FieldError(path, f"Invalid value: {printable(error.message, 512)}")
 
 
-def _invalid(at: Location, value: Any, demand: str) -> FieldError:
+def _invalid(at: Location, value: Any, demand: str, code: FieldCode = FieldCode.INVALID) -> FieldError:
     path = path_text(at)
-    return FieldError(path, f"Invalid value: {shown(value)}: {path} in body {demand}")
+    return FieldError(path, f"Invalid value: {shown(value)}: {path} in body {demand}", code)

@@ -18,7 +18,7 @@ from h9s.api.kinds.absent import absence_of
 from h9s.api.manifests import conversion, json_mapping
 from h9s.api.manifests.json_mapping import ReadError
 from h9s.api.manifests.source_positions import location
-from h9s.errors import FieldError, InvalidError
+from h9s.errors import FieldCode, FieldError, InvalidError
 from h9s.syntax.suggestions import suggestion
 
 _TYPE_FIELDS = frozenset({"apiVersion", "kind"})
@@ -235,7 +235,7 @@ def _kind(document: dict[str, Any]) -> Kind | ReadError:
     name, api_version = document.get("kind"), document.get("apiVersion")
     if not isinstance(name, str) or not name:
         line = _line(document, "kind") or getattr(document, "line", 0)
-        return ReadError("kind", "required: which kind of object is this?", line)
+        return ReadError("kind", "required: which kind of object is this?", line, FieldCode.REQUIRED)
     candidates = kinds_named(name)
     if not candidates:
         return ReadError("kind", unknown_kind(name), _line(document, "kind"))
@@ -243,7 +243,8 @@ def _kind(document: dict[str, Any]) -> Kind | ReadError:
     if api_version is None:
         if len(candidates) == 1:
             return candidates[0]
-        return ReadError("apiVersion", f"required: {name} may be {served}", _line(document, "kind"))
+        message = f"required: {name} may be {served}"
+        return ReadError("apiVersion", message, _line(document, "kind"), FieldCode.REQUIRED)
     for kind in candidates:
         if kind.api_version == api_version:
             return kind
@@ -264,4 +265,6 @@ def _text(error: ReadError, source: str) -> str:
 def _refuse(field_errors: Sequence[ReadError], source: str) -> None:
     if field_errors:
         texts = "\n".join(_text(error, source) for error in field_errors)
-        raise InvalidError(texts, field_errors=[FieldError(f.path, f.message) for f in field_errors])
+        raise InvalidError(
+            texts, field_errors=[FieldError(each.path, each.message, each.code) for each in field_errors]
+        )

@@ -25,7 +25,7 @@ from h9s.api.facts.table import is_quantity, manifest_fields
 from h9s.api.manifests import unsupported_fields
 from h9s.api.manifests.json_writer import Writer, map_value, plain
 from h9s.api.manifests.source_positions import MarkedDict
-from h9s.errors import InvalidError
+from h9s.errors import FieldCode, InvalidError
 from h9s.syntax import quantity
 from h9s.syntax.suggestions import suggestion
 
@@ -51,6 +51,7 @@ class ReadError(NamedTuple):
     path: str
     message: str
     line: int
+    code: FieldCode = FieldCode.INVALID
 
 
 def read(

@@ -9,6 +9,7 @@ from h9s.api import rules
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.webhooks import match_condition_errors, rule_errors
+from h9s.errors import FieldCode
 from h9s.syntax import names
 
 MAX_AUDIT_ANNOTATIONS = 20
@@ -31,7 +32,9 @@ def validating_policy_errors(policy: pb.ValidatingAdmissionPolicy) -> FieldError
     spec = policy.spec
     errors = _policy_errors(spec)
     if not spec.validations and not spec.audit_annotations:
-        errors += check.error("spec.validations", "required: at least one validation or audit annotation")
+        errors += check.error(
+            "spec.validations", "required: at least one validation or audit annotation", FieldCode.REQUIRED
+        )
     errors += check.each("spec.validations", spec.validations, _validation_errors)
     if len(spec.audit_annotations) > MAX_AUDIT_ANNOTATIONS:
         errors += check.error("spec.auditAnnotations", f"must have at most {MAX_AUDIT_ANNOTATIONS} items")
@@ -175,7 +178,7 @@ def _param_ref_errors(reference: pb.ParamRef, path: str) -> FieldErrors:
         f"{path}.parameterNotFoundAction", reference.parameter_not_found_action, ("Allow", "Deny")
     )
     if bool(reference.name) == reference.HasField("selector"):
-        errors += check.error(path, "required: either name or selector")
+        errors += check.error(path, "required: either name or selector", FieldCode.REQUIRED)
     if reference.name:
         errors += check.error(f"{path}.name", names.path_segment_problem(reference.name))
     if reference.namespace:

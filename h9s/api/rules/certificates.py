@@ -13,6 +13,7 @@ from h9s.api.access.tokens import MIN_SECONDS
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.metadata import condition_errors
+from h9s.errors import FieldCode
 from h9s.syntax import names
 
 _USAGES = (
@@ -33,7 +34,7 @@ def request_errors(request: CertificateSigningRequest) -> FieldErrors:
     errors = _too_long("spec.request", spec.request) or check.parses(
         "spec.request", spec.request.decode(errors="replace"), lambda text: pki.read_csr(text.encode())
     )
-    errors += check.error("spec.signerName", _signer_problem(spec.signer_name))
+    errors += _signer_errors("spec.signerName", spec.signer_name)
     errors += check.required("spec.usages", spec.usages)
     errors += check.at_most("spec.usages", spec.usages, len(_USAGES)) or _usage_errors(list(spec.usages))
     if spec.HasField("expiration_seconds"):
@@ -59,14 +60,18 @@ def request_status_errors(request: CertificateSigningRequest) -> FieldErrors:
 
 
 def _too_long(path: str, pem: bytes) -> FieldErrors:
-    return check.error(path, f"too long: at most {_MAX_PEM_BYTES} bytes") if len(pem) > _MAX_PEM_BYTES else []
+    return (
+        check.error(path, f"too long: at most {_MAX_PEM_BYTES} bytes", FieldCode.TOO_LONG)
+        if len(pem) > _MAX_PEM_BYTES
+        else []
+    )
 
 
 def _usage_errors(usages: list[str]) -> FieldErrors:
     errors = check.enums("spec.usages", usages, _USAGES)
     for index, usage in enumerate(usages):
         if usage in usages[:index]:
-            errors += check.error(f"spec.usages[{index}]", f"duplicate value: {usage!r}")
+            errors += check.error(f"spec.usages[{index}]", f"duplicate value: {usage!r}", FieldCode.DUPLICATE)
     return errors
 
 
@@ -78,11 +83,13 @@ def _certificate_errors(pem: bytes) -> FieldErrors:
     return []
 
 
-def _signer_problem(name: str) -> str:
-    if not name:
-        return check.REQUIRED
+def _signer_errors(path: str, name: str) -> FieldErrors:
     if len(name) > _MAX_SIGNER_LENGTH:
-        return f"too long: at most {_MAX_SIGNER_LENGTH} characters"
+        return check.error(path, f"too long: at most {_MAX_SIGNER_LENGTH} characters", FieldCode.TOO_LONG)
+    return check.required(path, name) or check.error(path, _signer_problem(name))
+
+
+def _signer_problem(name: str) -> str:
     if name == "kubernetes.io/legacy-unknown":
         return "this signer is only for API versions that have been removed"
     domain, _, path = name.partition("/")

@@ -10,7 +10,7 @@ from google.protobuf.message import Message
 
 from h9s._pb import meta_pb2
 from h9s.api.labels import Operator
-from h9s.errors import FieldError, InvalidError
+from h9s.errors import FieldCode, FieldError, InvalidError
 from h9s.syntax import int_or_string, names, quantity
 from h9s.syntax.addresses import is_ip
 
@@ -27,12 +27,12 @@ class RecentError(FieldError):
 
 def recent(errors: FieldErrors) -> FieldErrors:
     """Mark the errors of a new rule, so that it spares what is stored and what controllers make from that."""
-    return [RecentError(found.path, found.message) for found in errors] if errors else errors
+    return [RecentError(found.path, found.message, found.code) for found in errors] if errors else errors
 
 
-def error(path: str, message: str) -> FieldErrors:
+def error(path: str, message: str, code: FieldCode = FieldCode.INVALID) -> FieldErrors:
     """One error, or none if the message is empty."""
-    return [FieldError(path, message)] if message else []
+    return [FieldError(path, message, code)] if message else []
 
 
 def each(path: str, items: Iterable[T], check: Callable[[T, str], FieldErrors]) -> FieldErrors:
@@ -56,14 +56,14 @@ def has(message: Message, name: str) -> bool:
 
 def required(path: str, value: object) -> FieldErrors:
     """The value must not be empty."""
-    return [] if value else error(path, REQUIRED)
+    return [] if value else error(path, REQUIRED, FieldCode.REQUIRED)
 
 
 def enum(path: str, value: str, allowed: tuple[str, ...]) -> FieldErrors:
     """The value must be one of `allowed`, which includes "" if the field is optional."""
     if value in allowed:
         return []
-    return error(path, enum_problem(value, tuple(one for one in allowed if one)))
+    return none_of(path, value, tuple(one for one in allowed if one))
 
 
 def enums(path: str, values: Iterable[str], allowed: tuple[str, ...]) -> FieldErrors:
@@ -71,14 +71,13 @@ def enums(path: str, values: Iterable[str], allowed: tuple[str, ...]) -> FieldEr
     return each(path, values, lambda value, place: enum(place, value, allowed))
 
 
-def enum_problem(value: str, allowed: tuple[str, ...]) -> str:
-    """Return why the value is not one of `allowed`; "" if it is."""
-    if value in allowed:
-        return ""
-    return (
-        f"unsupported value: {value!r}: supported values: {', '.join(allowed)}"
-        if value
-        else f"required: one of {', '.join(allowed)}"
+def none_of(path: str, value: str, allowed: tuple[str, ...], hint: str = "") -> FieldErrors:
+    """Return the error for a value that is not one of `allowed`. Its message ends with `hint`."""
+    listed = ", ".join(allowed)
+    if not value:
+        return error(path, f"required: one of {listed}{hint}", FieldCode.REQUIRED)
+    return error(
+        path, f"unsupported value: {value!r}: supported values: {listed}{hint}", FieldCode.NOT_SUPPORTED
     )
 
 
@@ -125,19 +124,17 @@ def exactly_one(message: Message, path: str, *fields: str) -> FieldErrors:
     if len(given) == 1:
         return []
     listed = ", ".join(descriptor.fields_by_name[name].json_name for name in given or fields)
-    return error(path, f"only one of {listed} may be set" if given else f"required: one of {listed}")
+    if given:
+        return error(path, f"only one of {listed} may be set")
+    return error(path, f"required: one of {listed}", FieldCode.REQUIRED)
 
 
 def port(path: str, number: int) -> FieldErrors:
     """The value must be a port number."""
     if 1 <= number <= MAX_PORT:
         return []
-    return error(
-        path,
-        f"{number} is not a valid port number: must be between 1 and {MAX_PORT}, inclusive"
-        if number
-        else REQUIRED,
-    )
+    message = f"{number} is not a valid port number: must be between 1 and {MAX_PORT}, inclusive"
+    return required(path, number) or error(path, message)
 
 
 def port_or_name(path: str, value: meta_pb2.IntOrString) -> FieldErrors:
@@ -177,17 +174,17 @@ def reference(path: str, name: str) -> FieldErrors:
 
 def dns_label(path: str, name: str) -> FieldErrors:
     """Return a required name that is a DNS label."""
-    return error(path, names.dns_label_problem(name) if name else REQUIRED)
+    return required(path, name) or error(path, names.dns_label_problem(name))
 
 
 def qualified(path: str, name: str) -> FieldErrors:
     """Return a required name such as `example.com/gpu`."""
-    return error(path, names.label_key_problem(name) if name else REQUIRED)
+    return required(path, name) or error(path, names.label_key_problem(name))
 
 
 def path_segment(path: str, name: str) -> FieldErrors:
     """Return a required name that can be one part of a URL's path."""
-    return error(path, names.path_segment_problem(name) if name else REQUIRED)
+    return required(path, name) or error(path, names.path_segment_problem(name))
 
 
 def domain_path(path: str, text: str) -> FieldErrors:
@@ -220,7 +217,7 @@ def cidr(path: str, text: str) -> FieldErrors:
     try:
         ipaddress.ip_network(text, strict=False)
     except ValueError:
-        return error(path, f"{text!r} is not a CIDR block such as 10.0.0.0/8" if text else REQUIRED)
+        return required(path, text) or error(path, f"{text!r} is not a CIDR block such as 10.0.0.0/8")
     return [] if "/" in text else error(path, f"{text!r} has no prefix length, such as {text}/32")
 
 
@@ -247,7 +244,9 @@ def unique(path: str, field: str, values: Iterable[object]) -> FieldErrors:
     seen: set[object] = set()
     for index, value in enumerate(values):
         if value in seen and value:
-            errors += error(f"{path}[{index}].{field}".rstrip("."), f"duplicate value: {value!r}")
+            errors += error(
+                f"{path}[{index}].{field}".rstrip("."), f"duplicate value: {value!r}", FieldCode.DUPLICATE
+            )
         seen.add(value)
     return errors
 
@@ -255,7 +254,7 @@ def unique(path: str, field: str, values: Iterable[object]) -> FieldErrors:
 def relative_path(path: str, text: str, *, needed: bool = True) -> FieldErrors:
     """The value must be a relative path without `..`."""
     if not text:
-        return error(path, REQUIRED) if needed else []
+        return error(path, REQUIRED, FieldCode.REQUIRED) if needed else []
     if text.startswith("/"):
         return error(path, f"{text!r} must be relative")
     return no_backsteps(path, text)
@@ -282,11 +281,11 @@ def label_selector(selector: meta_pb2.LabelSelector, path: str) -> FieldErrors:
     for index, expression in enumerate(selector.match_expressions):
         place = f"{path}.matchExpressions[{index}]"
         errors += qualified(f"{place}.key", expression.key)
-        if message := enum_problem(expression.operator, operators):
-            errors += error(f"{place}.operator", message)
+        if expression.operator not in operators:
+            errors += none_of(f"{place}.operator", expression.operator, operators)
         elif expression.operator in ("In", "NotIn"):
             if not expression.values:
-                errors += error(f"{place}.values", f"required with {expression.operator}")
+                errors += error(f"{place}.values", f"required with {expression.operator}", FieldCode.REQUIRED)
         elif expression.values:
             errors += error(f"{place}.values", f"not allowed with {expression.operator}")
         for number, value in enumerate(expression.values):
@@ -302,5 +301,5 @@ def unchanged(new: Message, old: Message, path: str, *, but: Sequence[str] = ())
     for field in new.DESCRIPTOR.fields:
         if field.name not in but and getattr(new, field.name) != getattr(old, field.name):
             place = f"{path}.{field.json_name}" if path else field.json_name
-            errors += error(place, f"cannot be changed{hint}")
+            errors += error(place, f"cannot be changed{hint}", FieldCode.IMMUTABLE)
     return errors

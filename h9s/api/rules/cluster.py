@@ -11,7 +11,7 @@ from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.containers import quantity_errors
 from h9s.api.rules.metadata import condition_errors
 from h9s.api.rules.scheduling import taint_errors
-from h9s.errors import FieldError
+from h9s.errors import FieldCode, FieldError
 from h9s.syntax import names
 from h9s.syntax.quantity import make_canonical
 
@@ -75,7 +75,7 @@ def _node_spec_errors(node: core_pb2.Node) -> FieldErrors:
 def _node_update_errors(new: core_pb2.Node, old: core_pb2.Node) -> FieldErrors:
     before = old.spec.pod_cidr
     if before and new.spec.pod_cidr != before:
-        return check.error("spec.podCIDR", f"cannot be changed from {before}")
+        return check.error("spec.podCIDR", f"cannot be changed from {before}", FieldCode.IMMUTABLE)
     return []
 
 
@@ -130,5 +130,5 @@ def _join_token_errors(token: cluster_pb2.JoinToken) -> FieldErrors:
     if not _SHA256.fullmatch(token.spec.secret_sha256):
         errors += check.error("spec.secretSha256", "expected 64 hexadecimal digits")
     if not token.spec.HasField("expires_at"):
-        errors += check.error("spec.expiresAt", check.REQUIRED)
+        errors += check.error("spec.expiresAt", check.REQUIRED, FieldCode.REQUIRED)
     return errors

@@ -13,7 +13,7 @@ from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.containers import resource_name_errors
 from h9s.api.scheduling import quotas
-from h9s.errors import FieldError
+from h9s.errors import FieldCode, FieldError
 from h9s.syntax import quantity
 from h9s.syntax.quantity import make_canonical
 
@@ -73,16 +73,18 @@ def secret_errors(secret: config_pb2.Secret) -> FieldErrors:
     given = {*secret.data, *secret.string_data}
     for key in _KEYS_OF_TYPE.get(secret.type, ()):
         if key not in given:
-            errors += check.error(f"data[{key}]", f"required with type {secret.type}")
+            errors += check.error(f"data[{key}]", f"required with type {secret.type}", FieldCode.REQUIRED)
         elif key in _JSON_KEYS:
             errors += _json_errors(key, secret)
     if secret.type == tokens.SECRET_TYPE and not secret.metadata.annotations.get(
         tokens.ACCOUNT_NAME_ANNOTATION
     ):
         place = f"metadata.annotations[{tokens.ACCOUNT_NAME_ANNOTATION}]"
-        errors += check.error(place, f"required with type {secret.type}")
+        errors += check.error(place, f"required with type {secret.type}", FieldCode.REQUIRED)
     if secret.type == "kubernetes.io/basic-auth" and not given & {"username", "password"}:
-        errors += check.error("data[username]", f"required with type {secret.type}, unless password is set")
+        errors += check.error(
+            "data[username]", f"required with type {secret.type}, unless password is set", FieldCode.REQUIRED
+        )
     return errors + _size_errors(sum(map(len, secret.data.values())))
 
 
@@ -99,7 +101,11 @@ def secret_update_errors(new: config_pb2.Secret, old: config_pb2.Secret) -> Fiel
     """A Secret's type is immutable; an immutable Secret must not change at all."""
     if old.immutable:
         return check.unchanged(new, old, "", but=("metadata",))
-    return check.error("type", f"cannot be changed (it is {old.type!r})") if new.type != old.type else []
+    return (
+        check.error("type", f"cannot be changed (it is {old.type!r})", FieldCode.IMMUTABLE)
+        if new.type != old.type
+        else []
+    )
 
 
 def _key_errors(data: Mapping[str, object], path: str) -> FieldErrors:
@@ -134,7 +140,7 @@ def resource_quota_errors(quota: config_pb2.ResourceQuota) -> FieldErrors:
         errors += check.enum(f"{place}.operator", term.operator, ("In", "NotIn", "Exists", "DoesNotExist"))
         if (term.operator in ("In", "NotIn")) != bool(term.values):
             message = "required with In and NotIn, and only with these"
-            errors += check.error(f"{place}.values", message)
+            errors += check.error(f"{place}.values", message, FieldCode.REQUIRED)
         if term.scope_name not in _SCOPES_WITH_VALUES and term.operator != "Exists":
             errors += check.recent(check.error(f"{place}.operator", f"must be Exists with {term.scope_name}"))
     return errors + check.recent(_scope_errors(spec))
@@ -221,7 +227,7 @@ def limit_range_errors(limit_range: config_pb2.LimitRange) -> FieldErrors:
 def _senseless_limits(item: config_pb2.LimitRangeItem, path: str) -> FieldErrors:
     if item.type == "PersistentVolumeClaim":
         is_limited = "storage" in item.min or "storage" in item.max
-        return [] if is_limited else check.error(path, "required: storage in min or max")
+        return [] if is_limited else check.error(path, "required: storage in min or max", FieldCode.REQUIRED)
     errors = [
         each for name, values in _limits_of(item) for each in resource_name_errors(f"{path}.{name}", values)
     ]

@@ -13,7 +13,7 @@ from h9s.api.rules.probes import probe_and_hook_errors
 from h9s.api.rules.security import security_errors
 from h9s.api.rules.volumes import RESOURCE_FIELDS, divisor_errors, mount_errors
 from h9s.api.workloads import pods
-from h9s.errors import FieldError
+from h9s.errors import FieldCode, FieldError
 from h9s.syntax import names, quantity
 from h9s.syntax.image_names import MAX_NAME_LENGTH
 from h9s.syntax.suggestions import suggestion
@@ -33,14 +33,12 @@ def container_errors(container: core_pb2.Container, path: str, volumes: Collecti
     """Errors of one container in a pod whose volumes have these names."""
     errors = check.dns_label(f"{path}.name", container.name)
     image = container.image
-    if not image or image != image.strip():
-        errors += check.error(
-            f"{path}.image",
-            "must not have leading or trailing whitespace" if image.strip() else check.REQUIRED,
-        )
+    errors += check.required(f"{path}.image", image.strip())
+    if image.strip() and image != image.strip():
+        errors += check.error(f"{path}.image", "must not have leading or trailing whitespace")
     if len(image) > MAX_NAME_LENGTH:
         too_long = f"too long: must have at most {MAX_NAME_LENGTH:,} characters"
-        errors += check.recent(check.error(f"{path}.image", too_long))
+        errors += check.recent(check.error(f"{path}.image", too_long, FieldCode.TOO_LONG))
     errors += check.enum(f"{path}.imagePullPolicy", container.image_pull_policy, PULL_POLICIES)
     policies = ("", "File", "FallbackToLogsOnError")
     errors += check.enum(f"{path}.terminationMessagePolicy", container.termination_message_policy, policies)
@@ -86,13 +84,13 @@ def _restart_errors(container: core_pb2.Container, path: str) -> FieldErrors:
         return []
     errors = check.enum(f"{path}.restartPolicy", container.restart_policy, ("", *RESTART_POLICIES))
     if rules and not container.restart_policy:
-        errors += check.error(f"{path}.restartPolicy", "required with restartPolicyRules")
+        errors += check.error(f"{path}.restartPolicy", "required with restartPolicyRules", FieldCode.REQUIRED)
     errors += check.at_most(f"{path}.restartPolicyRules", rules, _MAX_RESTART_RULES)
     for index, rule in enumerate(rules):
         place = f"{path}.restartPolicyRules[{index}]"
         errors += check.enum(f"{place}.action", rule.action, ("Restart", "RestartAllContainers"))
         if not rule.HasField("exit_codes"):
-            errors += check.error(f"{place}.exitCodes", check.REQUIRED)
+            errors += check.error(f"{place}.exitCodes", check.REQUIRED, FieldCode.REQUIRED)
             continue
         errors += check.enum(f"{place}.exitCodes.operator", rule.exit_codes.operator, ("In", "NotIn"))
         errors += check.required(f"{place}.exitCodes.values", rule.exit_codes.values)
@@ -112,7 +110,7 @@ def _port_errors(ports: Iterable[core_pb2.ContainerPort], path: str) -> FieldErr
         if each.name:
             errors += check.error(f"{place}.name", names.port_name_problem(each.name))
             if each.name in seen_names:
-                errors += check.error(f"{place}.name", f"duplicate value: {each.name!r}")
+                errors += check.error(f"{place}.name", f"duplicate value: {each.name!r}", FieldCode.DUPLICATE)
             seen_names.add(each.name)
     return errors
 
@@ -130,7 +128,7 @@ def host_port_errors(
         identity = (each.host_port, each.protocol, each.host_ip)
         if identity in seen:
             message = f"duplicate value in this pod: {each.host_port}/{each.protocol}"
-            errors += check.error(place, message)
+            errors += check.error(place, message, FieldCode.DUPLICATE)
         seen.add(identity)
         if host_network and each.host_port != each.container_port:
             errors += check.error(place, "must be the containerPort in the host's network")
@@ -138,9 +136,9 @@ def host_port_errors(
 
 
 def _env_errors(variable: core_pb2.EnvVar, path: str) -> FieldErrors:
-    errors = check.error(
-        f"{path}.name", names.env_name_problem(variable.name) if variable.name else check.REQUIRED
-    )
+    errors = check.required(f"{path}.name", variable.name)
+    if variable.name:
+        errors += check.error(f"{path}.name", names.env_name_problem(variable.name))
     if not variable.HasField("value_from"):
         return errors
     if variable.value:
@@ -169,9 +167,8 @@ def _env_errors(variable: core_pb2.EnvVar, path: str) -> FieldErrors:
 def _field_ref_errors(reference: meta_pb2.ObjectFieldSelector, path: str) -> FieldErrors:
     errors = check.enum(f"{path}.apiVersion", reference.api_version, ("v1",))
     if not pods.is_field_path(reference.field_path):
-        message = check.enum_problem(reference.field_path, pods.FIELD_PATHS)
         hint = suggestion(reference.field_path, pods.FIELD_PATHS)
-        errors += check.error(f"{path}.fieldPath", message + hint)
+        errors += check.none_of(f"{path}.fieldPath", reference.field_path, pods.FIELD_PATHS, hint)
     return errors
 
 
@@ -182,7 +179,7 @@ def _key_ref_errors(name: str, key: str, path: str) -> FieldErrors:
             check.error(f"{path}.key", f"must have at most {names.MAX_SUBDOMAIN} characters")
         )
     message = "" if _KEY.fullmatch(key) else f"{key!r} is not a key: letters, digits, '-', '_' and '.'"
-    return errors + check.error(f"{path}.key", message if key else check.REQUIRED)
+    return errors + (check.required(f"{path}.key", key) or check.error(f"{path}.key", message))
 
 
 def _env_from_errors(source: core_pb2.EnvFromSource, path: str) -> FieldErrors:

@@ -12,6 +12,7 @@ from h9s.api.kinds import is_custom_group
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.webhooks import client_config_errors, review_version_errors
+from h9s.errors import FieldCode
 from h9s.syntax.patterns import possessive
 
 #: A group of the Kubernetes project needs it.
@@ -64,7 +65,7 @@ def update_errors(
             ("spec.names.plural", new.spec.names.plural, old.spec.names.plural),
         )
         if value != before
-        for each in check.error(path, f"cannot be changed (it is {before!r})")
+        for each in check.error(path, f"cannot be changed (it is {before!r})", FieldCode.IMMUTABLE)
     ]
 
 
@@ -102,6 +103,7 @@ def _group_errors(definition: extensions_pb2.CustomResourceDefinition) -> FieldE
             f"metadata.annotations[{APPROVAL}]",
             f'required: protected groups must have approval annotation "{APPROVAL}", with the URL of the'
             ' approval or a reason that starts with "unapproved"',
+            FieldCode.REQUIRED,
         )
     return []
 

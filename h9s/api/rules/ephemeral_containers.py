@@ -7,6 +7,7 @@ from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.containers import container_errors
 from h9s.api.workloads.pods import as_container
+from h9s.errors import FieldCode
 
 _PATH = "spec.ephemeralContainers"
 _NOT_ALLOWED = "must not be set for an ephemeral container"
@@ -39,7 +40,9 @@ def update_errors(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> FieldErrors:
     errors: FieldErrors = []
     for container in old.ephemeral_containers:
         if container not in new.ephemeral_containers:
-            errors += check.error(_PATH, f"{container.name!r} cannot be changed or removed")
+            errors += check.error(
+                _PATH, f"{container.name!r} cannot be changed or removed", FieldCode.IMMUTABLE
+            )
     if not new.ephemeral_containers:
         return errors
     targets = {container.name for container in (*new.init_containers, *new.containers)}
@@ -51,7 +54,7 @@ def update_errors(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> FieldErrors:
             container, path
         )
         if container.name in taken:
-            errors += check.error(f"{path}.name", f"duplicate value: {container.name!r}")
+            errors += check.error(f"{path}.name", f"duplicate value: {container.name!r}", FieldCode.DUPLICATE)
         taken.add(container.name)
         target = container.target_container_name
         if target and target not in targets:

@@ -12,6 +12,7 @@ from h9s.api.rules import check, set_missing
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.pod_defaults import pod_spec_defaults
 from h9s.api.rules.workloads import template_errors
+from h9s.errors import FieldCode
 from h9s.syntax import completion_indexes, cron_schedules
 
 #: The names of a CronJob's Jobs are up to eleven characters longer.
@@ -73,7 +74,7 @@ def job_errors(job: batch_pb2.Job) -> FieldErrors:
     errors = _job_spec_errors(spec, "spec") + _host_name_errors(job.metadata.name, spec)
     given = bool(spec.selector.match_labels or spec.selector.match_expressions)
     if spec.manual_selector and not given:
-        errors += check.error("spec.selector", "required with manualSelector")
+        errors += check.error("spec.selector", "required with manualSelector", FieldCode.REQUIRED)
     if not given:
         return errors
     found = check.label_selector(spec.selector, "spec.selector")
@@ -110,7 +111,9 @@ def _job_spec_errors(spec: batch_pb2.JobSpec, path: str) -> FieldErrors:
     errors += check.enum(f"{path}.completionMode", spec.completion_mode, ("", "NonIndexed", "Indexed"))
     indexed = spec.completion_mode == "Indexed"
     if indexed and not spec.HasField("completions"):
-        errors += check.error(f"{path}.completions", "required with completionMode Indexed")
+        errors += check.error(
+            f"{path}.completions", "required with completionMode Indexed", FieldCode.REQUIRED
+        )
     if spec.HasField("backoff_limit_per_index") and not indexed:
         errors += check.error(f"{path}.backoffLimitPerIndex", "may only be set with completionMode Indexed")
     if spec.HasField("max_failed_indexes") and not spec.HasField("backoff_limit_per_index"):
@@ -127,7 +130,7 @@ def _job_spec_errors(spec: batch_pb2.JobSpec, path: str) -> FieldErrors:
     errors += template_errors(spec.template, f"{path}.template")
     if spec.template.spec.restart_policy == "Always":
         message = "required: OnFailure or Never"
-        errors += check.error(f"{path}.template.spec.restartPolicy", message)
+        errors += check.error(f"{path}.template.spec.restartPolicy", message, FieldCode.REQUIRED)
     return errors
 
 
@@ -144,7 +147,7 @@ def _index_limit_errors(spec: batch_pb2.JobSpec, path: str) -> FieldErrors:
             errors += check.error(f"{path}.{name}", f"must be at most {limit} with these completions")
     if is_huge and not spec.HasField("max_failed_indexes"):
         message = f"required with backoffLimitPerIndex and more than {_MANY_INDEXES} completions"
-        errors += check.error(f"{path}.maxFailedIndexes", message)
+        errors += check.error(f"{path}.maxFailedIndexes", message, FieldCode.REQUIRED)
     return errors
 
 
@@ -188,7 +191,7 @@ def _exit_code_errors(codes: batch_pb2.PodFailurePolicyOnExitCodesRequirement, p
     errors = check.enum(f"{path}.operator", codes.operator, ("In", "NotIn"))
     values = list(codes.values)
     if not values:
-        errors += check.error(f"{path}.values", check.REQUIRED)
+        errors += check.error(f"{path}.values", check.REQUIRED, FieldCode.REQUIRED)
     elif len(set(values)) < len(values):
         errors += check.error(f"{path}.values", "must not contain duplicate values")
     elif len(values) > _MAX_EXIT_CODES:
@@ -209,7 +212,9 @@ def _success_policy_errors(spec: batch_pb2.JobSpec, path: str) -> FieldErrors:
     for index, rule in enumerate(rules):
         below = f"{place}.rules[{index}]"
         if not rule.succeeded_indexes and not rule.HasField("succeeded_count"):
-            errors += check.error(below, "required: one of succeededIndexes, succeededCount")
+            errors += check.error(
+                below, "required: one of succeededIndexes, succeededCount", FieldCode.REQUIRED
+            )
         if rule.HasField("succeeded_count"):
             errors += check.at_least(f"{below}.succeededCount", rule.succeeded_count, 1)
             if rule.succeeded_count > spec.completions:

@@ -8,6 +8,7 @@ from h9s._pb import meta_pb2
 from h9s.api.kinds import KINDS, Kind
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
+from h9s.errors import FieldCode
 from h9s.syntax import names
 from h9s.syntax.names import LAST_APPLIED, MAX_ANNOTATIONS_BYTES
 
@@ -22,8 +23,10 @@ _NAME_RULES = {kind.kind: _NAME_FORMATS[kind.name_format] for kind in KINDS}
 
 def metadata_errors(metadata: meta_pb2.ObjectMeta, kind: Kind) -> FieldErrors:
     """Errors of an object's metadata, except its resourceVersion."""
-    message = name_problem(kind, metadata.name) if metadata.name else "required (or generateName)"
-    errors = check.error("metadata.name", message)
+    if metadata.name:
+        errors = check.error("metadata.name", name_problem(kind, metadata.name))
+    else:
+        errors = check.error("metadata.name", "required (or generateName)", FieldCode.REQUIRED)
     if metadata.generate_name and (message := name_problem(kind, metadata.generate_name.rstrip("-") or "-")):
         errors += check.error("metadata.generateName", message)
     namespace = metadata.namespace
@@ -76,7 +79,7 @@ def owner_errors(metadata: meta_pb2.ObjectMeta) -> FieldErrors:
             ("uid", owner.uid),
         ):
             if not value:
-                errors += check.error(f"{path}.{field}", check.REQUIRED)
+                errors += check.error(f"{path}.{field}", check.REQUIRED, FieldCode.REQUIRED)
         controllers += owner.controller
     if controllers > 1:
         errors += check.error("metadata.ownerReferences", "only one owner can be the controller")
@@ -92,12 +95,14 @@ def metadata_update_errors(new: meta_pb2.ObjectMeta, old: meta_pb2.ObjectMeta) -
         ("uid", new.uid, old.uid),
     ):
         if value != before and (value or field == "name"):
-            errors += check.error(f"metadata.{field}", f"cannot be changed (it is {before!r})")
+            errors += check.error(
+                f"metadata.{field}", f"cannot be changed (it is {before!r})", FieldCode.IMMUTABLE
+            )
     if new.HasField("creation_timestamp") and new.creation_timestamp != old.creation_timestamp:
-        errors += check.error("metadata.creationTimestamp", "cannot be changed")
+        errors += check.error("metadata.creationTimestamp", "cannot be changed", FieldCode.IMMUTABLE)
     if old.HasField("deletion_timestamp"):
         if new.HasField("deletion_timestamp") and new.deletion_timestamp != old.deletion_timestamp:
-            errors += check.error("metadata.deletionTimestamp", "cannot be changed")
+            errors += check.error("metadata.deletionTimestamp", "cannot be changed", FieldCode.IMMUTABLE)
         added = set(new.finalizers) - set(old.finalizers)
         if added:
             message = f"{', '.join(sorted(added))} cannot be added: the object is being deleted"
@@ -116,10 +121,11 @@ def condition_errors(conditions: Iterable[meta_pb2.Condition]) -> FieldErrors:
     seen: set[str] = set()
     for index, condition in enumerate(conditions):
         if not condition.type:
-            errors += check.error(f"{path}[{index}].type", check.REQUIRED)
+            errors += check.error(f"{path}[{index}].type", check.REQUIRED, FieldCode.REQUIRED)
         elif condition.type in seen:
-            errors += check.error(f"{path}[{index}].type", f"duplicate value: {condition.type!r}")
+            errors += check.error(
+                f"{path}[{index}].type", f"duplicate value: {condition.type!r}", FieldCode.DUPLICATE
+            )
         seen.add(condition.type)
-        if message := check.enum_problem(condition.status, ("True", "False", "Unknown")):
-            errors += check.error(f"{path}[{index}].status", message)
+        errors += check.enum(f"{path}[{index}].status", condition.status, ("True", "False", "Unknown"))
     return errors

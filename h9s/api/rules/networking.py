@@ -10,6 +10,7 @@ from h9s.api import rules
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.containers import PROTOCOLS
+from h9s.errors import FieldCode
 
 _CLASS_ANNOTATION = "kubernetes.io/ingress.class"
 
@@ -34,7 +35,9 @@ def endpoints_errors(endpoints: services_pb2.Endpoints) -> FieldErrors:
                 errors += check.required(below, address.ip) or _endpoint_address_errors(below, address.ip)
                 errors += _endpoint_name_errors(address, below.removesuffix(".ip"))
         if not subset.addresses and not subset.not_ready_addresses:
-            errors += check.recent(check.error(place, "required: addresses or notReadyAddresses"))
+            errors += check.recent(
+                check.error(place, "required: addresses or notReadyAddresses", FieldCode.REQUIRED)
+            )
         errors += _endpoint_port_errors(subset.ports, f"{place}.ports")
     return errors
 
@@ -95,7 +98,11 @@ def endpoint_slice_update_errors(
     new: services_pb2.EndpointSlice, old: services_pb2.EndpointSlice
 ) -> FieldErrors:
     """The address type is immutable."""
-    return check.error("addressType", "cannot be changed") if new.address_type != old.address_type else []
+    return (
+        check.error("addressType", "cannot be changed", FieldCode.IMMUTABLE)
+        if new.address_type != old.address_type
+        else []
+    )
 
 
 def _endpoint_port_errors(
@@ -118,7 +125,7 @@ def ingress_errors(ingress: networking_pb2.Ingress) -> FieldErrors:
     spec = ingress.spec
     errors: FieldErrors = []
     if not spec.rules and not spec.HasField("default_backend"):
-        errors += check.error("spec.rules", "required, or else a defaultBackend")
+        errors += check.error("spec.rules", "required, or else a defaultBackend", FieldCode.REQUIRED)
     if spec.HasField("default_backend"):
         errors += _backend_errors(spec.default_backend, "spec.defaultBackend")
     if spec.HasField("ingress_class_name"):
@@ -242,7 +249,7 @@ def _policy_port_errors(each: networking_pb2.NetworkPolicyPort, path: str) -> Fi
 def _peer_errors(peer: networking_pb2.NetworkPolicyPeer, path: str) -> FieldErrors:
     selects = peer.HasField("pod_selector") or peer.HasField("namespace_selector")
     if peer.HasField("ip_block") == selects:
-        return check.error(path, "required: selectors or an ipBlock, not both")
+        return check.error(path, "required: selectors or an ipBlock, not both", FieldCode.REQUIRED)
     errors = check.label_selector(peer.pod_selector, f"{path}.podSelector")
     errors += check.label_selector(peer.namespace_selector, f"{path}.namespaceSelector")
     if peer.HasField("ip_block"):

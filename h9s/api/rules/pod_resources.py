@@ -7,6 +7,7 @@ from h9s.api.rules import check, rules_of
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.containers import limit_problem
 from h9s.api.workloads import pods, resize
+from h9s.errors import FieldCode
 from h9s.syntax import quantity
 
 _HUGE_PAGES = "hugepages-"
@@ -62,7 +63,9 @@ def _policy_errors(container: core_pb2.Container, spec: core_pb2.PodSpec, path: 
     seen: set[str] = set()
     for index, policy in enumerate(container.resize_policy):
         if policy.resource_name in seen:
-            errors += check.error(f"{path}[{index}]", f"duplicate value: {policy.resource_name!r}")
+            errors += check.error(
+                f"{path}[{index}]", f"duplicate value: {policy.resource_name!r}", FieldCode.DUPLICATE
+            )
         seen.add(policy.resource_name)
         if spec.restart_policy == "Never" and policy.restart_policy == "RestartContainer":
             errors += check.error(path, "must be NotRequired where the pod's restartPolicy is Never")
@@ -153,7 +156,9 @@ def _obstacles(new: core_pb2.Pod, old: core_pb2.Pod) -> FieldErrors:
         for index, (container, former) in enumerate(zip(after, before, strict=True)):
             path = f"spec.{field}[{index}]"
             if container.resize_policy != former.resize_policy:
-                errors += check.error(f"{path}.resizePolicy", "cannot be changed in an existing pod")
+                errors += check.error(
+                    f"{path}.resizePolicy", "cannot be changed in an existing pod", FieldCode.IMMUTABLE
+                )
             if container.resources == former.resources:
                 continue
             if field == "initContainers" and container.restart_policy != "Always":

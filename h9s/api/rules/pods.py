@@ -32,7 +32,7 @@ from h9s.api.rules.scheduling import (
 from h9s.api.rules.security import pod_security_errors
 from h9s.api.rules.volumes import volume_errors
 from h9s.api.workloads import pods
-from h9s.errors import FieldError
+from h9s.errors import FieldCode, FieldError
 from h9s.syntax import names
 from h9s.syntax.caches import bounded_cache
 
@@ -147,7 +147,9 @@ def pod_spec_errors(spec: core_pb2.PodSpec, path: str, *, claims: Collection[str
 def _container_errors(spec: core_pb2.PodSpec, path: str, volumes: Collection[str]) -> FieldErrors:
     errors = ephemeral_containers.absent(spec, path)
     if not spec.containers:
-        errors += check.error(f"{path}.containers", "required: a pod has at least one container")
+        errors += check.error(
+            f"{path}.containers", "required: a pod has at least one container", FieldCode.REQUIRED
+        )
     seen_names: set[str] = set()
     seen_host_ports: set[tuple[int, str, str]] = set()
     for field, containers in (("initContainers", spec.init_containers), ("containers", spec.containers)):
@@ -159,7 +161,9 @@ def _container_errors(spec: core_pb2.PodSpec, path: str, volumes: Collection[str
             if field == "initContainers":
                 errors += init_container_errors(container, place)
             if container.name in seen_names and container.name:
-                errors += check.error(f"{place}.name", f"duplicate value: {container.name!r}")
+                errors += check.error(
+                    f"{place}.name", f"duplicate value: {container.name!r}", FieldCode.DUPLICATE
+                )
             seen_names.add(container.name)
             # Init containers terminate before the others start, so their host ports are free again.
             if field == "containers" or container.restart_policy == "Always":
@@ -190,7 +194,9 @@ def _network_errors(spec: core_pb2.PodSpec, path: str) -> FieldErrors:
             errors += check.error(f"{place}.hostnames[{number}]", names.dns_subdomain_problem(name))
     config = spec.dns_config
     if spec.dns_policy == "None" and not config.nameservers:
-        errors += check.error(f"{path}.dnsConfig.nameservers", "required with dnsPolicy None")
+        errors += check.error(
+            f"{path}.dnsConfig.nameservers", "required with dnsPolicy None", FieldCode.REQUIRED
+        )
     if not spec.HasField("dns_config"):
         return errors
     for index, server in enumerate(config.nameservers):
@@ -249,7 +255,7 @@ def pod_spec_update_errors(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> Fiel
     if new.node_name != old.node_name:
         if old.node_name:
             message = f"cannot be changed: the pod is bound to {old.node_name!r}"
-            errors += check.error("spec.nodeName", message)
+            errors += check.error("spec.nodeName", message, FieldCode.IMMUTABLE)
         expected.node_name = new.node_name
     resized = set()
     for name in ("containers", "init_containers"):
@@ -272,7 +278,7 @@ def pod_spec_update_errors(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> Fiel
             message = "cannot be changed in an existing pod (only its containers' images can)"
             if field.name in resized:
                 message += "; cpu and memory are changed with --subresource resize"
-            errors += check.error(f"spec.{field.json_name}", message)
+            errors += check.error(f"spec.{field.json_name}", message, FieldCode.IMMUTABLE)
     return errors
 
 

@@ -9,6 +9,7 @@ from h9s.api import rules
 from h9s.api.kinds import RBAC_GROUP, kind_of
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
+from h9s.errors import FieldCode
 from h9s.syntax import names
 
 #: Those that Kubernetes has for resources. A rule may name others.
@@ -36,7 +37,9 @@ def _rule_errors(rule: rbac_pb2.PolicyRule, path: str, *, namespaced: bool) -> F
     errors = check.required(f"{path}.verbs", rule.verbs)
     if not rule.non_resource_urls:
         if not rule.api_groups:
-            errors += check.error(f"{path}.apiGroups", 'required; the core group, that of pods, is [""]')
+            errors += check.error(
+                f"{path}.apiGroups", 'required; the core group, that of pods, is [""]', FieldCode.REQUIRED
+            )
         errors += check.required(f"{path}.resources", rule.resources)
     elif namespaced:
         errors += check.error(f"{path}.nonResourceURLs", "only a ClusterRole can have them")
@@ -88,4 +91,8 @@ def _subject_errors(subject: rbac_pb2.Subject, path: str, *, namespaced: bool) -
 @rules.update
 def binding_update_errors(new: _Binding, old: _Binding) -> FieldErrors:
     """Return a binding keeps its role."""
-    return [] if new.role_ref == old.role_ref else check.error("roleRef", "cannot be changed")
+    return (
+        []
+        if new.role_ref == old.role_ref
+        else check.error("roleRef", "cannot be changed", FieldCode.IMMUTABLE)
+    )

@@ -7,6 +7,7 @@ from h9s.api import rules
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.volumes.replication import CLOSED, CLOSING, CURRENT, NEW, OPEN, PORTS, STALE
+from h9s.errors import FieldCode
 
 
 @rules.spec
@@ -38,5 +39,5 @@ def update_errors(new: ReplicatedVolume, old: ReplicatedVolume) -> FieldErrors:
     if new.spec.size_bytes < old.spec.size_bytes:
         errors += check.error("spec.sizeBytes", f"cannot be less than it was, {old.spec.size_bytes}")
     if old.status.copies and not old.status.restored and new.spec.port != old.spec.port:
-        errors += check.error("spec.port", "cannot be changed while there are copies")
+        errors += check.error("spec.port", "cannot be changed while there are copies", FieldCode.IMMUTABLE)
     return errors

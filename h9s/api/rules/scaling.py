@@ -7,6 +7,7 @@ from h9s.api import rules
 from h9s.api.rules import check, set_missing
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.containers import is_container_resource
+from h9s.errors import FieldCode
 from h9s.syntax import quantity
 
 #: The type of a metric -> its field, as named in the .proto file and in manifests.
@@ -71,7 +72,9 @@ def _metric_errors(metric: autoscaling_pb2.MetricSpec, path: str) -> FieldErrors
     field, name = METRIC_TYPES[metric.type]
     errors = check.exactly_one(metric, path, *(field for field, _ in METRIC_TYPES.values()))
     if not check.has(metric, field):
-        return errors or check.error(f"{path}.{name}", f"required with type {metric.type}")
+        return errors or check.error(
+            f"{path}.{name}", f"required with type {metric.type}", FieldCode.REQUIRED
+        )
     source, place = getattr(metric, field), f"{path}.{name}"
     of_request = metric.type in ("Resource", "ContainerResource")
     if of_request:
@@ -107,7 +110,7 @@ def _target_errors(target: autoscaling_pb2.MetricTarget, path: str, *, of_reques
         "AverageValue": bool(target.average_value),
     }.get(target.type, True):
         name = target.type if target.type != "Utilization" else "AverageUtilization"
-        errors += check.error(f"{path}.{name[0].lower()}{name[1:]}", check.REQUIRED)
+        errors += check.error(f"{path}.{name[0].lower()}{name[1:]}", check.REQUIRED, FieldCode.REQUIRED)
     return errors
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from h9s._pb import core_pb2, placement_pb2
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
+from h9s.errors import FieldCode
 from h9s.syntax import names
 
 NODE_OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt")
@@ -88,7 +89,9 @@ def _node_values(
     if errors := check.enum(f"{path}.operator", operator, operators):
         return errors
     if operator in ("In", "NotIn"):
-        return [] if values else check.error(f"{path}.values", f"required with {operator}")
+        return (
+            [] if values else check.error(f"{path}.values", f"required with {operator}", FieldCode.REQUIRED)
+        )
     if operator in ("Gt", "Lt"):
         if len(values) != 1:
             return check.error(f"{path}.values", f"must have exactly one value with {operator}")
@@ -120,7 +123,9 @@ def _pod_term(term: placement_pb2.PodAffinityTerm, path: str) -> FieldErrors:
     if both:
         errors += check.error(f"{path}.mismatchLabelKeys", f"{min(both)!r} is in matchLabelKeys too")
     if (term.match_label_keys or term.mismatch_label_keys) and not term.HasField("label_selector"):
-        errors += check.error(f"{path}.labelSelector", "required with matchLabelKeys or mismatchLabelKeys")
+        errors += check.error(
+            f"{path}.labelSelector", "required with matchLabelKeys or mismatchLabelKeys", FieldCode.REQUIRED
+        )
     errors += _label_key_errors(term.match_label_keys, f"{path}.matchLabelKeys")
     return errors + _label_key_errors(term.mismatch_label_keys, f"{path}.mismatchLabelKeys")
 
@@ -160,7 +165,7 @@ def taint_errors(taints: Iterable[placement_pb2.Taint], path: str) -> FieldError
         errors += check.error(f"{place}.value", names.label_value_problem(taint.value))
         errors += check.enum(f"{place}.effect", taint.effect, EFFECTS)
         if (taint.key, taint.effect) in seen:
-            errors += check.error(place, f"duplicate value: {taint.key}:{taint.effect}")
+            errors += check.error(place, f"duplicate value: {taint.key}:{taint.effect}", FieldCode.DUPLICATE)
         seen.add((taint.key, taint.effect))
     return errors
 
@@ -184,13 +189,17 @@ def spread_errors(constraints: Sequence[placement_pb2.TopologySpreadConstraint],
         errors += check.label_selector(constraint.label_selector, f"{place}.labelSelector")
         errors += _label_key_errors(constraint.match_label_keys, f"{place}.matchLabelKeys")
         if constraint.match_label_keys and not constraint.HasField("label_selector"):
-            errors += check.recent(check.error(f"{place}.labelSelector", "required with matchLabelKeys"))
+            errors += check.recent(
+                check.error(f"{place}.labelSelector", "required with matchLabelKeys", FieldCode.REQUIRED)
+            )
         if constraint.HasField("min_domains"):
             errors += check.at_least(f"{place}.minDomains", constraint.min_domains, 1)
             if when != "DoNotSchedule":
                 errors += check.error(f"{place}.minDomains", "may only be set with DoNotSchedule")
         if (constraint.topology_key, when) in seen:
-            errors += check.error(place, f"duplicate value: {constraint.topology_key} with {when}")
+            errors += check.error(
+                place, f"duplicate value: {constraint.topology_key} with {when}", FieldCode.DUPLICATE
+            )
         seen.add((constraint.topology_key, when))
     return errors
 

@@ -7,6 +7,7 @@ import re
 from h9s._pb import security_pb2
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
+from h9s.errors import FieldCode
 from h9s.syntax.names import MAX_SUBDOMAIN
 
 _MAX_ID = 2**31 - 1
@@ -31,13 +32,13 @@ def pod_security_errors(context: security_pb2.PodSecurityContext, path: str) -> 
         place = f"{path}.sysctls[{index}].name"
         if not _SYSCTL.fullmatch(sysctl.name):
             message = f"{sysctl.name!r} is not a name such as net.core.somaxconn"
-            errors += check.error(place, message if sysctl.name else check.REQUIRED)
+            errors += check.required(place, sysctl.name) or check.error(place, message)
         elif sysctl.name != sysctl.name.lower() or len(sysctl.name) > MAX_SUBDOMAIN:
             errors += check.recent(
                 check.error(place, f"must be in lower case, at most {MAX_SUBDOMAIN} characters")
             )
         elif sysctl.name in seen:
-            errors += check.error(place, f"duplicate value: {sysctl.name!r}")
+            errors += check.error(place, f"duplicate value: {sysctl.name!r}", FieldCode.DUPLICATE)
         seen.add(sysctl.name)
     return errors
 
@@ -73,7 +74,7 @@ def _profile_errors(
 ) -> FieldErrors:
     errors = check.enum(f"{path}.type", profile.type, _PROFILE_TYPES)
     if profile.type == "Localhost" and not profile.localhost_profile:
-        errors += check.error(f"{path}.localhostProfile", "required with Localhost")
+        errors += check.error(f"{path}.localhostProfile", "required with Localhost", FieldCode.REQUIRED)
     elif profile.type != "Localhost" and profile.localhost_profile:
         errors += check.error(f"{path}.localhostProfile", "may only be set with Localhost")
     elif isinstance(profile, security_pb2.SeccompProfile):

@@ -16,6 +16,7 @@ from h9s.api.rules import check, set_missing
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.containers import PROTOCOLS
 from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, KEEP
+from h9s.errors import FieldCode
 from h9s.syntax import names
 
 SERVICE_TYPES = ("ClusterIP", "NodePort", "LoadBalancer", "ExternalName")
@@ -152,13 +153,17 @@ def service_update_errors(new: services_pb2.Service, old: services_pb2.Service) 
     errors: FieldErrors = []
     named = "ExternalName" in (after.type, before.type)
     if before.cluster_ip and not named and after.cluster_ip != before.cluster_ip:
-        errors += check.error("spec.clusterIP", f"cannot be changed from {before.cluster_ip}")
+        errors += check.error(
+            "spec.clusterIP", f"cannot be changed from {before.cluster_ip}", FieldCode.IMMUTABLE
+        )
     health = before.health_check_node_port if needs_health_check_port(before) else 0
     if health and needs_health_check_port(after) and after.health_check_node_port != health:
-        errors += check.error("spec.healthCheckNodePort", f"cannot be changed from {health}")
+        errors += check.error(
+            "spec.healthCheckNodePort", f"cannot be changed from {health}", FieldCode.IMMUTABLE
+        )
     balanced = after.type == before.type == "LoadBalancer"
     if balanced and after.load_balancer_class != before.load_balancer_class:
-        errors += check.error("spec.loadBalancerClass", "cannot be changed")
+        errors += check.error("spec.loadBalancerClass", "cannot be changed", FieldCode.IMMUTABLE)
     return errors
 
 
@@ -166,7 +171,7 @@ def _service_port_errors(spec: services_pb2.ServiceSpec) -> FieldErrors:
     ports = spec.ports
     errors: FieldErrors = []
     if not ports and spec.type != "ExternalName" and spec.cluster_ip != HEADLESS:
-        errors += check.error("spec.ports", check.REQUIRED)
+        errors += check.error("spec.ports", check.REQUIRED, FieldCode.REQUIRED)
     seen_names: set[str] = set()
     seen_ports: set[tuple[int, str]] = set()
     seen_node_ports: set[tuple[int, str]] = set()
@@ -179,12 +184,16 @@ def _service_port_errors(spec: services_pb2.ServiceSpec) -> FieldErrors:
         if each.name:
             errors += check.error(f"{place}.name", names.dns_label_problem(each.name))
             if each.name in seen_names:
-                errors += check.error(f"{place}.name", f"duplicate value: {each.name!r}")
+                errors += check.error(f"{place}.name", f"duplicate value: {each.name!r}", FieldCode.DUPLICATE)
             seen_names.add(each.name)
         elif len(ports) > 1:
-            errors += check.error(f"{place}.name", "required where there is more than one port")
+            errors += check.error(
+                f"{place}.name", "required where there is more than one port", FieldCode.REQUIRED
+            )
         if (each.port, each.protocol) in seen_ports:
-            errors += check.error(f"{place}.port", f"duplicate value: {each.port}/{each.protocol}")
+            errors += check.error(
+                f"{place}.port", f"duplicate value: {each.port}/{each.protocol}", FieldCode.DUPLICATE
+            )
         seen_ports.add((each.port, each.protocol))
         if each.node_port:
             errors += check.port(f"{place}.nodePort", each.node_port)
@@ -192,6 +201,6 @@ def _service_port_errors(spec: services_pb2.ServiceSpec) -> FieldErrors:
                 errors += check.error(f"{place}.nodePort", f"may not be set with type {spec.type}")
             elif (each.node_port, each.protocol) in seen_node_ports:
                 message = f"duplicate value: {each.node_port}/{each.protocol}"
-                errors += check.error(f"{place}.nodePort", message)
+                errors += check.error(f"{place}.nodePort", message, FieldCode.DUPLICATE)
             seen_node_ports.add((each.node_port, each.protocol))
     return errors

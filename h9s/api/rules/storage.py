@@ -13,7 +13,7 @@ from h9s.api.rules.pod_defaults import claim_spec_defaults
 from h9s.api.rules.scheduling import node_selector_errors
 from h9s.api.volumes import host_folders, replication
 from h9s.api.volumes.storage import LOCAL_PATH_PROVISIONERS, RESTORED_VOLUME, data_source_problem
-from h9s.errors import FieldError, InvalidError
+from h9s.errors import FieldCode, FieldError, InvalidError
 from h9s.syntax import quantity
 from h9s.syntax.quantity import make_canonical
 
@@ -146,7 +146,11 @@ def volume_object_errors(volume: volumes_pb2.PersistentVolume) -> FieldErrors:
             errors += check.required(place, path) + check.no_backsteps(place, path)
     errors += check.recent(host_path_type_errors(spec.host_path, "spec.hostPath"))
     if spec.HasField("local") and not spec.node_affinity.HasField("required"):
-        errors += check.error("spec.nodeAffinity.required", "required with local: it names the volume's node")
+        errors += check.error(
+            "spec.nodeAffinity.required",
+            "required with local: it names the volume's node",
+            FieldCode.REQUIRED,
+        )
     if spec.node_affinity.HasField("required"):
         errors += node_selector_errors(spec.node_affinity.required, "spec.nodeAffinity.required")
     policy = spec.persistent_volume_reclaim_policy
@@ -188,7 +192,9 @@ def volume_object_update_errors(
     changed = [name for name in fixed if getattr(new.spec, name) != getattr(old.spec, name)]
     fields = new.spec.DESCRIPTOR.fields_by_name
     return [
-        FieldError(f"spec.{fields[name].json_name}", "cannot be changed in an existing volume")
+        FieldError(
+            f"spec.{fields[name].json_name}", "cannot be changed in an existing volume", FieldCode.IMMUTABLE
+        )
         for name in changed
     ]
 

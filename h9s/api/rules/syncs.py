@@ -8,6 +8,7 @@ from h9s._pb.sync_pb2 import Sync
 from h9s.api import rules
 from h9s.api.rules import check
 from h9s.api.stacks import syncs
+from h9s.errors import FieldCode
 
 #: Stricter than git-check-ref-format(1): no such name is an option, a pattern or a refspec.
 _BRANCH = re.compile(r"(?!.*(\.\.|//|/\.|\.lock(/|$)|[/.]$))\w[\w./+@#=,-]{0,249}")
@@ -45,5 +46,7 @@ def sync_update_errors(new: Sync, old: Sync) -> check.FieldErrors:
     return (
         []
         if is_same
-        else check.error("spec.serviceAccount", "cannot be changed: remove the sync, and add it again")
+        else check.error(
+            "spec.serviceAccount", "cannot be changed: remove the sync, and add it again", FieldCode.IMMUTABLE
+        )
     )

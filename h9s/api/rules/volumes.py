@@ -178,8 +178,8 @@ def _downward_files(files: Sequence[volumes_pb2.DownwardAPIVolumeFile], path: st
         errors += _file(file, place)
         errors += check.exactly_one(file, place, "field_ref", "resource_field_ref")
         if file.HasField("field_ref") and not pods.is_file_field_path(file.field_ref.field_path):
-            message = check.enum_problem(file.field_ref.field_path, pods.FILE_FIELD_PATHS)
-            errors += check.error(f"{place}.fieldRef.fieldPath", message)
+            field_path = file.field_ref.field_path
+            errors += check.none_of(f"{place}.fieldRef.fieldPath", field_path, pods.FILE_FIELD_PATHS)
         if file.HasField("resource_field_ref"):
             reference, below = file.resource_field_ref, f"{place}.resourceFieldRef"
             errors += check.required(f"{below}.containerName", reference.container_name)

@@ -10,6 +10,7 @@ from h9s._pb import admission_policies_pb2, webhooks_pb2
 from h9s.api import rules
 from h9s.api.rules import check, set_missing
 from h9s.api.rules.check import FieldErrors
+from h9s.errors import FieldCode
 from h9s.syntax import names
 
 #: Of AdmissionReview and ConversionReview.
@@ -81,7 +82,7 @@ def _name_problem(name: str) -> str:
 def client_config_errors(config: webhooks_pb2.WebhookClientConfig, path: str) -> FieldErrors:
     """Errors of where a webhook is. The caBundle may be anything: installers fill it in later."""
     if bool(config.url) == config.HasField("service"):
-        return check.error(path, "required: exactly one of url and service")
+        return check.error(path, "required: exactly one of url and service", FieldCode.REQUIRED)
     if config.url:
         return check.error(f"{path}.url", _url_problem(config.url))
     service, path = config.service, f"{path}.service"
@@ -128,11 +129,15 @@ def review_version_errors(versions: Sequence[str], path: str) -> FieldErrors:
     errors: FieldErrors = []
     seen: set[str] = set()
     for index, version in enumerate(versions):
-        message = f"duplicate value: {version!r}" if version in seen else names.dns_label_problem(version)
-        errors += check.error(f"{path}[{index}]", message)
+        if version in seen:
+            errors += check.error(f"{path}[{index}]", f"duplicate value: {version!r}", FieldCode.DUPLICATE)
+        else:
+            errors += check.error(f"{path}[{index}]", names.dns_label_problem(version))
         seen.add(version)
     if seen.isdisjoint(REVIEW_VERSIONS):
-        errors += check.error(path, f"required: at least one of {', '.join(REVIEW_VERSIONS)}")
+        errors += check.error(
+            path, f"required: at least one of {', '.join(REVIEW_VERSIONS)}", FieldCode.REQUIRED
+        )
     return errors
 
 

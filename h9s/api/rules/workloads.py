@@ -11,6 +11,7 @@ from h9s.api.rules import check, set_missing
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.metadata import label_and_annotation_errors
 from h9s.api.rules.pod_defaults import claim_spec_defaults, pod_spec_defaults
+from h9s.errors import FieldCode
 from h9s.syntax import int_or_string
 
 STRATEGIES = ("RollingUpdate", "Recreate")
@@ -212,7 +213,7 @@ def selector_update_errors(
     """A workload's selector is immutable, because it identifies the workload's pods."""
     if new.spec.selector == old.spec.selector:
         return []
-    return check.error("spec.selector", "cannot be changed in an existing object")
+    return check.error("spec.selector", "cannot be changed in an existing object", FieldCode.IMMUTABLE)
 
 
 @rules.spec
@@ -235,7 +236,7 @@ def _set_if_open(value: meta_pb2.IntOrString, default: int | str) -> None:
 def selector_errors(selector: meta_pb2.LabelSelector, path: str) -> FieldErrors:
     """Errors of a label selector that must not be empty."""
     if not selector.match_labels and not selector.match_expressions:
-        return check.error(path, check.REQUIRED)
+        return check.error(path, check.REQUIRED, FieldCode.REQUIRED)
     return check.label_selector(selector, path)
 
 

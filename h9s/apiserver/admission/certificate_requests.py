@@ -15,7 +15,7 @@ from h9s.apiserver import errors
 from h9s.apiserver.auth.attributes import Attributes, MissingPermissionError, forbidden
 from h9s.apiserver.auth.user_info import user_info
 from h9s.apiserver.commit.context import Context
-from h9s.errors import FieldError, ForbiddenError, InvalidError
+from h9s.errors import FieldCode, FieldError, ForbiddenError, InvalidError
 
 _KIND = kind_of(CertificateSigningRequest)
 _ASKED = ("request", "signer_name", "expiration_seconds", "usages")
@@ -110,11 +110,19 @@ def _forbidden_changes(
     for name in (APPROVED, DENIED, FAILED):
         after, before = (conditions.get(each.status.conditions, name) for each in (new, old))
         if before is not None and after is None:
-            yield FieldError("status.conditions", f"forbidden: the condition {name} cannot be removed")
+            yield FieldError(
+                "status.conditions", f"forbidden: the condition {name} cannot be removed", FieldCode.FORBIDDEN
+            )
         elif after != before and name != FAILED and not is_approval:
-            yield FieldError("status.conditions", f"forbidden: only the subresource approval writes {name}")
+            yield FieldError(
+                "status.conditions",
+                f"forbidden: only the subresource approval writes {name}",
+                FieldCode.FORBIDDEN,
+            )
     if old.status.certificate not in (b"", new.status.certificate):
-        yield FieldError("status.certificate", "forbidden: an issued certificate cannot be modified")
+        yield FieldError(
+            "status.certificate", "forbidden: an issued certificate cannot be modified", FieldCode.FORBIDDEN
+        )
 
 
 def _forbidden(request: CertificateSigningRequest, reason: str) -> str:

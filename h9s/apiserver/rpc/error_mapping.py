@@ -36,7 +36,8 @@ def detail_of(error: H9sError) -> api_pb2.ErrorDetail:
     detail.details.update(error.details)
     if isinstance(error, InvalidError | AdmissionError):
         detail.field_errors.extend(
-            api_pb2.FieldError(path=problem.path, message=problem.message) for problem in error.field_errors
+            api_pb2.FieldError(path=problem.path, message=problem.message, code=problem.code)
+            for problem in error.field_errors
         )
     if isinstance(error, AdmissionError):
         detail.status_code, detail.status_reason = error.code, error.status_reason
@@ -62,7 +63,7 @@ def within_headers(detail: api_pb2.ErrorDetail) -> api_pb2.ErrorDetail:
         shortened = _cut_inside(problem.message)
         if shortened != problem.message:
             message = message.replace(problem.message, shortened)
-        problems.append(api_pb2.FieldError(path=problem.path, message=shortened))
+        problems.append(api_pb2.FieldError(path=problem.path, message=shortened, code=problem.code))
         remaining -= problems[-1].ByteSize()
         # Thousands of problems are not looked at for the few that fit: the leader has other things to do.
         if remaining < 0:

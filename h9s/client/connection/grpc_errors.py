@@ -14,6 +14,7 @@ import grpc.aio
 from h9s._pb import api_pb2, core_pb2
 from h9s.api.backups.generations import OUTDATED, REPLACED
 from h9s.api.nodes.node_addresses import unreachable
+from h9s.client.connection import previous_release
 from h9s.client.connection.transport import NotConnectedError, RefusedCertificateError, UntrustedServerError
 from h9s.clock import Clock
 from h9s.config import ClientConfig
@@ -84,7 +85,10 @@ def to_error(detail: api_pb2.ErrorDetail) -> H9sError:
 def _error_of_reason(detail: api_pb2.ErrorDetail) -> H9sError:
     operation = detail.operation if detail.HasField("operation") else None
     cls = BY_REASON.get(detail.reason, InternalError)
-    field_errors = [FieldError(problem.path, problem.message) for problem in detail.field_errors]
+    field_errors = [
+        FieldError(each.path, each.message, each.code or previous_release.field_code(each.message))
+        for each in detail.field_errors
+    ]
     if issubclass(cls, InvalidError):
         return cls(detail.message, field_errors=field_errors, operation=operation)
     if issubclass(cls, AdmissionError):

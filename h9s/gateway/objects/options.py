@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 from h9s._pb import api_pb2
 from h9s.api import resource_versions
 from h9s.api.kubernetes.documents import stored_field_selector
+from h9s.errors import FieldCode
 from h9s.gateway.custom.resources import CustomResource
 from h9s.gateway.custom.selection import ServedSelector, split_selector
 from h9s.gateway.request import ApiRequest
@@ -130,7 +131,7 @@ class WriteOptions:
         kind = {"POST": "CreateOptions", "PUT": "UpdateOptions"}.get(request.http.method, "PatchOptions")
         manager, validation = query.get("fieldManager", ""), query.get("fieldValidation") or "Warn"
         if apply and not manager:
-            raise invalid_option(kind, "fieldManager", "required for an apply patch")
+            raise invalid_option(kind, "fieldManager", "required for an apply patch", FieldCode.REQUIRED)
         if len(manager) > _MAX_MANAGER_LENGTH or not manager.isprintable():
             raise invalid_option(
                 kind, "fieldManager", f"must be at most {_MAX_MANAGER_LENGTH} printable characters"

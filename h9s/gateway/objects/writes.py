@@ -19,7 +19,7 @@ from h9s._pb import api_pb2, core_pb2
 from h9s.api.kinds import ApiObject, Kind
 from h9s.client.objects.updates import read_merge_write, require_support, write_operation
 from h9s.clock import Clock
-from h9s.errors import FieldError, NotFoundError
+from h9s.errors import FieldCode, FieldError, NotFoundError
 from h9s.gateway.bodies import parse_json, parse_yaml
 from h9s.gateway.custom.conversion import convert
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
@@ -100,7 +100,12 @@ class Writes:
         )
         node = field_of(binding, "target.name", str)
         if not node or field_of(binding, "target.kind", str) not in (None, "", "Node"):
-            raise invalid("", "Binding", request.name, [FieldError("target", "required: the name of a Node")])
+            raise invalid(
+                "",
+                "Binding",
+                request.name,
+                [FieldError("target", "required: the name of a Node", FieldCode.REQUIRED)],
+            )
         annotations = field_of(binding, "metadata.annotations", dict) or {}
         if not all(isinstance(value, str) for value in annotations.values()):
             raise bad_request("the values of metadata.annotations must be strings")

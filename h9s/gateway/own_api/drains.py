@@ -21,6 +21,7 @@ from h9s.clock import Clock
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import (
     ConflictError,
+    FieldCode,
     ForbiddenError,
     H9sError,
     InvalidError,
@@ -54,7 +55,7 @@ async def serve(request: ApiRequest, *, clock: Clock) -> web.StreamResponse:
     if unknown := sorted(spec.keys() - _FIELDS):
         raise request.invalid(f"spec.{unknown[0][:100]}", f"unknown field; there are {', '.join(_FIELDS)}")
     if not (name := field_of(document, "spec.node", str)):
-        raise request.invalid("spec.node", "required")
+        raise request.invalid("spec.node", "required", FieldCode.REQUIRED)
     uids = field_of(document, "spec.pods", list)
     if not all(isinstance(each, str) for each in uids or ()):
         raise request.invalid("spec.pods", "must be a list of uids")

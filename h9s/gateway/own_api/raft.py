@@ -15,7 +15,7 @@ from h9s.client.cluster.replicas import ask_replicas
 from h9s.client.retry import is_retriable
 from h9s.clock import Clock
 from h9s.diagnosis.servers import RECENT_SECONDS
-from h9s.errors import FieldError, H9sError, UnsupportedError
+from h9s.errors import FieldCode, FieldError, H9sError, UnsupportedError
 from h9s.gateway.objects.options import WriteOptions, field_of
 from h9s.gateway.own_api.answers import Document, Row, metadata_filter, send_items
 from h9s.gateway.own_api.raft_state import RaftState
@@ -186,7 +186,7 @@ def _victim(document: Document) -> str:
             raise bad_request(f"{field} must be {expected}")
     name = field_of(document, "spec.kill", str)
     if not name or len(name) > 253:
-        problem = FieldError("spec.kill", "required: the name of the replica that leads")
+        problem = FieldError("spec.kill", "required: the name of the replica that leads", FieldCode.REQUIRED)
         raise invalid(OWN_VERSION.partition("/")[0], "Failover", "", [problem])
     return name
 

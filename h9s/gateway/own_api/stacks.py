@@ -13,7 +13,7 @@ from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.client.objects.history import Point
 from h9s.concurrency.bounded import gather_bounded
 from h9s.diagnosis.reading import Reader
-from h9s.errors import H9sError
+from h9s.errors import FieldCode, H9sError
 from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
 from h9s.gateway.objects.changes import require_type
@@ -70,7 +70,9 @@ async def _act(request: ApiRequest, definitions: Definitions) -> web.StreamRespo
     require_type(document, request.resource.kind, request.resource.api_version)
     stack, action, services, volumes = _spec(request, document)
     if (checksum := field_of(document, "spec.ifChecksum", str) or "") and action != _REMOVE:
-        raise request.invalid("spec.ifChecksum", f"forbidden: it is not for the action {action}")
+        raise request.invalid(
+            "spec.ifChecksum", f"forbidden: it is not for the action {action}", FieldCode.FORBIDDEN
+        )
     warnings: list[str] = []
     status: Document = {"warnings": warnings}
 
@@ -122,19 +124,29 @@ def _spec(request: ApiRequest, document: Document) -> tuple[Stack, str, list[str
             f"spec.{unknown[0][:100]}", f"unknown field; there are {', '.join(_SPEC_FIELDS)}"
         )
     name, action = (field_of(document, f"spec.{each}", str) or "" for each in ("stack", "action"))
-    if problem := label_value_problem(name) if name else "required":
+    if not name:
+        raise request.invalid("spec.stack", "required", FieldCode.REQUIRED)
+    if problem := label_value_problem(name):
         raise request.invalid("spec.stack", problem)
     if not request.namespace:
-        raise request.invalid("metadata.namespace", "required: the path must name the stack's namespace")
+        raise request.invalid(
+            "metadata.namespace", "required: the path must name the stack's namespace", FieldCode.REQUIRED
+        )
     if action not in (*Control, _REMOVE):
-        raise request.invalid("spec.action", f"unsupported value: there are {', '.join((*Control, _REMOVE))}")
+        raise request.invalid(
+            "spec.action",
+            f"unsupported value: there are {', '.join((*Control, _REMOVE))}",
+            FieldCode.NOT_SUPPORTED,
+        )
 
     def names(field: str, *, is_allowed: bool) -> list[str]:
         found = field_of(document, f"spec.{field}", list) or []
         if not all(isinstance(each, str) for each in found):
             raise request.invalid(f"spec.{field}", "must be a list of names")
         if found and not is_allowed:
-            raise request.invalid(f"spec.{field}", f"forbidden: it is not for the action {action}")
+            raise request.invalid(
+                f"spec.{field}", f"forbidden: it is not for the action {action}", FieldCode.FORBIDDEN
+            )
         return found
 
     services = names("services", is_allowed=action != _REMOVE)

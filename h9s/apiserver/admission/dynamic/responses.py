@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 import orjson
 
 from h9s.apiserver.webhooks.envelope import CallError, Envelope, excerpt, field_of, printable, require_equal
-from h9s.errors import AdmissionError, FieldError
+from h9s.errors import AdmissionError, FieldCode, FieldError
 from h9s.syntax import names
 
 _MAX_MESSAGE_LENGTH = 8000
@@ -74,7 +74,8 @@ def _field_error(cause: dict[str, Any]) -> FieldError:
     path, message = (
         field_of(cause, f"response.status.details.causes.{name}", str) for name in ("field", "message")
     )
-    return FieldError(printable(path, _MAX_REASON_LENGTH), printable(message, _MAX_TEXT_LENGTH))
+    code = next((each for each in FieldCode if each == cause.get("reason")), FieldCode.INVALID)
+    return FieldError(printable(path, _MAX_REASON_LENGTH), printable(message, _MAX_TEXT_LENGTH), code)
 
 
 def _patch(response: dict[str, Any], envelope: Envelope, *, is_mutating: bool) -> bytes:

@@ -32,7 +32,7 @@ from h9s.apiserver.admission.security.policy import (
 from h9s.apiserver.admission.security.standards import judged_annotations, violations
 from h9s.apiserver.commit.draft import Draft
 from h9s.apiserver.commit.object_metadata import NAMESPACE, POD
-from h9s.errors import FieldError, ForbiddenError
+from h9s.errors import FieldCode, FieldError, ForbiddenError
 from h9s.syntax.caches import bounded_cache
 
 _EXPOSING = (networking_pb2.Ingress, services_pb2.Service)
@@ -275,7 +275,9 @@ def _require_same_provider(new: config_pb2.Secret, old: config_pb2.Secret) -> No
         oidc.SECRET_NAME,
     ) and new.data != old.data:
         problem = "cannot be changed in place: use `howbectl oidc set`, or delete and create the Secret"
-        raise errors.invalid(kind_of(new), oidc.SECRET_NAME, [FieldError("data", problem)])
+        raise errors.invalid(
+            kind_of(new), oidc.SECRET_NAME, [FieldError("data", problem, FieldCode.IMMUTABLE)]
+        )
 
 
 def _runs_differently(new: core_pb2.Pod, old: core_pb2.Pod) -> bool:

@@ -10,7 +10,7 @@ from aiohttp import web
 from h9s._pb import api_pb2
 from h9s.api.kinds import Kind
 from h9s.client.objects.undo import ObjectToUndo, Restoration, undo
-from h9s.errors import FutureRevisionError, H9sError, RefusedError
+from h9s.errors import FieldCode, FutureRevisionError, H9sError, RefusedError
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
 from h9s.gateway.objects.changes import require_type
 from h9s.gateway.objects.options import WriteOptions, field_of
@@ -66,16 +66,17 @@ async def serve_undo(request: ApiRequest) -> web.StreamResponse:
 def _point(request: ApiRequest, document: Document) -> str:
     revision, time = field_of(document, "spec.toRevision", int), field_of(document, "spec.to", str)
     if (revision is None) == (time is None):
-        raise request.invalid("spec", "required: either toRevision or to")
+        raise request.invalid("spec", "required: either toRevision or to", FieldCode.REQUIRED)
     if revision is not None and revision < 1:
         raise request.invalid("spec.toRevision", "revisions begin at 1")
     return str(revision) if time is None else time
 
 
 async def _targets(request: ApiRequest, objects: list[Any]) -> list[ObjectToUndo]:
-    if not 0 < len(objects) <= MAX_OBJECTS:
-        problem = "too many" if objects else "required"
-        raise request.invalid("spec.objects", f"{problem}: 1 to {MAX_OBJECTS} objects")
+    if not objects:
+        raise request.invalid("spec.objects", f"required: 1 to {MAX_OBJECTS} objects", FieldCode.REQUIRED)
+    if len(objects) > MAX_OBJECTS:
+        raise request.invalid("spec.objects", f"too many: 1 to {MAX_OBJECTS} objects", FieldCode.TOO_MANY)
     kinds: dict[str, Kind] = {}
     targets: dict[tuple[str, str, str], ObjectToUndo] = {}
     for index, named in enumerate(objects):
@@ -85,13 +86,16 @@ async def _targets(request: ApiRequest, objects: list[Any]) -> list[ObjectToUndo
         _require_known(request, named, path, _OBJECT_FIELDS)
         kind_name, name, namespace = (named.get(field, "") for field in _OBJECT_FIELDS)
         if not kind_name or not name:
-            raise request.invalid(path, "required: kind and name")
+            raise request.invalid(path, "required: kind and name", FieldCode.REQUIRED)
         kind = kinds[kind_name] = kinds.get(kind_name) or await find_any_kind(request.client, kind_name)
-        if kind.namespaced != bool(namespace):
-            problem = "required" if kind.namespaced else f"forbidden: a {kind.kind} has none"
-            raise request.invalid(f"{path}.namespace", problem)
+        if kind.namespaced and not namespace:
+            raise request.invalid(f"{path}.namespace", "required", FieldCode.REQUIRED)
+        if namespace and not kind.namespaced:
+            raise request.invalid(
+                f"{path}.namespace", f"forbidden: a {kind.kind} has none", FieldCode.FORBIDDEN
+            )
         if (kind.resource, namespace, name) in targets:
-            raise request.invalid(path, f"duplicate value: {kind.kind} {name!r}")
+            raise request.invalid(path, f"duplicate value: {kind.kind} {name!r}", FieldCode.DUPLICATE)
         targets[kind.resource, namespace, name] = ObjectToUndo(kind, namespace, name)
     return list(targets.values())
 

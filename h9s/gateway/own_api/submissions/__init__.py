@@ -13,6 +13,7 @@ from aiohttp import web
 
 from h9s.api.manifests.pasted_text import is_compose_file
 from h9s.clock import Clock
+from h9s.errors import FieldCode
 from h9s.gateway.custom.definitions import Definitions
 from h9s.gateway.negotiation import JSON, PROTOBUF, YAML
 from h9s.gateway.objects.changes import require_type
@@ -61,7 +62,9 @@ async def serve(
     if spec.mode == "Edit":
         original = await _read(budget, spec.original, spec.namespace, definitions)
         if len(original.manifests) != 1 or _has_errors(original.problems):
-            raise request.invalid("spec.original", "required: the one object as it was before the edit")
+            raise request.invalid(
+                "spec.original", "required: the one object as it was before the edit", FieldCode.REQUIRED
+            )
         _require_same_object(reading, original.manifests[0])
         planner = partial(outcomes.edit, original=original.manifests[0], now=clock.wall(), force=spec.force)
     else:
@@ -106,9 +109,11 @@ def _spec(request: ApiRequest, document: dict[str, Any]) -> _Spec:
         force=field_of(document, "spec.force", bool) or False,
     )
     if spec.mode not in _MODES:
-        raise request.invalid("spec.mode", f"unsupported value: there are {', '.join(_MODES)}")
+        raise request.invalid(
+            "spec.mode", f"unsupported value: there are {', '.join(_MODES)}", FieldCode.NOT_SUPPORTED
+        )
     if spec.original and spec.mode != "Edit":
-        raise request.invalid("spec.original", "forbidden: it is only for the mode Edit")
+        raise request.invalid("spec.original", "forbidden: it is only for the mode Edit", FieldCode.FORBIDDEN)
     if any(len(text.encode()) > MAX_TEXT_BYTES for text in (spec.text, spec.original)):
         message = "the text is larger than 1 MiB; `howbectl apply -f` takes larger files"
         raise StatusError(413, "RequestEntityTooLarge", message)
