@@ -15,7 +15,7 @@ _SHORT_WAIT = 30.0
 
 @dataclass(frozen=True)
 class Observation:
-    """One look at the cluster. `kinds`: the kinds of subjects that could be looked at."""
+    """One look at the cluster. `kinds` are the kinds of subjects that could be looked at."""
 
     problems: Mapping[Subject, Verdict]
     existing: Set[Subject]
@@ -41,15 +41,15 @@ class AlertTracker:
     """Remembers since when each subject is unwell or well. Times are monotonic seconds."""
 
     def __init__(self, *, after: float) -> None:
-        """`after`: how long a workload may be unwell."""
+        """Begin without problems. `after` is the number of seconds for which a workload may be unwell."""
         self._after = after
         self._short = min(after, _SHORT_WAIT)
-        #: With the progress that the problem had then.
+        #: Since when each subject is unwell, and the progress that its problem had then.
         self._unwell_since: dict[Subject, tuple[float, int]] = {}
         self._well_since: dict[Subject, float] = {}
 
     def due(self, seen: Observation, *, firing: Set[Subject], now: float) -> list[Alert]:
-        """Return the alerts to send. `firing`: the subjects whose problem is already reported."""
+        """Return the alerts to send. `firing` are the subjects whose problem is already reported."""
         kept = {subject: at for subject, at in self._unwell_since.items() if subject.kind not in seen.kinds}
         self._unwell_since = kept | {
             subject: self._since(subject, problem, now) for subject, problem in seen.problems.items()

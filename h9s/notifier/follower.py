@@ -22,7 +22,8 @@ logger = logging.getLogger(__name__)
 
 
 class Follower:
-    """Follows the setting. A copy on disk lets a server that starts without a majority report just that."""
+    """Starts and stops the notifier as the setting changes. It keeps a copy of the setting on disk, so that a
+    server that starts without a majority can report that."""
 
     def __init__(self, client: Client, *, machine: str, copy: Path, retry_seconds: float = 30.0) -> None:
         self._client, self._machine = client, machine

@@ -14,7 +14,8 @@ from h9s.errors import CompactedError, FutureRevisionError, HistoryNotHeldError
 
 
 class KeptLists:
-    """`client` must be allowed to read the history of all kinds."""
+    """The lists of objects that a notifier has read, kept while nothing but Leases changes. `client` must be
+    allowed to read the history of all kinds."""
 
     def __init__(self, client: Client) -> None:
         self._client = client

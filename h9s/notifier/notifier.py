@@ -55,7 +55,8 @@ class Notifier:
         warn: Callable[[str], None],
         on_server: bool = False,
     ) -> None:
-        """`state`: the ConfigMap's name and namespace. `send` raises DeliveryError."""
+        """Prepare the loop. `state` has the name and the namespace of the ConfigMap with the reported
+        subjects. `send` raises DeliveryError."""
         self._client = client
         self._empty_state = state
         self._cluster = Subject(CLUSTER, "", cluster)
@@ -89,7 +90,7 @@ class Notifier:
             await asyncio.sleep(self._interval)
 
     async def _try_step(self) -> str:
-        """Returns why the cluster does not answer; "" if it does."""
+        """Do one step. Return why the cluster does not answer, or "" if it does."""
         try:
             await self._step()
         except (ConflictError, AlreadyExistsError, NotFoundError):
@@ -188,7 +189,8 @@ def notifier_for(
     warn: Callable[[str], None],
     on_server: bool = False,
 ) -> Notifier:
-    """Return those with the same URL and namespace share their ConfigMap. Raises UsageError for a bad URL."""
+    """Return a notifier for the setting. Notifiers with the same URL and namespace share their ConfigMap.
+    Raises UsageError for a bad URL."""
     webhook = Webhook(setting.url)
     digest = hashlib.sha256(f"{namespace} {setting.url}".encode()).hexdigest()[:12]
     metadata = meta_pb2.ObjectMeta(name=STATE_PREFIX + digest, namespace=namespace or NAMESPACE)

@@ -49,7 +49,8 @@ class Observer:
     def __init__(
         self, client: Client, *, namespace: str, warn: Callable[[str], None], on_server: bool = False
     ) -> None:
-        """`on_server`: the client may read the history, which tells what it need not read again."""
+        """Prepare to look. With `on_server`, the client may read the history, which tells what it need not
+        read again."""
         self._client = client
         self._kept = KeptLists(client) if on_server else None
         self._certificates: Certificates | None = None
@@ -120,12 +121,14 @@ class Observer:
 
 
 def _with_topic(subject: Subject, problem: Verdict) -> Subject:
-    """Each subject is reported once, so a lasting risk to an Ingress gets another than its outages."""
+    """Return the subject under which to report the problem. Each subject is reported once, so a lasting risk
+    to an Ingress gets a different subject than its outages."""
     return subject._replace(name=f"{subject.name}/address") if problem.label == PARTLY_SERVED else subject
 
 
 def _hung_processes(nodes: list[Node]) -> dict[Subject, Verdict]:
-    """Their subject is NODE/processes, so that they neither hide nor replace another problem of the node."""
+    """Return the problems of nodes with hung processes. Their subject is NODE/processes, so that they neither
+    hide nor replace another problem of the node."""
     found = {}
     for node in nodes:
         verdict = of_hung_processes(node)
@@ -135,8 +138,9 @@ def _hung_processes(nodes: list[Node]) -> dict[Subject, Verdict]:
 
 
 async def _waiting_volumes(nodes: list[Node], reader: Reader, now: float) -> dict[Subject, Verdict]:
-    """Each subject is reported once, and the node's own alert is sent too early to advise giving up its
-    copies. So that advice has the subject NODE/volumes, which is left out until the advice is due."""
+    """Return the advice to give up the copies on nodes that have been away for long. Each subject is reported
+    once, and the node's own alert is sent too early to advise giving up its copies. So that advice has the
+    subject NODE/volumes, which is left out until the advice is due."""
     due = [node for node in nodes if now >= give_up_time(node)]
     return {
         subject_of(node)._replace(name=f"{node.metadata.name}/volumes"): verdict
@@ -146,7 +150,8 @@ async def _waiting_volumes(nodes: list[Node], reader: Reader, now: float) -> dic
 
 
 def _backup_problems(target: BackupTarget, now: float) -> dict[Subject, Verdict]:
-    """The subjects are called TARGET/TOPIC, so that one problem of a target does not hide the next."""
+    """Return the problems of a backup target. The subjects are called TARGET/TOPIC, so that one problem of a
+    target does not hide the next."""
     return {
         subject_of(target)._replace(name=f"{target.metadata.name}/{topic}"): warning(
             f"{ages(target, now)}; {cause}", BACK_UP

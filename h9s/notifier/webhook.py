@@ -63,24 +63,28 @@ def message(alerts: Sequence[Alert], *, cluster: str) -> dict[str, Any]:
     # Names and causes are the text of users. As code, with &, < and > escaped, it mentions and links nobody.
     sender = _name(cluster, "`")
     lines = [html.escape(f"[{sender}] {sentence(alert, quote='`')}", quote=False) for alert in alerts]
-    described = [
-        {
-            "status": "firing" if alert.is_firing else "resolved",
-            **alert.subject._asdict(),
-            "cause": alert.cause[:_LONGEST_CAUSE],
-            **({"nextStep": alert.next_step[:_LONGEST_CAUSE]} if alert.next_step else {}),
-            **({"evidence": [each[:_LONGEST_CAUSE] for each in alert.evidence]} if alert.evidence else {}),
-        }
-        for alert in alerts
-    ]
-    return {"text": "\n".join(lines), "cluster": cluster, "alerts": described}
+    return {"text": "\n".join(lines), "cluster": cluster, "alerts": [_described(alert) for alert in alerts]}
+
+
+def _described(alert: Alert) -> dict[str, Any]:
+    """Return the JSON of one alert, for programs."""
+    described: dict[str, Any] = {
+        "status": "firing" if alert.is_firing else "resolved",
+        **alert.subject._asdict(),
+        "cause": alert.cause[:_LONGEST_CAUSE],
+    }
+    if alert.next_step:
+        described["nextStep"] = alert.next_step[:_LONGEST_CAUSE]
+    if alert.evidence:
+        described["evidence"] = [each[:_LONGEST_CAUSE] for each in alert.evidence]
+    return described
 
 
 class Webhook:
     """A URL that takes JSON. Its path is often a secret, so errors name only its host."""
 
     def __init__(self, url: str, *, timeout: float = TIMEOUT_SECONDS) -> None:
-        """Raises UsageError."""
+        """Check the URL, and raise UsageError if it cannot be used."""
         self._url = url.strip()
         if problem := url_problem(self._url):
             raise UsageError(f"--webhook {problem}")

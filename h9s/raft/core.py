@@ -28,8 +28,8 @@ _CONFIGURATION_TYPE = 2
 
 
 class RaftCore:
-    """Not thread-safe. Only the journal may block. The parts around it share its members, journal, time,
-    randomness and settings."""
+    """The Raft state of one replica. It is not thread-safe, and only its journal may block. The parts around
+    it share its members, journal, time, randomness and settings."""
 
     def __init__(
         self,
@@ -44,9 +44,12 @@ class RaftCore:
         settings: RaftSettings,
         applied_index: int = 0,
     ) -> None:
-        """`apply` gets the index and the command of each committed entry. `send_snapshot` is called with the
-        name of a follower that lacks entries which the log no longer has. `applied_index`: the last entry
-        that is applied already, if that is not the first one of the log."""
+        """Build the core on the log in `journal`.
+
+        `apply` gets the index and the command of each committed entry. `send_snapshot` is called with the
+        name of a follower that lacks entries which the log no longer has. `applied_index` is the last entry
+        that is applied already, if that is not the first one of the log.
+        """
         module = patched_module(monotonic=monotonic, rng=rng, journal=journal)
         self.membership = membership
         self.replica_id = membership.replica_id
@@ -101,11 +104,11 @@ class RaftCore:
         self._object._applyCommand(command, None, 0)
 
     def propose_configuration(self, encoded: bytes) -> None:
-        """Like `propose`, for an entry with a configuration."""
+        """Queue an entry with a configuration, as `propose` does."""
         self._object._applyCommand(encoded, None, _CONFIGURATION_TYPE)
 
     def next_deadline(self) -> float:
-        """When the next tick is due at the latest, in monotonic seconds."""
+        """Return when the next tick is due at the latest, in monotonic seconds."""
         if self.is_leader:
             return float(self._object._SyncObj__newAppendEntriesTime)
         return float(self._object._SyncObj__raftElectionDeadline)
@@ -116,18 +119,18 @@ class RaftCore:
         self.set_election_deadline(self.monotonic() + low + (high - low) * self.rng.random())
 
     def discount_stall(self, seconds: float) -> None:
-        """This process did not run for that long, so that time does not count as silence of the followers."""
+        """Do not count the `seconds` in which this process did not run as silence of the followers."""
         now = self.monotonic()
         answers = self._object._SyncObj__lastResponseTime
         for follower, at in answers.items():
             answers[follower] = min(at + seconds, now)
 
     def set_election_deadline(self, at: float) -> None:
-        """When to begin an election, unless a leader is heard from before."""
+        """Set the time at which an election begins, unless a leader is heard from before."""
         self._object._SyncObj__raftElectionDeadline = at
 
     def forget_leader(self) -> None:
-        """No leader is known any more."""
+        """Forget which replica leads."""
         self._object._SyncObj__raftLeader = None
 
     def observe_term(self, term: int) -> None:
@@ -138,13 +141,15 @@ class RaftCore:
             self._object._SyncObj__setState(0)
 
     def install_snapshot(self, index: int, term: int) -> None:
-        """The state was replaced by a snapshot that is newer than what was applied."""
+        """Continue after a snapshot that has replaced the state. It must be newer than the last applied
+        entry."""
         self.journal.begin_after_snapshot(index, term)
         self._object._SyncObj__raftLastApplied = index
         self._object._SyncObj__raftCommitIndex = max(self.commit_index, index)
 
     def snapshot_installed(self, name: str, index: int) -> None:
-        """A follower has installed a snapshot: it has everything up to `index` on disk."""
+        """Record that a follower has installed a snapshot up to `index`, and send it the entries that
+        follow."""
         match = self._object._SyncObj__raftMatchIndex
         match[library_node(name)] = max(self.match_index(name), index)
         self.resend_from(name, self.match_index(name) + 1)
@@ -196,7 +201,7 @@ class RaftCore:
 
     @property
     def role(self) -> str:
-        """leader, candidate or follower."""
+        """The role of this replica: "leader", "candidate" or "follower"."""
         return ("follower", "candidate", "leader")[self._object._SyncObj__raftState]
 
     @property
@@ -240,16 +245,17 @@ class RaftCore:
         return int(self._object._SyncObj__raftNextIndex.get(library_node(name), 0))
 
     def set_next_index(self, name: str, index: int) -> None:
-        """Send from `index` on. Earlier entries are in flight or acknowledged."""
+        """Send the follower the entries from `index` on. Earlier ones are in flight or acknowledged."""
         self._object._SyncObj__raftNextIndex[library_node(name)] = index
 
     def resend_from(self, name: str, index: int) -> None:
-        """Send from `index` on. Nothing is in flight."""
+        """Send the follower the entries from `index` on, and assume that none is in flight."""
         self.set_next_index(name, index)
         self._resent_from[name] = (self.term, index)
 
     def _is_committed(self, index: int) -> bool:
-        """PySyncObj asks this for each entry that it would commit."""
+        """Return whether the entry may be committed. PySyncObj asks this for each entry that it would
+        commit."""
         on_disk = [self.journal.synced_index, *(self.match_index(other.id) for other in self.others)]
         if may_commit(index, entry_term=self.journal.term_at(index), leader_term=self.term, on_disk=on_disk):
             return True

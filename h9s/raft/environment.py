@@ -25,7 +25,8 @@ RunOffLoop = Callable[[Callable[[], object]], Awaitable[object]]
 
 @dataclass(frozen=True, kw_only=True)
 class ReplicaIdentity:
-    """`addresses`: from the settings, this replica's own included. `incarnation`: 0 for a founding member."""
+    """Who a replica is, and where it finds the others. `addresses` come from the settings and include the
+    replica's own. `incarnation` is 0 for a founding member."""
 
     cluster_id: str
     replica_id: str
@@ -36,8 +37,11 @@ class ReplicaIdentity:
 
 @dataclass(frozen=True, kw_only=True)
 class ReplicaStorage:
-    """Without `open_archive` all history stays in memory; without `space` no write is refused for want of it.
-    `worker` writes a leader's journal; a store that is given none uses a thread."""
+    """What a replica keeps on disk.
+
+    Without `open_archive`, all history stays in memory. Without `space`, no write is refused because the disk
+    is full. `worker` writes a leader's journal; a store that is given none uses a thread.
+    """
 
     journal: Journal
     snapshots: SnapshotFiles
@@ -52,7 +56,8 @@ def _in_thread(work: Callable[[], object]) -> Awaitable[object]:
 
 @dataclass(frozen=True, kw_only=True)
 class Environment:
-    """`on_fatal` is called at most once, with the error that has stopped the replica."""
+    """The event loop, clock, randomness and connections that a replica runs on. `on_fatal` is called at most
+    once, with the error that has stopped the replica."""
 
     loop: asyncio.AbstractEventLoop
     clock: Clock

@@ -45,8 +45,7 @@ class Proposal:
         self._on_outcome: OnOutcome | None = on_outcome
 
     def abandon(self) -> None:
-        """Nobody waits for the outcome any more. If the transaction was not proposed yet, it never will
-        be."""
+        """Give up waiting for the outcome. If the transaction was not proposed yet, it never will be."""
         self._on_outcome = None
 
     @property
@@ -76,7 +75,7 @@ class _BatchWait:
         self._since: float | None = None
 
     def should_continue(self, pending: int, now: float) -> bool:
-        """Return whether to wait for another turn of the event loop. Called once a turn with the number of
+        """Return whether to wait for another turn of the event loop. Call this once a turn with the number of
         waiting transactions."""
         if not self._last_was_shared or pending >= _FULL_GROUP:
             return False
@@ -91,14 +90,15 @@ class _BatchWait:
         return self._quiet_turns < _QUIET_TURNS
 
     def proposed(self, size: int) -> None:
-        """An entry with `size` transactions was proposed."""
+        """Record that an entry with `size` transactions was proposed."""
         self._last_was_shared = size > 1
         self._last_pending = self._quiet_turns = 0
         self._since = None
 
 
 class GroupCommit:
-    """The transactions of one proposer. `refusal` says why nothing may be proposed now, or None."""
+    """Collects the transactions of one proposer into entries. `refusal` returns why nothing may be proposed
+    now, or None."""
 
     def __init__(
         self,
@@ -130,7 +130,7 @@ class GroupCommit:
     def submit(self, transaction: log_pb2.Transaction, on_outcome: OnOutcome) -> Proposal:
         """Queue a transaction. It is proposed after this turn of the event loop, or by `flush`.
 
-        Raises NotLeaderError, TooLargeError, OverloadedError: nothing was done.
+        Raises NotLeaderError, TooLargeError or OverloadedError, and then nothing was done.
         """
         refusal = self._refusal()
         if refusal is not None:
@@ -166,7 +166,7 @@ class GroupCommit:
         self._propose_entry([], feature_level=level)
 
     def applied(self, entry: log_pb2.LogEntry, outcomes: Sequence[Outcome]) -> None:
-        """An entry was applied. If this proposer made it, pass on the outcomes."""
+        """Pass the outcomes of an applied entry on to its writers, if this proposer made the entry."""
         if entry.proposer != self._proposer:
             return
         proposals, proposed_at = self._in_flight.pop(entry.sequence, ((), 0.0))
@@ -230,8 +230,8 @@ class GroupCommit:
             self.pending_bytes = sum(pending.size for pending in self._pending)
 
     def _may_propose(self) -> bool:
-        """While an entry is in flight, only a full group may follow it: each entry costs messages and syncs,
-        so it is better to wait for more writers."""
+        """Return whether the next entry may be proposed now. While an entry is in flight, only a full group
+        may follow it: each entry costs messages and syncs, so it is better to wait for more writers."""
         in_flight = len(self._in_flight)
         is_full = len(self._pending) >= min(_FULL_GROUP, self._limits.max_group)
         return in_flight == 0 or (is_full and in_flight < self._limits.max_entries_in_flight)

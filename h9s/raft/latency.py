@@ -15,6 +15,8 @@ KEPT_SECONDS = 120
 
 @dataclass(slots=True)
 class _Second:
+    """The number, the sum and the longest of the durations that ended in one second."""
+
     wall_second: int
     count: int = 0
     total: float = 0.0
@@ -30,7 +32,7 @@ class RecentLatency:
         self._seconds: deque[_Second] = deque(maxlen=KEPT_SECONDS)
 
     def observe(self, duration: float) -> None:
-        """Something that took this many seconds has just ended."""
+        """Record a duration, in seconds, that has just ended."""
         now = int(self._clock.wall())
         with self._lock:
             seconds = self._seconds
@@ -51,7 +53,7 @@ class RecentLatency:
         self.observe(self._clock.monotonic() - started)
 
     def samples(self, seconds: int) -> list[cluster_pb2.LatencySample]:
-        """Return those of the last `seconds` in which something ended, the oldest first."""
+        """Return a sample for each of the last `seconds` in which something ended, the oldest first."""
         now = int(self._clock.wall())
         with self._lock:
             return [

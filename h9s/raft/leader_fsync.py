@@ -16,7 +16,8 @@ from h9s.raft.log.disk_worker import DiskWorker
 
 
 class LeaderFsync:
-    """One replica's. `run` calls a function, and ticks the core if there is something to do after it."""
+    """Syncs the journal of one replica while it leads. `run` calls a function, and ticks the core if there is
+    something to do after it."""
 
     def __init__(
         self,
@@ -34,7 +35,8 @@ class LeaderFsync:
         self._last_index_at_mark = 0
 
     def schedule(self) -> None:
-        """Sync at the next turn of the event loop: after the entries were sent, or the threads compete."""
+        """Sync at the next turn of the event loop. The entries are sent by then, so the two threads do not
+        compete."""
         if self._journal.is_writing:
             self._continue_after_write()
         elif self._journal.has_unwritten and not self._is_scheduled:

@@ -90,7 +90,7 @@ PEER_LAG = Gauge(
 
 
 def show_status(status: cluster_pb2.ClusterStatusResponse) -> None:
-    """Set what follows from the state of a replica."""
+    """Set the metrics that follow from the state of a replica."""
     IS_LEADER.set(status.role == "leader")
     HAS_LEADER.set(bool(status.leader_id))
     TERM.set(status.term)
@@ -103,7 +103,7 @@ def show_status(status: cluster_pb2.ClusterStatusResponse) -> None:
 
 
 def show_usage(usage: cluster_pb2.Usage) -> None:
-    """Set what follows from how much a replica uses."""
+    """Set the metrics that tell how much a replica uses."""
     BYTES.labels("journal").set(usage.journal_bytes)
     BYTES.labels("snapshots").set(usage.snapshot_bytes)
     BYTES.labels("recent_history").set(usage.recent_history_bytes)

@@ -68,12 +68,13 @@ class LibraryNode(Node):  # type: ignore[misc]
 
 @cache
 def library_node(name: str) -> LibraryNode:
-    """Return the replica `name`, member or not."""
+    """Return PySyncObj's node for the replica `name`, whether or not it is a member."""
     return LibraryNode(name)
 
 
 def library_settings(settings: RaftSettings) -> SyncObjConf:
-    """h9s ticks the library itself, and has its own batches and changes of members."""
+    """Return the settings for PySyncObj. h9s ticks the library itself, and has its own batches and changes of
+    members."""
     return SyncObjConf(
         autoTick=False,
         appendEntriesUseBatch=False,
@@ -100,6 +101,8 @@ def patched_class(
     base: Any = module.SyncObj
 
     class PatchedSyncObj(base):  # type: ignore[misc]
+        """PySyncObj's `SyncObj`, with h9s' own ways to apply, read, send and compact entries."""
+
         def _SyncObj__doApplyCommand(self, command: bytes) -> None:
             if command[:1] == STATE_MACHINE_COMMAND:
                 apply(self.raftLastApplied + 1, command[1:])
@@ -155,22 +158,22 @@ def patched_module(*, monotonic: Callable[[], float], rng: random.Random, journa
 
 
 class _NoPickle:
-    """Nothing is pickled or unpickled."""
+    """Stands in for the library's `pickle`, so that nothing is pickled or unpickled."""
 
     def __getattr__(self, name: str) -> NoReturn:
         raise SafetyError(f"PySyncObj tried to use pickle.{name}")
 
 
 class _NoPoller:
-    """Sockets belong to the event loop."""
+    """Stands in for the library's poller, because sockets belong to the event loop."""
 
     def poll(self, timeout: float) -> None:
         pass
 
 
 class _WithoutFalseAlarm(logging.Filter):
-    """PySyncObj warns that it truncates applied entries whenever entries overlap. `Journal.add` truncates
-    only on a conflict, and never committed entries."""
+    """Hides a false warning of the library. PySyncObj warns that it truncates applied entries whenever
+    entries overlap. `Journal.add` truncates only on a conflict, and never committed entries."""
 
     def filter(self, record: logging.LogRecord) -> bool:
         return not str(record.msg).startswith("truncating already-applied")

@@ -50,11 +50,12 @@ from collections.abc import Collection
 
 
 def may_commit(index: int, *, entry_term: int | None, leader_term: int, on_disk: Collection[int]) -> bool:
-    """Return the commit rule: the leader commits an entry of its own term once a majority of the voters has
-    it on disk. All entries before it are committed with it; one of an earlier term never is by its copies
-    alone.
+    """Return whether the leader may commit the entry at `index`.
 
-    `on_disk`: for each voter, the leader included, the last entry that it is known to have synced.
+    The leader commits an entry of its own term once a majority of the voters has it on disk. All entries
+    before it are committed with it; one of an earlier term never is by its copies alone.
+
+    `on_disk` has, for each voter, the leader included, the last entry that it is known to have synced.
     """
     return entry_term == leader_term and majority_has(index, on_disk)
 

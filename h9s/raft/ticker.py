@@ -17,7 +17,8 @@ log = logging.getLogger(__name__)
 
 
 class Ticker:
-    """Of one replica, on its event loop. Everything that may change the core runs through `run`."""
+    """Ticks the core of one replica, on its event loop. Everything that may change the core runs through
+    `run`."""
 
     def __init__(
         self,
@@ -29,8 +30,8 @@ class Ticker:
         on_timer: Callable[[], None],
         on_stall: Callable[[float], None],
     ) -> None:
-        """`on_timer` is called at least once per idle heartbeat, `on_stall` with the seconds in which this
-        process did not run. After an error nothing is called any more."""
+        """Set the callbacks. `on_timer` is called at least once per idle heartbeat, and `on_stall` with the
+        seconds in which this process did not run. After an error, nothing is called any more."""
         self._core = core
         self._environment = environment
         self._do_tick = tick
@@ -61,7 +62,7 @@ class Ticker:
         self._timer = self._environment.loop.call_later(wait, self._on_timer)
 
     def stop(self) -> None:
-        """Do nothing any more."""
+        """Stop ticking, and call nothing any more."""
         self.is_stopped = True
         if self._timer is not None:
             self._timer.cancel()
@@ -74,8 +75,8 @@ class Ticker:
             self._environment.on_fatal(error)
 
     def run(self, act: Callable[[], None]) -> bool:
-        """Call `act`, unless this replica has stopped; whether it succeeded. An exception stops the
-        replica."""
+        """Call `act`, unless this replica has stopped, and return whether it succeeded. An exception stops
+        the replica."""
         if self.is_stopped:
             return False
         outer, self._is_running = self._is_running, True
@@ -89,7 +90,7 @@ class Ticker:
         return True
 
     def advance(self) -> None:
-        """Tick now; from within `run`, at the next turn of the event loop."""
+        """Tick now. If called from within `run`, tick at the next turn of the event loop."""
         if self._is_running:
             self.wake()
         else:
@@ -102,14 +103,15 @@ class Ticker:
             self._environment.loop.call_soon(self._scheduled_tick)
 
     def run_and_continue(self, act: Callable[[], None]) -> None:
-        """Like `run`, and tick at the next turn if something can be applied or committed afterwards."""
+        """Call `act` as `run` does, and tick at the next turn if something can be applied or committed
+        afterwards."""
         if self.run(act) and self._has_work_left():
             self.wake()
 
     def detect_stall(self) -> None:
-        """Call before anything is judged by the time that has passed. Messages that arrived while this
-        process did not run still wait in the sockets, so that time must not count as silence of the
-        others."""
+        """Report the time in which this process did not run to `on_stall`. Call this before anything is
+        judged by the time that has passed. Messages that arrived while this process did not run still wait in
+        the sockets, so that time must not count as silence of the others."""
         now = self._core.monotonic()
         late = now - self._expected
         if late <= self._core.settings.heartbeat_interval:

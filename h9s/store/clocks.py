@@ -25,7 +25,8 @@ _LAG = 8
 
 
 class Clocks(NamedTuple):
-    """Milliseconds since 1970. `time_ms` is 0 until there are two clocks."""
+    """The two clocks of the state machine, in milliseconds since 1970. `time_ms` is 0 until there are two
+    clocks."""
 
     ids_ms: int = 0
     time_ms: int = 0
@@ -39,5 +40,6 @@ class Clocks(NamedTuple):
         return Clocks(max(self.ids_ms + passed - passed // _LAG, time_ms), time_ms)
 
     def above(self, floor_ms: int) -> Clocks:
-        """If new ids would be refused because of the floor, move ahead of every id that has been accepted."""
+        """Return clocks at which new ids are not refused because of the floor. If they would be, the clock of
+        the ids moves ahead of every id that has been accepted."""
         return self if self.ids_ms > floor_ms else self._replace(ids_ms=floor_ms + MAX_AHEAD_MS + 1)

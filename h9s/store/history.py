@@ -19,7 +19,7 @@ _RECORD_OVERHEAD = 400
 
 
 class History:
-    """The revisions `oldest_recent_revision < r <= revision`."""
+    """The recent revisions, `oldest_recent_revision < r <= revision`, in memory."""
 
     def __init__(self) -> None:
         self._records: list[RevisionRecord] = []
@@ -48,14 +48,14 @@ class History:
         )
 
     def after(self, revision: int, *, limit: int = 0) -> list[RevisionRecord]:
-        """Return the revisions above `revision`, ascending, at most `limit` (0: all). Errors as of
+        """Return the revisions above `revision`, ascending, at most `limit` (0: all). Raises the errors of
         `require`."""
         self.require(revision)
         start = revision - self.oldest_recent_revision
         return self._records[start : start + limit if limit else None]
 
     def newest_first_above(self, revision: int) -> Iterator[RevisionRecord]:
-        """Yield the revisions above `revision`, newest first. Errors as of `require`."""
+        """Yield the revisions above `revision`, newest first. Raises the errors of `require`."""
         self.require(revision)
         for position in range(len(self._records) - 1, revision - self.oldest_recent_revision - 1, -1):
             yield self._records[position]
@@ -100,7 +100,7 @@ class History:
 
 
 def size_of(record: RevisionRecord) -> int:
-    """About how much memory a record needs, in bytes."""
+    """Return about how much memory a record needs, in bytes."""
     return _RECORD_OVERHEAD + sum(
         len(change.current.value) if change.current is not None else 0 for change in record.changes
     )

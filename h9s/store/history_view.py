@@ -22,7 +22,7 @@ from h9s.store.state_machine import StateMachine
 
 
 class ArchiveReader(Protocol):
-    """The older revisions, `first_revision < r <= last_revision`.
+    """Reads the older revisions, `first_revision < r <= last_revision`.
 
     Every method may block, and may be called from any thread. Raises HistoryNotHeldError if a part of the
     answer is not there any more.
@@ -30,12 +30,12 @@ class ArchiveReader(Protocol):
 
     @property
     def first_revision(self) -> int:
-        """The archive has the changes after this revision."""
+        """The revision after which the archive has the changes."""
         ...
 
     @property
     def last_revision(self) -> int:
-        """The archive has the changes up to this revision."""
+        """The revision up to which the archive has the changes."""
         ...
 
     def values_before(self, keys: KeyRange, *, after: int, up_to: int) -> dict[str, KeyValue | None]:
@@ -47,7 +47,7 @@ class ArchiveReader(Protocol):
     ) -> list[RevisionRecord]:
         """Return the revisions in `after < r <= up_to` that changed some of `keys`, with only these changes.
 
-        Ascending or newest first, at most `limit` (0: all).
+        They are ascending or newest first, and there are at most `limit` (0: all).
         """
         ...
 
@@ -65,12 +65,12 @@ class Difference(NamedTuple):
 
 
 class OldRevisionView:
-    """The keys of one range at an old revision. Implements `protocol.View` for them."""
+    """The keys of one range at an old revision. It implements `protocol.View` for them."""
 
     def __init__(self, live: KeyspaceView, before: dict[str, KeyValue | None], *, revision: int) -> None:
         self._live = live
         self._before = before
-        self._order = list(sorted_in_runs(key for key, value in before.items() if value is not None))
+        self._old_keys = list(sorted_in_runs(key for key, value in before.items() if value is not None))
         self.revision = revision
 
     @property
@@ -85,10 +85,11 @@ class OldRevisionView:
         found: list[KeyValue] = []
         while True:
             page = self._live.scan(prefix, after=after, limit=limit)
-            start = bisect_right(self._order, after) if after else 0
+            start = bisect_right(self._old_keys, after) if after else 0
             # Read both lists up to the same key.
             ends = [page[-1].key] if limit and len(page) == limit else []
-            ends += self._order[start + limit - 1 : start + limit] if limit else []
+            if limit and start + limit <= len(self._old_keys):
+                ends.append(self._old_keys[start + limit - 1])
             last = min(ends, default="")
             found += self._merged(page, prefix, start, last)
             if not last or len(found) >= limit:
@@ -106,8 +107,8 @@ class OldRevisionView:
         ("": all)."""
         before = self._before
         found = [item for item in page if item.key not in before and (not last or item.key <= last)]
-        end = bisect_right(self._order, last) if last else len(self._order)
-        for key in self._order[start:end]:
+        end = bisect_right(self._old_keys, last) if last else len(self._old_keys)
+        for key in self._old_keys[start:end]:
             value = self._before[key]
             if value is not None and key.startswith(prefix):
                 found.append(value)
@@ -149,7 +150,8 @@ class HistoryView:
         return max(held, self._compact_revision)
 
     def view(self, revision: int, keys: KeyRange) -> OldRevisionView:
-        """`keys` at `revision`. Raises CompactedError, HistoryNotHeldError, FutureRevisionError."""
+        """Return a view of `keys` at `revision`. Raises CompactedError, HistoryNotHeldError or
+        FutureRevisionError."""
         self.require(revision)
         before: dict[str, KeyValue | None] = {}
         if revision < self._oldest_recent_revision:
@@ -165,7 +167,8 @@ class HistoryView:
         self, keys: KeyRange, *, after: int, up_to: int = 0, limit: int = 0, newest_first: bool = False
     ) -> list[RevisionRecord]:
         """Return the revisions in `after < r <= up_to` (0: the latest) that changed some of `keys`, with only
-        these changes. Ascending or newest first, at most `limit` (0: all). Errors as of `view`."""
+        these changes. They are ascending or newest first, and there are at most `limit` (0: all). Raises the
+        errors of `view`."""
         self.require(after)
         up_to = min(up_to or self.revision, self.revision)
         sources = [self._old_records, self._recent_records]
@@ -178,7 +181,7 @@ class HistoryView:
 
     def differences(self, keys: KeyRange, *, after: int, up_to: int = 0) -> dict[str, Difference]:
         """Return the keys whose values differ between the revisions `after` and `up_to` (0: the latest),
-        sorted. Errors as of `view`."""
+        sorted. Raises the errors of `view`."""
         up_to = min(up_to or self.revision, self.revision)
         old, new = self.view(after, keys), self.view(up_to, keys)
         changed = [key for key in old.changed if _value(old.get(key)) != _value(new.get(key))]
@@ -203,7 +206,7 @@ class HistoryView:
         return found
 
     def record(self, revision: int) -> RevisionRecord:
-        """One revision. Errors as of `view`."""
+        """Return one revision with all its changes. Raises the errors of `view`."""
         (found,) = self.records(ALL_KEYS, after=revision - 1, up_to=revision)
         return found
 

@@ -22,7 +22,7 @@ _FULL = 128
 
 
 class PlainMapMutation(Generic[K, V]):
-    """Changes that make one new version. Not to be used after `finish`."""
+    """The changes that make one new version of a map. Do not use it after `finish`."""
 
     __slots__ = ("_count", "_own", "_parts")
 
@@ -74,6 +74,9 @@ class PlainMapMutation(Generic[K, V]):
 
 
 class PlainMap(Mapping[K, V]):
+    """An immutable map that spreads its keys over several dictionaries. A new version copies only the
+    dictionaries that change."""
+
     __slots__ = ("_count", "_parts")
 
     def __init__(self) -> None:

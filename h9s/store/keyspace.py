@@ -36,7 +36,7 @@ class KeyspaceEditor:
         return None if group is None else group.get(key)
 
     def set(self, key: str, value: KeyValue) -> None:
-        """Create or replace."""
+        """Create the key, or replace its value."""
         self._touch(key)[key] = value
 
     def delete(self, key: str) -> None:
@@ -74,13 +74,13 @@ def undo(groups: Groups, changes: Iterable[Change]) -> Groups:
 
 
 class KeyspaceView:
-    """All keys at `revision`, immutable. Implements `protocol.View`."""
+    """An immutable view of all keys at `revision`. It implements `protocol.View`."""
 
-    __slots__ = ("_groups", "_orders", "revision")
+    __slots__ = ("_groups", "_sorted_keys", "revision")
 
-    def __init__(self, groups: Groups, *, revision: int, orders: SortedKeys | None = None) -> None:
+    def __init__(self, groups: Groups, *, revision: int, sorted_keys: SortedKeys | None = None) -> None:
         self._groups = groups
-        self._orders = orders if orders is not None else SortedKeys()
+        self._sorted_keys = sorted_keys if sorted_keys is not None else SortedKeys()
         self.revision = revision
 
     def get(self, key: str) -> KeyValue | None:
@@ -90,7 +90,7 @@ class KeyspaceView:
     def scan(self, prefix: str, *, after: str = "", limit: int = 0) -> list[KeyValue]:
         found: list[KeyValue] = []
         for name, group in self._groups_under(prefix, after):
-            keys = self._orders.of(name, group)
+            keys = self._sorted_keys.of(name, group)
             for position in range(bisect_right(keys, after) if after else 0, len(keys)):
                 if keys[position].startswith(prefix):
                     found.append(group[keys[position]])

@@ -48,17 +48,17 @@ class KeyRange(NamedTuple):
 
     @classmethod
     def only(cls, key: str) -> KeyRange:
-        """One key."""
+        """Return the range that has only this key."""
         return cls(key, key + "\0")
 
     @classmethod
     def under(cls, prefix: str) -> KeyRange:
-        """Return the keys that begin with `prefix`, which must not be empty."""
+        """Return the range of the keys that begin with `prefix`, which must not be empty."""
         return cls(prefix, prefix[:-1] + chr(ord(prefix[-1]) + 1))
 
     @property
     def is_single(self) -> bool:
-        """Whether it has at most one key."""
+        """Whether the range has at most one key."""
         return self.end == self.first + "\0"
 
     def covers(self, key: str) -> bool:

@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 
 class View(Protocol):
-    """All keys at one revision, immutable. Making one costs O(1)."""
+    """An immutable view of all keys at one revision. Making one costs O(1)."""
 
     @property
     def revision(self) -> int:
@@ -35,13 +35,14 @@ class View(Protocol):
         ...
 
     def siblings(self, prefix: str) -> Iterable[KeyValue]:
-        """Return the keys directly under `prefix`, which ends in `/`, in no order. Cheap if there are
+        """Return the keys directly under `prefix`, which ends in `/`, in no order. This is cheap if there are
         none."""
         ...
 
     def group(self, prefix: str) -> Mapping[str, KeyValue]:
-        """`siblings` by their keys. Recent views return the same object for as long as none of these keys
-        changes, so `is` tells whether something that was computed from them still holds."""
+        """Return the values of `siblings` by their keys. Recent views return the same object for as long as
+        none of these keys changes, so `is` tells whether something that was computed from them still
+        holds."""
         ...
 
 
@@ -76,21 +77,21 @@ class Store(Protocol):
 
     @property
     def oldest_recent_revision(self) -> int:
-        """Changes after this revision are in memory, for `view` and `changes`. Use `read_history` for older
-        ones."""
+        """The revision after which the changes are in memory, for `view` and `changes`. Use `read_history`
+        for older ones."""
         ...
 
     def view(self, revision: int = 0) -> View:
         """Return the state at `revision` (0: the latest applied here), which must be a recent one.
 
-        Takes some microseconds for each later revision. Raises CompactedError below `oldest_recent_revision`,
-        FutureRevisionError above the latest.
+        It takes some microseconds for each later revision. Raises CompactedError below
+        `oldest_recent_revision`, FutureRevisionError above the latest.
         """
         ...
 
     def view_for_thread(self) -> View:
-        """Return the latest state, for one other thread. Those of `view` share their sorted keys with the
-        store."""
+        """Return the latest state, for use in one other thread. The views that `view` returns share their
+        sorted keys with the store."""
         ...
 
     async def read_history(self, work: Callable[[HistoryView], T]) -> T:
@@ -125,7 +126,7 @@ class Store(Protocol):
         ...
 
     async def propose(self, transaction: log_pb2.Transaction, *, timeout: float) -> Outcome:
-        """Replicate and apply a transaction. Returns when a majority has it on disk and it is applied here.
+        """Replicate and apply a transaction. Return when a majority has it on disk and it is applied here.
 
         Raises NotLeaderError, OverloadedError and TooLargeError if nothing was done. After UnavailableError
         (leadership lost) and TimeoutExpiredError the outcome is open; propose the same request id again.

@@ -25,7 +25,7 @@ _ITEM_OVERHEAD = 64
 
 
 class StateSnapshot(NamedTuple):
-    """The whole replicated state at one moment. Immutable."""
+    """An immutable copy of the whole replicated state at one moment."""
 
     groups: Groups
     objects: int
@@ -43,7 +43,7 @@ class StateSnapshot(NamedTuple):
 
 
 def encode(snapshot: StateSnapshot) -> Iterator[bytes]:
-    """Yield the parts. Each is made without a noticeable pause."""
+    """Yield the parts of the serialized snapshot. Each is made without a noticeable pause."""
     header = log_pb2.SnapshotHeader(
         format_version=FORMAT_VERSION,
         revision=snapshot.revision,
@@ -130,28 +130,29 @@ def read_header(first: log_pb2.SnapshotPart) -> log_pb2.SnapshotHeader:
 
 
 def _floor(header: log_pb2.SnapshotHeader) -> int:
-    """Versions without archives had no separate floor: they kept everything above it."""
+    """Return the floor of the history. Versions without archives stored no separate floor: they kept
+    everything above the compacted revision."""
     return header.history_floor if header.HasField("history_floor") else header.compact_revision
 
 
-def _fill_item(target: log_pb2.SnapshotItem, item: KeyValue) -> None:
-    target.key = item.key
-    target.value = item.value
-    target.create_revision = item.create_revision
-    target.mod_revision = item.mod_revision
+def _fill_item(encoded: log_pb2.SnapshotItem, item: KeyValue) -> None:
+    encoded.key = item.key
+    encoded.value = item.value
+    encoded.create_revision = item.create_revision
+    encoded.mod_revision = item.mod_revision
 
 
 def _item(source: log_pb2.SnapshotItem) -> KeyValue:
     return KeyValue(source.key, source.value, source.create_revision, source.mod_revision)
 
 
-def _fill_revision(target: log_pb2.SnapshotRevision, record: RevisionRecord) -> int:
-    target.revision = record.revision
-    target.time_ms = record.time_ms
-    target.author = record.author
+def _fill_revision(encoded: log_pb2.SnapshotRevision, record: RevisionRecord) -> int:
+    encoded.revision = record.revision
+    encoded.time_ms = record.time_ms
+    encoded.author = record.author
     size = _ITEM_OVERHEAD
     for change in record.changes:
-        filled = target.changes.add()
+        filled = encoded.changes.add()
         for item, field in ((change.current, filled.current), (change.previous, filled.previous)):
             if item is not None:
                 field.SetInParent()
@@ -170,18 +171,18 @@ def _revision(source: log_pb2.SnapshotRevision) -> RevisionRecord:
     return RevisionRecord(source.revision, source.time_ms, tuple(changes), source.author)
 
 
-def _fill_request(target: log_pb2.SnapshotRequest, remembered: ExecutedRequest) -> None:
-    target.nonce = remembered.nonce
-    target.issued_at_ms = remembered.issued_at_ms
-    target.revision = remembered.outcome.revision
+def _fill_request(encoded: log_pb2.SnapshotRequest, remembered: ExecutedRequest) -> None:
+    encoded.nonce = remembered.nonce
+    encoded.issued_at_ms = remembered.issued_at_ms
+    encoded.revision = remembered.outcome.revision
     failure = remembered.outcome.failure
     if failure is not None:
-        target.failure.kind = failure.kind.value
-        target.failure.operation = failure.operation
-        target.failure.key = failure.key
-        target.failure.client = failure.client
-        target.failure.actual_revision = failure.actual_revision
-        target.failure.message = failure.message
+        encoded.failure.kind = failure.kind.value
+        encoded.failure.operation = failure.operation
+        encoded.failure.key = failure.key
+        encoded.failure.client = failure.client
+        encoded.failure.actual_revision = failure.actual_revision
+        encoded.failure.message = failure.message
 
 
 def _request(source: log_pb2.SnapshotRequest) -> ExecutedRequest:

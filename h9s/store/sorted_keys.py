@@ -34,7 +34,7 @@ def sorted_in_runs(keys: Iterable[str]) -> Iterator[str]:
 
 
 def group_of(key: str) -> str:
-    """`/core/Pod/default/web` -> `/core/Pod/default/`."""
+    """Return the name of a key's group, such as `/core/Pod/default/` for `/core/Pod/default/web`."""
     return key[: key.rfind("/") + 1]
 
 
@@ -95,7 +95,7 @@ class SortedKeys:
         return keys
 
     def follow(self, groups: Groups, changes: Iterable[Change]) -> None:
-        """`groups` is the latest version now, after these changes."""
+        """Follow the changes that have made `groups` the latest version."""
         self._latest = groups
         if not self._followed:
             return
@@ -114,11 +114,12 @@ class SortedKeys:
                 self._followed[name].group = group
 
 
-def _move(key: str, source: set[str], target: set[str]) -> None:
-    if key in source:
-        source.remove(key)
+def _move(key: str, opposite: set[str], same: set[str]) -> None:
+    """Add the key to the changes of the `same` sort, unless it cancels one of the `opposite` sort."""
+    if key in opposite:
+        opposite.remove(key)
     else:
-        target.add(key)
+        same.add(key)
 
 
 def _merged(keys: list[str], created: set[str], deleted: set[str]) -> list[str]:

@@ -37,7 +37,7 @@ class StateMachine:
 
     def __init__(self, *, requests: RequestTable | None = None) -> None:
         self._groups: Groups = EMPTY
-        self._orders = SortedKeys()
+        self._sorted_keys = SortedKeys()
         self._objects = 0
         self.history = History()
         self.requests = requests if requests is not None else RequestTable()
@@ -64,26 +64,26 @@ class StateMachine:
         return self._objects
 
     def view(self, revision: int = 0) -> KeyspaceView:
-        """Return the keys at `revision` (0: the latest), which must be a recent one: every later change takes
-        time.
+        """Return the keys at `revision` (0: the latest), which must be a recent one, because undoing each
+        later change takes time.
 
         Raises CompactedError, FutureRevisionError. For older ones see `store.history_view`.
         """
         if not revision or revision == self.revision:
-            return KeyspaceView(self._groups, revision=self.revision, orders=self._orders)
+            return KeyspaceView(self._groups, revision=self.revision, sorted_keys=self._sorted_keys)
         if revision < 0:
             raise CompactedError(f"there is no revision {revision}")
         groups = self._groups
         for record in self.history.newest_first_above(revision):
             groups = undo(groups, reversed(record.changes))
-        return KeyspaceView(groups, revision=revision, orders=self._orders)
+        return KeyspaceView(groups, revision=revision, sorted_keys=self._sorted_keys)
 
     def view_for_thread(self) -> KeyspaceView:
         """Return the latest keys, in a view that sorts them by itself."""
         return KeyspaceView(self._groups, revision=self.revision)
 
     def apply(self, entry: log_pb2.LogEntry) -> list[Outcome]:
-        """Apply an entry. Returns one outcome for each transaction, in order."""
+        """Apply an entry, and return one outcome for each transaction, in order."""
         self.feature_level = max(self.feature_level, entry.feature_level)
         self._advance_clocks(entry.time_ms)
         first_new, self._shared_keys = self.revision + 1, None
@@ -92,14 +92,16 @@ class StateMachine:
         if self.revision >= first_new:
             self._groups = editor.finish()
             records = self.history.after(first_new - 1)
-            self._orders.follow(self._groups, (change for record in records for change in record.changes))
+            self._sorted_keys.follow(
+                self._groups, (change for record in records for change in record.changes)
+            )
             self.history_hash = _chain(self.history_hash, records)
         if entry.compact_revision:
             self.history.compact(entry.compact_revision)
         return outcomes
 
     def capture(self) -> StateSnapshot:
-        """Return the whole state at this moment. Copies only references."""
+        """Return the whole state at this moment. Only references are copied."""
         return StateSnapshot(
             groups=self._groups,
             objects=self._objects,
@@ -117,7 +119,7 @@ class StateMachine:
     def restore(self, snapshot: StateSnapshot) -> None:
         """Replace the state by a captured one."""
         self._groups = snapshot.groups
-        self._orders = SortedKeys()
+        self._sorted_keys = SortedKeys()
         self._objects = snapshot.objects
         self.clocks = snapshot.clocks
         self.feature_level = snapshot.feature_level
@@ -130,7 +132,7 @@ class StateMachine:
         self.requests.replace(snapshot.requests, floor_ms=snapshot.request_floor_ms)
 
     def state_hash(self) -> bytes:
-        """Return a hash of the whole replicated state. Reads every key."""
+        """Return a hash of the whole replicated state. This reads every key."""
         digest = hashlib.blake2b(digest_size=16)
         digest.update(_HEADER.pack(self.revision, self.history.compact_revision))
         for key, value, create_revision, mod_revision in self.view():

@@ -23,7 +23,8 @@ from h9s.store.snapshot import encode as encode_snapshot
 
 
 def values_to_restore(revision: int, past: HistoryView) -> dict[str, KeyValue | None]:
-    """For `state_at_revision`: the keys that have changed after `revision`, with their values then.
+    """Return the keys that have changed after `revision`, with the values that they had then.
+    `state_at_revision` needs them.
 
     Raises CompactedError, HistoryNotHeldError, FutureRevisionError.
     """
@@ -42,11 +43,13 @@ def state_at_revision(
     objects = snapshot.objects
     for key, item in before.items():
         existing = editor.get(key)
-        objects += (item is not None) - (existing is not None)
         if item is not None:
             editor.set(key, item)
+            if existing is None:
+                objects += 1
         elif existing is not None:
             editor.delete(key)
+            objects -= 1
     return snapshot._replace(
         groups=editor.finish(),
         objects=objects,
@@ -79,7 +82,7 @@ def _records(snapshot: StateSnapshot, header: backup_pb2.BackupHeader) -> Iterat
 
 
 def decode(records: Iterable[backup_pb2.BackupRecord]) -> StateSnapshot:
-    """Yield the state with which a new cluster begins. The same records give the same state.
+    """Return the state with which a new cluster begins. The same records give the same state.
 
     Raises DamagedError, InvalidError if the records are not a complete snapshot.
     """

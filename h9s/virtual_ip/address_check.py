@@ -27,8 +27,8 @@ def interface_of(address: str) -> str:
 def virtual_ip_error(address: str, *, interface: str, is_new: bool, clock: Clock | None = None) -> str:
     """Return why the machine cannot hold the virtual address on this interface; "" if it can.
 
-    `is_new`: the machine founds a cluster, so nobody may use the address yet; otherwise another server may
-    hold it. Needs root then, and blocks for 0.3 s. Raises OSError.
+    With `is_new`, the machine founds a cluster, so nobody may use the address yet; otherwise another server
+    may hold it. With `is_new`, the call needs root, and blocks for 0.3 s. Raises OSError.
     """
     with Links() as links:
         link = links.link(interface)
@@ -45,7 +45,8 @@ def virtual_ip_error(address: str, *, interface: str, is_new: bool, clock: Clock
 
 
 def subnet_error(address: str, own: Collection[IPv4Interface], *, interface: str) -> str:
-    """Return why the address does not fit an interface with these addresses; "" if it does. Pure."""
+    """Return why the address does not fit an interface with these addresses; "" if it does. It does no
+    I/O."""
     try:
         wanted = IPv4Address(address)
     except ValueError:

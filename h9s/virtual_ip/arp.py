@@ -22,13 +22,13 @@ _PROBES, _PROBE_SECONDS = 2, 0.15
 
 
 def probe(own: bytes, address: IPv4Address) -> bytes:
-    """Return the question who has the address, without claiming it."""
+    """Return the packet that asks who has the address, without claiming it."""
     return _frame(own, _REQUEST, _NOBODY, address, _UNKNOWN)
 
 
 def announcements(own: bytes, address: IPv4Address) -> list[bytes]:
-    """Tell everybody that `own` has the address. Some devices only learn from requests, others only from
-    replies."""
+    """Return the packets that tell everybody that `own` has the address. Some devices only learn from
+    requests, others only from replies."""
     return [
         _frame(own, _REQUEST, address, address, _UNKNOWN),
         _frame(own, _REPLY, address, address, _BROADCAST),
@@ -58,8 +58,8 @@ def announce(interface: str, addresses: Iterable[IPv4Address]) -> None:
 
 
 def find_users(interface: str, addresses: Collection[IPv4Address], *, clock: Clock) -> dict[IPv4Address, str]:
-    """Return which of the addresses other machines use, with their hardware addresses. Blocks for 0.3 s.
-    Raises OSError."""
+    """Return which of the addresses other machines use, with their hardware addresses. The call blocks for
+    0.3 s. Raises OSError."""
     found: dict[IPv4Address, str] = {}
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETHERTYPE_ARP)) as link:
         link.bind((interface, _ETHERTYPE_ARP))

@@ -41,7 +41,7 @@ class AddressInterface(Protocol):
         ...
 
     def hold(self, addresses: Collection[IPv4Address], *, seconds: int) -> None:
-        """Add the addresses for so long, or extend their lifetimes."""
+        """Add the addresses for `seconds`, or extend their lifetimes."""
         ...
 
     def drop(self, addresses: Iterable[IPv4Address]) -> None:
@@ -49,11 +49,12 @@ class AddressInterface(Protocol):
         ...
 
     def announce(self, addresses: Iterable[IPv4Address]) -> None:
-        """Tell the network that they are here."""
+        """Tell the network that this machine has the addresses."""
         ...
 
     async def find_users(self, addresses: Collection[IPv4Address]) -> dict[IPv4Address, str]:
-        """Return which of them other machines use, with their hardware addresses. Takes 0.3 s."""
+        """Return which of the addresses other machines use, with their hardware addresses. This takes 0.3
+        s."""
         ...
 
 
@@ -104,7 +105,7 @@ class KernelInterface:
             try:
                 return fcntl.ioctl(any_socket, request, _FLAGS.pack(self._name.encode(), 0))
             except OSError as error:
-                # So that the message names the interface.
+                # This makes the message name the interface.
                 error.filename = self._name
                 raise
 

@@ -31,7 +31,8 @@ EXPIRY_SECONDS = 5.5
 
 @dataclass(frozen=True)
 class _Record:
-    """A Lease as last seen. `revision` 0: it was deleted. `seen_at`: when it changed (monotonic)."""
+    """A Lease as it was last seen. `revision` is 0 if it was deleted. `seen_at` is the monotonic time at
+    which it changed."""
 
     revision: int
     holder: str
@@ -48,8 +49,8 @@ class AddressLeases:
     # -- what the cluster says
 
     def observe(self, lease: coordination_pb2.Lease, *, now: float) -> bool:
-        """A Lease has changed. Returns whether it has another holder. Older versions than the known one are
-        ignored."""
+        """Record a changed Lease, and return whether it has another holder. Versions older than the known one
+        are ignored."""
         name, holder = lease.metadata.name, lease.spec.holder_identity
         known = self._records.get(name)
         revision = int(lease.metadata.resource_version)
@@ -59,7 +60,7 @@ class AddressLeases:
         return known is None or known.holder != holder
 
     def observe_deletion(self, lease: coordination_pb2.Lease, *, now: float) -> None:
-        """A Lease was deleted; `lease` is its last version."""
+        """Record that a Lease was deleted. `lease` is its last version."""
         known = self._records.get(lease.metadata.name)
         if known is None or known.revision <= int(lease.metadata.resource_version):
             self._records[lease.metadata.name] = _Record(0, "", now)
@@ -75,7 +76,7 @@ class AddressLeases:
         return {address for address, record in self._addresses().items() if record.holder == self._machine}
 
     def free_at(self, address: str) -> float:
-        """From when on this machine may take the address (monotonic)."""
+        """Return the monotonic time from which this machine may take the address."""
         record = self._records.get(address_lease(address))
         if record is None or record.holder == self._machine:
             return 0.0
@@ -110,7 +111,8 @@ class AddressLeases:
     def renew(
         self, *, wall: float, take: Collection[str] = (), give_up: Collection[str] = ()
     ) -> list[Operation]:
-        """Keep the addresses of this machine. Also take free ones, and give others up."""
+        """Return the operations that keep the addresses of this machine, take the free ones in `take`, and
+        release those in `give_up`."""
         former = {self.former_holder(address) for address in take} - {""}
         own = self._write(self._own, self._machine, wall=wall)
         own.renewal = not take and not give_up
@@ -122,7 +124,8 @@ class AddressLeases:
         ]
 
     def stop(self, *, wall: float) -> list[Operation]:
-        """Leave all addresses to others at once. Nothing if this machine's Lease has ended already."""
+        """Return the operations that leave all addresses to others at once. There are none if this machine's
+        Lease has ended already."""
         return [self._write(self._own, "", wall=wall)] if self._holder(self._own) else []
 
     @property
@@ -142,7 +145,8 @@ class AddressLeases:
         }
 
     def _end(self, name: str, *, wall: float) -> Operation:
-        """End the Lease of a machine, or make sure that it has not come back."""
+        """Return the operation that ends the Lease of a machine, or makes sure that the Lease has not come
+        back."""
         if self._holder(name):
             return self._write(name, "", wall=wall)
         record = self._records.get(name)

@@ -43,8 +43,8 @@ def nodes_with_endpoints(slices: Iterable[services_pb2.EndpointSlice]) -> set[st
 
 def turns(candidates: Mapping[str, Collection[str]], counts: Counter[str], node: str) -> dict[str, int]:
     """Return how many other nodes come before this one, for each free address that it may hold. Nodes with
-    fewer addresses come first. `candidates`: by address; `counts`: of addresses, by node. All nodes get the
-    same result from the same data."""
+    fewer addresses come first. `candidates` has the possible holders of each address, and `counts` the number
+    of addresses of each node. All nodes get the same result from the same data."""
     counts = counts.copy()
     found: dict[str, int] = {}
     for address in sorted(candidates):

@@ -72,9 +72,12 @@ class VirtualAddresses:
         api_server: str = "",
         why_prefer_others: Callable[[], str] = lambda: "",
     ) -> None:
-        """`vip`: the address of the control plane, which this machine may hold while its own apiserver, at
-        `api_server` ("host:port"), answers and knows a leader. "" on workers. `why_prefer_others`: why
-        another server would serve that address better, or "". `recorder` has to run."""
+        """Prepare to hold addresses.
+
+        `vip` is the address of the control plane, and "" on workers. This machine may hold it while its own
+        apiserver, at `api_server` ("host:port"), answers and knows a leader. `why_prefer_others` returns why
+        another server would serve that address better, or "". `recorder` has to be running.
+        """
         self._client = client
         self._node_name = node_name
         self._interface = interface
@@ -148,7 +151,8 @@ class VirtualAddresses:
             await self._stop()
 
     async def _try_step(self) -> float | None:
-        """Returns after how many seconds the next step is due; None: after the next change."""
+        """Do one step. Return the seconds until the next one is due, or None if it is due after the next
+        change."""
         try:
             pause = await self._step()
             self._problem = ""
@@ -213,7 +217,8 @@ class VirtualAddresses:
         return {address: max(at, self._in_use.get(address, 0.0)) for address, at in due.items()}
 
     def _due_of_services(self) -> dict[str, float]:
-        """Return the same for LoadBalancer Services. Free addresses are spread over the nodes."""
+        """Return the addresses of LoadBalancer Services that this machine may hold, and from when on
+        (monotonic). Free addresses are spread over the nodes."""
         own = self._interface.own_address()
         if own is None:
             return {}
@@ -235,7 +240,7 @@ class VirtualAddresses:
         return {address: at for address, at in due.items() if self._node_name in candidates[address]}
 
     async def _why_not_vip(self) -> str:
-        """Return why this server may not hold the control plane's address, or "". Asks its apiserver only
+        """Return why this server may not hold the control plane's address, or "". The apiserver is asked only
         when that matters."""
         preference, now = self._why_prefer_others(), self._clock.monotonic()
         if preference != self._preference:
@@ -261,8 +266,8 @@ class VirtualAddresses:
         return "" if is_held and self._api_failures < limit else problem
 
     async def _add(self, addresses: Collection[str]) -> None:
-        """Hold addresses that the Leases assign to this machine since now, unless a machine outside the
-        cluster uses them. The next step gives up those."""
+        """Hold addresses that the Leases have just assigned to this machine, unless a machine outside the
+        cluster uses them. The next step gives up the addresses that are in use."""
         users = await self._interface.find_users({IPv4Address(address) for address in addresses})
         for address in addresses:
             if hardware_address := users.get(IPv4Address(address)):
@@ -337,7 +342,7 @@ class VirtualAddresses:
             logger.error("cannot remove an address, the kernel will do it in %g s: %s", HOLD_SECONDS, error)
 
     def _pause(self, due: Mapping[str, float]) -> float | None:
-        """Return the seconds until the next step; None: it follows the next change."""
+        """Return the seconds until the next step, or None if it is due only after the next change."""
         now = self._clock.monotonic()
         times = [at for address, at in due.items() if address not in self._held]
         if self._held:

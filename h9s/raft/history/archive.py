@@ -37,7 +37,7 @@ from h9s.store.model import KeyRange, KeyValue, RevisionRecord
 log = logging.getLogger(__name__)
 
 _INSERT_BLOCK = "INSERT INTO blocks VALUES (?, ?, ?, ?, ?)"
-#: From a JSON list of "revision key".
+#: Inserts the keys from a JSON list of "revision key".
 _INSERT_KEYS = """
 INSERT OR IGNORE INTO keys
 SELECT substr(value, instr(value, ' ') + 1), CAST(value AS INTEGER) FROM json_each(?) ORDER BY 1, 2
@@ -50,12 +50,12 @@ class HistoryArchive(ArchiveReader, Protocol):
 
     @property
     def size_bytes(self) -> int:
-        """About how much disk space it takes."""
+        """The approximate disk space that the archive takes."""
         ...
 
     @property
     def is_damaged(self) -> bool:
-        """Whether something in it could not be read, so that it has to be replaced."""
+        """Whether a part of the archive could not be read, so that the archive has to be replaced."""
         ...
 
     def append(self, records: Sequence[RevisionRecord]) -> None:
@@ -81,7 +81,7 @@ class HistoryArchive(ArchiveReader, Protocol):
 
 
 class SqliteArchive:
-    """Implements `HistoryArchive`. `identity` names the cluster whose history it is."""
+    """A `HistoryArchive` in an SQLite file. `identity` names the cluster whose history it is."""
 
     def __init__(self, path: Path, *, identity: str) -> None:
         self._path = path
@@ -157,7 +157,7 @@ class SqliteArchive:
         self._measure()
 
     def prune(self, revision: int) -> None:
-        """Drops whole blocks, and only if there is much to drop."""
+        """Drop the whole blocks up to `revision`, but only if there is much to drop."""
         held, pruned = self.last_revision - self.first_revision, revision - self.first_revision
         if pruned <= 0 or pruned * 16 < held:
             return
@@ -221,7 +221,8 @@ class SqliteArchive:
 
     @contextmanager
     def _reading(self, after: int, up_to: int, *, checked: bool = True) -> Iterator[sqlite3.Connection]:
-        """A connection with a consistent view of the archive, which holds `after < r <= up_to`."""
+        """Yield a connection with a consistent view of the archive. If `checked`, raise HistoryNotHeldError
+        unless the archive holds the revisions `after < r <= up_to`."""
         try:
             with translated():
                 connection = self._readers.pop() if self._readers else connect_reader(self._path)

@@ -64,7 +64,7 @@ def connect_reader(path: Path) -> sqlite3.Connection:
 
 @contextmanager
 def transaction(writer: sqlite3.Connection) -> Iterator[None]:
-    """Commits everything within, or nothing."""
+    """Commit all statements of the `with` block, or none of them."""
     writer.execute("BEGIN IMMEDIATE")
     try:
         yield
@@ -77,7 +77,7 @@ def transaction(writer: sqlite3.Connection) -> Iterator[None]:
 
 @contextmanager
 def translated() -> Iterator[None]:
-    """Raises SQLite's disk errors as OSError, and others as ArchiveDamagedError."""
+    """Raise SQLite's disk errors as OSError, and its other errors as ArchiveDamagedError."""
     try:
         yield
     except sqlite3.OperationalError as error:

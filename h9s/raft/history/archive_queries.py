@@ -94,8 +94,8 @@ def _span(
 
 
 def _numbers(connection: sqlite3.Connection, statement: str, arguments: tuple[object, ...]) -> list[int]:
-    """One column of many rows, sorted. Fetched as one row, because each row would wait for the interpreter's
-    lock."""
+    """Return the sorted revisions that the statement selects. They are fetched as one row, because each row
+    would wait for the interpreter's lock."""
     gathered = f"SELECT json_group_array(revision) FROM ({statement})"
     (found,) = connection.execute(gathered, arguments).fetchone()
     numbers: list[int] = json.loads(found)
@@ -104,7 +104,8 @@ def _numbers(connection: sqlite3.Connection, statement: str, arguments: tuple[ob
 
 
 def _block(connection: sqlite3.Connection, revision: int, columns: str) -> tuple[Any, ...]:
-    """Columns of the block that has the revision."""
+    """Return these columns of the block that has the revision. Raises ArchiveDamagedError if no block has
+    it."""
     statement = f"SELECT {columns}, last >= ? FROM blocks WHERE first <= ? ORDER BY first DESC LIMIT 1"
     row: tuple[Any, ...] | None = connection.execute(statement, (revision, revision)).fetchone()
     if row is None or not row[-1]:
@@ -113,7 +114,7 @@ def _block(connection: sqlite3.Connection, revision: int, columns: str) -> tuple
 
 
 def _whole(connection: sqlite3.Connection, revisions: Sequence[int]) -> Iterator[RevisionRecord]:
-    """These ascending revisions with all changes. Each block is read once."""
+    """Yield these revisions, which must be ascending, with all their changes. Each block is read once."""
     wanted = set(revisions)
     last = 0
     for revision in revisions:

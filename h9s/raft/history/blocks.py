@@ -99,13 +99,13 @@ _COMPRESSED_REVISIONS = 2000
 
 
 def rows_of(records: Sequence[RevisionRecord]) -> list[Row]:
-    """Rows for consecutive revisions."""
+    """Return the rows that store these consecutive revisions, one row for each block."""
     compress = len(records) <= _COMPRESSED_REVISIONS
     return [row_of(block, compress=compress) for block in _blocks(records)]
 
 
 def row_of(records: Sequence[RevisionRecord], *, compress: bool = True) -> Row:
-    """One row for all revisions."""
+    """Return one row that stores all these revisions."""
     data = encode(records, compress=compress)
     earliest_ms = min(record.time_ms for record in records)
     return records[0].revision, records[-1].revision, earliest_ms, zlib.crc32(data), data

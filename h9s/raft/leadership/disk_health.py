@@ -20,7 +20,8 @@ _MAX_LAG = 1000
 
 
 class LeaderEligibility:
-    """Why a replica should not lead, by replica; empty if it may. `own`: the reason against this one."""
+    """The reason why each replica should not lead, which is empty if it may. `own` is the reason against this
+    replica."""
 
     def __init__(
         self, *, core: RaftCore, is_connected: Callable[[str], bool], level_of: Callable[[str], int]
@@ -32,7 +33,7 @@ class LeaderEligibility:
         self.own = ""
 
     def update(self, name: str, reason_against: str) -> None:
-        """The replica `name` gives that reason against itself."""
+        """Record the reason that the replica `name` gives against its own leadership."""
         if reason_against or self._reasons:
             self._reasons[name] = reason_against
 
@@ -42,7 +43,7 @@ class LeaderEligibility:
 
     def successors(self) -> Collection[str]:
         """Return the connected voters that could lead instead of this replica, those with the newest version
-        first. If none is eligible, all of them."""
+        first. If none is eligible, return all connected voters."""
         connected = [
             name for name in (str(voter.id) for voter in self._core.others) if self._is_connected(name)
         ]
@@ -73,7 +74,8 @@ class FullDiskLeadershipTransfer:
         self._next_at = float("-inf")
 
     def consider(self) -> None:
-        """Check this while the replica leads, as often as you like."""
+        """Begin a transfer if the disk is full and an eligible successor exists. Call this while the replica
+        leads, as often as you like."""
         now = self._monotonic()
         if not self._eligibility.own or now < self._next_at or not self._eligibility.has_eligible_successor():
             return
@@ -94,7 +96,8 @@ class SlowDiskLeadershipTransfer:
         self._since = 0.0
 
     def advance(self) -> None:
-        """Called at every tick."""
+        """Check how long the current write has taken, and begin a transfer if the disk hangs. Call this at
+        every tick."""
         batch, now = self._core.journal.current_write, self._core.monotonic()
         if batch is not self._batch or not self._core.is_leader:
             self._batch, self._since = batch, now

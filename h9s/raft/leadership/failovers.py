@@ -28,17 +28,18 @@ class FailoverLog:
         self._loss: tuple[float, Failover.Cause.ValueType] | None = None
 
     def connected(self, replica_id: str) -> None:
-        """There is a connection to that replica. If it still leads, only the connection was lost."""
+        """Record a connection to that replica. If it still leads, only the connection had been lost."""
         if replica_id == self._leader_id and self._is_known:
             self._loss = None
 
     def disconnected(self, replica_id: str, *, last_heard: float) -> None:
-        """The connection to that replica is broken. `last_heard`: the last message of the leader."""
+        """Record that the connection to that replica is broken. `last_heard` is the time of the leader's last
+        message."""
         if replica_id == self._leader_id:
             self._lose(Failover.CONNECTION_LOST, last_heard)
 
     def no_leader(self, *, last_heard: float) -> None:
-        """This replica knows no leader that accepts writes."""
+        """Record that this replica knows no leader that accepts writes."""
         self._is_known = False
         if self._leader_id == self._replica_id:
             self._lose(Failover.STEPPED_DOWN, self._clock.monotonic())
@@ -46,8 +47,8 @@ class FailoverLog:
             self._lose(Failover.TRANSFER, last_heard)
 
     def leader(self, leader_id: str, term: int) -> None:
-        """That replica leads. A replica that never missed the previous leader cannot tell what happened, and
-        records nothing."""
+        """Record that this leader has taken over. A replica that never missed the previous leader cannot tell
+        what happened, and records no failover."""
         if self._loss is not None and term > self._term:
             since, cause = self._loss
             leaderless = self._clock.monotonic() - since

@@ -78,13 +78,14 @@ class PreVote:
         return False
 
     def after_tick(self, *, term_before: int) -> None:
-        """A candidate without a majority asks again soon."""
+        """Shorten the wait if the tick has begun an election, so that a candidate without a majority asks
+        again soon."""
         if self._core.role == "candidate" and self._core.term > term_before:
             self._wait(_CANDIDACY)
             self._candidate_until = self._core.next_deadline()
 
     def heard_from_leader(self) -> None:
-        """An AppendEntries of the current term came."""
+        """Record that an AppendEntries of the current term has arrived, and end any pre-vote."""
         self.last_heard = self._core.monotonic()
         self._leader_lost_until = float("-inf")
         self._early_requests.clear()
@@ -95,7 +96,7 @@ class PreVote:
         self._may_campaign = self._may_campaign and self._successor_in_term == self._core.term
 
     def discount_stall(self, seconds: float) -> None:
-        """This process did not run for that long, so that time does not count as silence of the leader."""
+        """Do not count the `seconds` in which this process did not run as silence of the leader."""
         core, now = self._core, self._core.monotonic()
         self.last_heard = min(self.last_heard + seconds, now)
         if not core.is_leader and now >= self._leader_lost_until:
@@ -103,7 +104,7 @@ class PreVote:
             core.set_election_deadline(min(core.next_deadline() + seconds, latest))
 
     def lost_connection(self, name: str) -> None:
-        """The connection to `name` is broken. If that was the leader, a pre-vote is due soon."""
+        """Schedule a pre-vote soon, if the broken connection to `name` was the one to the leader."""
         core = self._core
         if core.is_leader or name != core.leader_id or not core.is_voter:
             return
@@ -118,7 +119,7 @@ class PreVote:
             self.receive_request(asker, question)
 
     def receive_request(self, name: str, message: log_pb2.PeerMessage) -> None:
-        """Another replica asks for a pre-vote: grant it, or do not answer."""
+        """Grant the pre-vote that another replica asks for, or do not answer."""
         core, request = self._core, message.pre_vote_request
         last = core.journal[-1]
         theirs, ours = (request.last_log_term, request.last_log_index), (last.term, last.index)
@@ -140,8 +141,8 @@ class PreVote:
         return self._may_campaign or self._core.monotonic() < self._candidate_until
 
     def _insists_on_own(self, name: str) -> bool:
-        """Return whether to refuse a replica whose id sorts later, because this one has asked as well. Only
-        once: the others may not grant this one's pre-vote."""
+        """Return whether to refuse a replica whose id sorts later, because this one has asked as well. It
+        refuses only once, because the others may not grant this replica's pre-vote."""
         is_new = (name, self._core.term) not in self._refused_once
         if not (self._is_asking and self._core.replica_id < name and is_new):
             return False
@@ -149,7 +150,8 @@ class PreVote:
         return True
 
     def _yield_to(self, name: str) -> None:
-        """Wait for the other replica's election. Only once in a term: it may not get a majority."""
+        """Wait for the other replica's election. Do so only once in a term, because it may not get a
+        majority."""
         core = self._core
         if (name, core.term) in self._yielded:
             return
@@ -160,7 +162,7 @@ class PreVote:
         core.set_election_deadline(max(before, core.next_deadline()))
 
     def receive_grant(self, name: str, granted: log_pb2.PreVoteGranted) -> None:
-        """Another replica would vote for this one."""
+        """Handle the answer of a replica that would vote for this one."""
         if not self._is_asking or granted.round != self._round:
             return
         self._granted.add(name)
@@ -169,7 +171,8 @@ class PreVote:
             self._may_campaign = True
 
     def campaign_now(self) -> None:
-        """The leader transfers its leadership to this replica: no pre-vote is needed."""
+        """Allow an election without a pre-vote, because the leader transfers its leadership to this
+        replica."""
         self._may_campaign, self._successor_in_term = True, self._core.term
 
     def _ask(self, now: float) -> None:

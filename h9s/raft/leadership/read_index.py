@@ -33,7 +33,7 @@ class _Round:
     waiters: list[Waiter]
     read_index: int = 0
     request: int = 0
-    #: Of the core, when the round began. The majority is another one after a change.
+    #: How often the members had changed when the round began. A change makes another majority.
     configuration_changes: int = 0
     #: By follower: the sequence that it has to acknowledge.
     required: dict[str, int] = field(default_factory=dict)
@@ -67,7 +67,7 @@ class ReadIndex:
         return self._round is None and not self._waiting
 
     def advance(self) -> None:
-        """Finish, give up or start a round. Called at every tick."""
+        """Finish, give up or start a round. Call this at every tick."""
         if self._round is not None and self._is_lost(self._round):
             self._waiting = self._round.waiters + self._waiting
             self._round = None
@@ -79,7 +79,8 @@ class ReadIndex:
                 self._start()
 
     def receive_request(self, name: str, request: int) -> None:
-        """A follower asks for a read index."""
+        """Answer a follower that asks for a read index. The answer is 0 if this replica cannot confirm that
+        it leads."""
 
         def respond(waiter: Waiter) -> None:
             response = log_pb2.PeerMessage()
@@ -93,7 +94,8 @@ class ReadIndex:
             waiter.cancel()
 
     def receive_response(self, name: str, request: int, read_index: int) -> None:
-        """The leader's response; 0 means that it could not confirm its leadership."""
+        """Handle the leader's response. A `read_index` of 0 means that it could not confirm its
+        leadership."""
         current = self._round
         if current is None or current.leader_id != name or current.request != request:
             return
@@ -168,7 +170,7 @@ class AppliedIndexWaiters:
         await future
 
     def advance(self) -> None:
-        """Continue the reads whose entry is applied. Called at every tick."""
+        """Continue the reads whose entry is applied. Call this at every tick."""
         if not self._waiting:
             return
         applied = self._core.applied_index

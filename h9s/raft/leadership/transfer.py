@@ -15,7 +15,7 @@ log = logging.getLogger(__name__)
 
 
 class LeadershipTransfer:
-    """The transfer of one replica's leadership; one at a time."""
+    """Transfers the leadership of one replica. Only one transfer runs at a time."""
 
     def __init__(
         self,
@@ -24,26 +24,27 @@ class LeadershipTransfer:
         successors: Callable[[], Collection[str]],
         wake: Callable[[], None],
     ) -> None:
-        """`successors`: the connected voters that could lead, the best first."""
+        """Prepare for transfers. `successors` returns the connected voters that could lead, the best
+        first."""
         self._core = core
         self._send = send
         self._successors = successors
         self._wake = wake
-        self._target = ""
+        self._wanted_successor = ""
         self._must_choose = False
         self._until_known = False
         self._taken_over: asyncio.Future[None] | None = None
 
     async def run(self, *, target: str = "", timeout: float, until_known: bool = False) -> bool:
-        """Transfer the leadership to `target`, or to any voter that has all entries; whether it was taken
-        over.
+        """Transfer the leadership to `target`, or to any voter that has all entries. Return whether it was
+        taken over.
 
-        Nothing may be proposed meanwhile. Gives up after `timeout` seconds. With `until_known`, also wait
-        until the new leader has been heard from.
+        Nothing may be proposed meanwhile. The call gives up after `timeout` seconds. With `until_known`, also
+        wait until the new leader has been heard from.
         """
         self._until_known = until_known
         self._taken_over = taken_over = asyncio.get_running_loop().create_future()
-        self._target, self._must_choose = target, True
+        self._wanted_successor, self._must_choose = target, True
         self._wake()
         try:
             async with time_limit(timeout):
@@ -62,8 +63,8 @@ class LeadershipTransfer:
         return self._taken_over is None
 
     def advance(self) -> None:
-        """Choose the successor once this replica has applied everything and the successor has it. Called at
-        every tick."""
+        """Choose the successor once this replica has applied all entries and the successor has them. Call
+        this at every tick."""
         if self._taken_over is None:
             return
         if not self._core.is_leader:
@@ -76,7 +77,7 @@ class LeadershipTransfer:
     def _choose_successor(self) -> None:
         last = self._core.last_index
         for name in self._successors():
-            if self._target in ("", name) and self._core.match_index(name) == last:
+            if self._wanted_successor in ("", name) and self._core.match_index(name) == last:
                 message = log_pb2.PeerMessage(term=self._core.term)
                 message.timeout_now.SetInParent()
                 self._must_choose = not self._send(name, message)

@@ -66,7 +66,7 @@ class DiskSpace:
 
     @property
     def explanation(self) -> str:
-        """How much is free, in words."""
+        """How much space is free, in words."""
         return (
             f"only {self.free_bytes // _MIB} MiB of disk are free, and {self.reserve_bytes // _MIB} MiB are "
             "kept in reserve (diskReserveBytes)"

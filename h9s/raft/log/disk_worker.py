@@ -15,8 +15,8 @@ class DiskWork(Protocol):
     """Slow work in steps."""
 
     def advance(self) -> bool:
-        """Do the next step; whether there is another one. Must not raise: an error ends the work and is
-        raised on the event loop."""
+        """Do the next step, and return whether there is another one. This must not raise: an error ends the
+        work and is raised on the event loop."""
         ...
 
 
@@ -41,7 +41,7 @@ class DiskWorker(Protocol):
 
 
 class DiskThread:
-    """A thread that is created for the first work."""
+    """A `DiskWorker` with a thread of its own, which is created when the first work starts."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop

@@ -30,11 +30,11 @@ class JournalObserver(Protocol):
     """Follows the changes of the log after it was opened."""
 
     def appended(self, index: int, command: bytes) -> None:
-        """An entry was appended. It may not be on disk yet."""
+        """Take note of an entry that was appended. It may not be on disk yet."""
         ...
 
     def truncated(self, index: int) -> None:
-        """The entries from `index` on were removed because of a conflict."""
+        """Take note that the entries from `index` on were removed because of a conflict."""
         ...
 
 
@@ -93,7 +93,7 @@ class Journal:
 
     @property
     def synced_index(self) -> int:
-        """The entries up to this index survive a power failure."""
+        """The index up to which the entries survive a power failure."""
         return self._synced_index
 
     @property
@@ -108,11 +108,12 @@ class Journal:
             self._write(self._next_batch(), wait=True)
 
     def use_worker(self, worker: DiskWorker) -> None:
-        """From now on `begin_sync` and `mark_synced` write on the worker, and do not wait for it."""
+        """Let `begin_sync` and `mark_synced` write on the worker from now on, without waiting for it."""
         self._worker = worker
 
     def measure_syncs(self, measure: Callable[[Callable[[], None]], None]) -> None:
-        """From now on `measure` gets each sync, to call it. That may be on the worker's thread."""
+        """Pass each sync to `measure` from now on, which has to call it. That may happen on the worker's
+        thread."""
         self._segments.run_sync = measure
 
     @property
@@ -136,12 +137,13 @@ class Journal:
             self._write(self._next_batch(), wait=False)
 
     def finish_write(self) -> None:
-        """If the current write has ended, count its entries as synced. Raises its error."""
+        """Count the entries of the current write as synced, if it has ended. Raise its error if it has
+        failed."""
         if self._batch is not None and self._batch.has_ended:
             self._finish(self._batch)
 
     def join(self) -> None:
-        """Wait for the current write. Raises its error."""
+        """Wait for the current write. Raise its error if it has failed."""
         if self._worker is not None and self._batch is not None:
             self._worker.join()
             self._finish(self._batch)
@@ -230,10 +232,10 @@ class Journal:
         self._commit_index = max(self._commit_index, index)
 
     def compact(self, index: int) -> list[str]:
-        """Drop the entries before `index` from memory. Returns the segments that are not needed any more,
-        for `remove`.
+        """Drop the entries before `index` from memory. Return the segments that are not needed any more, for
+        `remove`.
 
-        Only after a snapshot that holds these entries survives a power failure.
+        Call this only after a snapshot that holds these entries survives a power failure.
         """
         if not self._entries or index <= self._entries[0].index:
             return []
@@ -241,7 +243,8 @@ class Journal:
         return self._segments.release(index)
 
     def remove(self, segments: Sequence[str]) -> None:
-        """Delete the segments that `compact` returned. May run on another thread. Raises JournalError."""
+        """Delete the segments that `compact` returned. This may run on another thread. Raises
+        JournalError."""
         self._segments.remove(segments)
 
     def _forget_before(self, index: int) -> None:
@@ -335,6 +338,6 @@ class Journal:
         self._entries, self._term, self._voted_for = found.entries, found.term, found.voted_for
         if found.torn is not None:
             self._on_torn_tail(found.torn)
-        self._segments.adopt(found.segments, hard_state=self._hard_state_record())
+        self._segments.open(found.segments, hard_state=self._hard_state_record())
         self._synced_index = self._entries[-1].index if self._entries else 0
         self._commit_index = min(found.commit_index, self._synced_index)

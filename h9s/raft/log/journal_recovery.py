@@ -46,7 +46,7 @@ class Segment(NamedTuple):
 
 @dataclass
 class Replayed:
-    """What the files contain."""
+    """What the files of a journal contain."""
 
     entries: list[Entry] = field(default_factory=list)
     term: int = 0
@@ -60,12 +60,12 @@ class Replayed:
 
 
 def segment_name(number: int) -> str:
-    """Return the name of the segment's file; sorts by number."""
+    """Return the name of the segment's file. The names sort by number."""
     return f"{_PREFIX}{number:08d}{_SUFFIX}"
 
 
 def segment_number(name: str) -> int:
-    """Return the inverse of `segment_name`."""
+    """Return the number of the segment whose file has this name."""
     return int(name.removeprefix(_PREFIX).removesuffix(_SUFFIX))
 
 
@@ -149,7 +149,8 @@ def _replay_segment(found: Replayed, data: bytes, *, identity: str, name: str, i
 
 
 def _check_mark(found: Replayed, mark: records.Record) -> None:
-    """A mark at the beginning of a segment also tells the size of the previous one."""
+    """Take the commit index from a mark. A mark at the beginning of a segment also has the size of the
+    previous segment; raise JournalCorruptError if less of it was found."""
     found.commit_index = max(found.commit_index, mark.term)
     (size,) = _PREVIOUS_SIZE.unpack_from(mark.payload, len(_MARK))
     if size and found.segments and found.segments[-1].size_bytes < size:

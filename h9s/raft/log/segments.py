@@ -18,7 +18,7 @@ from h9s.raft.log.storage import AppendFile, Storage
 
 
 class Batch:
-    """One write to the journal. Implements `h9s.raft.log.disk_worker.DiskWork`."""
+    """One write to the journal. It implements `h9s.raft.log.disk_worker.DiskWork`."""
 
     def __init__(self, data: bytes, *, highest_index: int = 0, is_mark: bool = False) -> None:
         self.data = data
@@ -49,7 +49,7 @@ class Batch:
 
 
 class Segments:
-    """One replica's segments. Call `adopt` before anything is written."""
+    """The segment files of one replica. Call `open` before anything is written."""
 
     def __init__(self, storage: Storage, *, identity: str, segment_bytes: int) -> None:
         self._storage = storage
@@ -67,7 +67,7 @@ class Segments:
         #: Calls each sync, on the thread that writes.
         self.run_sync: Callable[[Callable[[], None]], None] = operator.call
 
-    def adopt(self, found: Sequence[Segment], *, hard_state: bytes) -> None:
+    def open(self, found: Sequence[Segment], *, hard_state: bytes) -> None:
         """Continue after the segments that recovery found, or create the first one. Raises OSError,
         JournalError."""
         self.size_bytes = sum(segment.size_bytes for segment in found)
@@ -107,7 +107,8 @@ class Segments:
         return batch
 
     def finish(self, batch: Batch) -> None:
-        """Count a batch that has ended. Raises its error; nothing may be written after one."""
+        """Count a batch that has ended. Raise its error if it has failed; nothing may be written after
+        that."""
         if batch.error is not None:
             raise batch.error
         self._size += len(batch.data)
@@ -126,7 +127,7 @@ class Segments:
     # --- dropping ----------------------------------------------------------------------------
 
     def release(self, index: int) -> list[str]:
-        """Forget the full segments without an entry above `index`. Returns their names, oldest first."""
+        """Forget the full segments without an entry above `index`. Return their names, the oldest first."""
         released = []
         while self._full and self._full[0].last_index <= index:
             segment = self._full.pop(0)
@@ -135,7 +136,7 @@ class Segments:
         return released
 
     def remove(self, names: Sequence[str]) -> None:
-        """Delete released segments in this order. May run on another thread. Raises JournalError."""
+        """Delete released segments in this order. This may run on another thread. Raises JournalError."""
         for name in names:
             try:
                 self._storage.remove(name)
@@ -157,7 +158,8 @@ class Segments:
         return encode_mark(self._size, commit_index=commit_index)
 
     def _header(self, hard_state: bytes, *, commit_index: int, previous_size: int) -> bytes:
-        """Each segment begins with the hard state, so that all earlier ones can be deleted."""
+        """Return the first bytes of a new segment. They include the hard state, so that all earlier segments
+        can be deleted."""
         data = records.encode_header(self._identity) + hard_state
         return data + encode_mark(len(data), commit_index=commit_index, previous_size=previous_size)
 

@@ -17,7 +17,7 @@ class AppendFile(Protocol):
     """A file that only grows. After an OSError its durable content is unknown."""
 
     def append(self, data: bytes | memoryview) -> None:
-        """Write at the end. Durable after `sync`."""
+        """Write at the end of the file. The data is durable after `sync`."""
         ...
 
     def sync(self) -> None:
@@ -25,7 +25,7 @@ class AppendFile(Protocol):
         ...
 
     def close(self) -> None:
-        """Close it without syncing."""
+        """Close the file without syncing it."""
         ...
 
 
@@ -33,7 +33,7 @@ class Storage(Protocol):
     """A folder of files."""
 
     def names(self) -> list[str]:
-        """Return all files, sorted."""
+        """Return the names of all files, sorted."""
         ...
 
     def read(self, name: str) -> bytes:
@@ -67,7 +67,7 @@ class Storage(Protocol):
 
 
 class FileStorage:
-    """A real folder."""
+    """A `Storage` in a folder of the file system."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder

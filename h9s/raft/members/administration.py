@@ -10,8 +10,8 @@ from h9s.raft.node import RaftNode
 
 
 class Administration:
-    """The requests to one replica. All may be repeated. All but `announce` raise NotLeaderError if the
-    replica does not lead."""
+    """Carries out the administrator's requests to one replica. Every request may be repeated. All but
+    `announce` raise NotLeaderError if the replica does not lead."""
 
     def __init__(self, node: RaftNode, transfer_leadership: Callable[[str], Awaitable[bool]]) -> None:
         self._node = node
@@ -23,7 +23,7 @@ class Administration:
         self, replica_id: str, *, api_address: str, peer_address: str, promote: bool = False, timeout: float
     ) -> None:
         """Add a replica that was prepared with `init --join` as a learner. With `promote` it becomes a voter
-        once it has caught up. Errors as of `Reconfiguration.change`."""
+        once it has caught up. Raises the errors of `Reconfiguration.change`."""
         if not replica_id or not api_address or not peer_address:
             raise InvalidError("a replica to add needs an id, an API address and a peer address")
 
@@ -45,7 +45,8 @@ class Administration:
         await self._reconfiguration.change(decide, timeout=timeout)
 
     def announce(self, replica_id: str, peer_address: str) -> None:
-        """Also try this address for a member, unless it is connected. Raises NotFoundError."""
+        """Add an address at which to try a member, unless it is connected. Raises NotFoundError if it is no
+        member."""
         if self._membership.effective.get(replica_id) is None:
             raise NotFoundError(f"replica {replica_id} is not a member")
         if replica_id not in self._node.peers.hellos:

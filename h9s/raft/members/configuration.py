@@ -43,7 +43,7 @@ class Member:
 
 @dataclass(frozen=True)
 class Configuration:
-    """All members, sorted by id. Empty if they are not known yet.
+    """The members of a cluster, sorted by id. There are none while they are not known yet.
 
     `retired` are former members. They are told to stop, and cannot be added again.
     """
@@ -58,7 +58,7 @@ class Configuration:
 
     @classmethod
     def decode(cls, data: bytes) -> Configuration:
-        """Return the inverse of `encode`."""
+        """Return the configuration that `encode` has made into these bytes."""
         message = log_pb2.Configuration.FromString(data)
         names = [field.name for field in fields(Member)]
         members = [Member(**{name: getattr(member, name) for name in names}) for member in message.members]
@@ -67,7 +67,7 @@ class Configuration:
         )
 
     def encode(self) -> bytes:
-        """Return a `log_pb2.Configuration`."""
+        """Return the configuration as a serialized `log_pb2.Configuration`."""
         message = log_pb2.Configuration()
         for member in self.members:
             message.members.add(**asdict(member))
@@ -149,8 +149,8 @@ class Configuration:
         return Configuration.of(others, retired=self._with_retired(replica_id))
 
     def with_incarnation(self, replica_id: str, incarnation: int) -> Configuration:
-        """The replica has lost its data: make it a learner that becomes again what it was once it has caught
-        up."""
+        """Make a replica that has lost its data a learner with a new incarnation. It becomes again what it
+        was once it has caught up."""
         member = self._member(replica_id)
         if member.incarnation == incarnation:
             return self

@@ -34,7 +34,7 @@ class Membership:
 
     @property
     def index(self) -> int:
-        """The index of its entry."""
+        """The index of the entry with the configuration in effect."""
         return self._stack[-1][0]
 
     @property
@@ -77,13 +77,13 @@ class Membership:
     # --- following the log -------------------------------------------------------------------
 
     def appended(self, index: int, command: bytes) -> None:
-        """An entry was appended to the log."""
+        """Put the configuration of an appended entry into effect, if the entry has one."""
         if command[:1] == CONFIGURATION_COMMAND:
             self._stack.append((index, Configuration.decode(command[1:])))
             self.on_change()
 
     def truncated(self, index: int) -> None:
-        """The entries from `index` on were removed from the log."""
+        """Forget the configurations in the entries from `index` on, which were removed from the log."""
         before = len(self._stack)
         while len(self._stack) > 1 and self._stack[-1][0] >= index:
             self._stack.pop()
@@ -93,8 +93,8 @@ class Membership:
     def reset_to_snapshot(
         self, index: int, configuration: Configuration | None, log: Iterable[Entry]
     ) -> None:
-        """Begin with the configuration of a snapshot of `index`; None if it has none. `log` is what follows
-        it."""
+        """Begin with the configuration of the snapshot at `index`, which is None if the snapshot has none.
+        `log` has the entries that follow the snapshot."""
         base = (0, self._initial) if configuration is None else (index, configuration)
         found = (
             (entry.index, Configuration.decode(entry.command[1:]))

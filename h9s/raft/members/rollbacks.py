@@ -38,7 +38,8 @@ class _Progress:
 
 
 class Rollbacks:
-    """Sees every message that one replica sends or receives."""
+    """Detects a rolled-back disk from the messages that one replica sends and receives. It has to see all of
+    them."""
 
     def __init__(self, core: RaftCore, send: SendFunction, connected: Collection[str]) -> None:
         self._core, self._send, self._connected = core, send, connected
@@ -86,7 +87,7 @@ class Rollbacks:
         return False
 
     def advance(self) -> None:
-        """Ask the others again, or go on without their answer. Called at every tick."""
+        """Ask the others again, or go on without their answer. Call this at every tick."""
         if not self._request:
             return
         core, now = self._core, self._core.monotonic()

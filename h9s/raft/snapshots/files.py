@@ -33,12 +33,12 @@ class SnapshotInfo(NamedTuple):
 
     @property
     def name(self) -> str:
-        """The file's name; sorts by index."""
+        """The name of the snapshot's file. The names sort by index."""
         return f"{_PREFIX}{self.last_index:020d}-{self.last_term:010d}{_SUFFIX}"
 
     @classmethod
     def of(cls, name: str) -> SnapshotInfo:
-        """Return the inverse of `name`."""
+        """Return the snapshot whose file has this name."""
         index, term = name.removeprefix(_PREFIX).removesuffix(_SUFFIX).split("-")
         return cls(int(index), int(term))
 
@@ -48,7 +48,8 @@ class SnapshotFiles:
     files."""
 
     def __init__(self, storage: Storage, *, identity: str, examine_only: bool = False) -> None:
-        """With `examine_only`, nothing in the folder is changed."""
+        """Open the folder, and clean up after interrupted writes. With `examine_only`, nothing in the folder
+        is changed."""
         self._storage = storage
         self._identity = identity
         self._numbers = count()
@@ -96,7 +97,7 @@ class SnapshotFiles:
     def write(self, info: SnapshotInfo, parts: Iterable[bytes], *, configuration: bytes = b"") -> None:
         """Write a snapshot. It survives a power failure once this returns. Raises OSError.
 
-        `configuration`: the members at that entry, if they had ever been changed.
+        `configuration` has the members at that entry, if they had ever been changed.
         """
         self._write(info, self._encoded(parts, configuration))
 
@@ -106,7 +107,7 @@ class SnapshotFiles:
         self._write(info, (content[start : start + _SYNC_BYTES] for start in steps))
 
     def content(self, info: SnapshotInfo) -> memoryview:
-        """Return a whole file, to send it. Valid even after the file is removed."""
+        """Return the content of a snapshot's file, to send it. It stays valid after the file is removed."""
         return self._storage.map(info.name)
 
     def parts(self, info: SnapshotInfo) -> Iterator[bytes]:
@@ -135,7 +136,7 @@ class SnapshotFiles:
         return b""
 
     def remove_old(self) -> None:
-        """Keep the newest two."""
+        """Remove all snapshots but the newest two."""
         for info in self.infos()[:-_KEPT]:
             self._storage.remove(info.name)
 

@@ -35,9 +35,12 @@ class DataReport:
 
     @property
     def last(self) -> tuple[int, int]:
-        """(term, index) of the last entry. By Raft's rule the greater one is more up to date."""
-        ends = [(entry.term, entry.index) for entry in self.journal.entries[-1:]]
-        ends += [(info.last_term, info.last_index) for info in self.snapshots]
+        """The term and the index of the last entry. By Raft's rule, the log with the greater pair is more up
+        to date."""
+        ends = [(info.last_term, info.last_index) for info in self.snapshots]
+        if self.journal.entries:
+            entry = self.journal.entries[-1]
+            ends.append((entry.term, entry.index))
         return max(ends, default=(0, 0))
 
     @property

@@ -97,15 +97,16 @@ class SnapshotInstaller:
         self._send_part(name, 0, length=0)
 
     def disconnected(self, name: str) -> None:
-        """Stop sending. The transfer begins again when the follower needs it."""
+        """Stop sending to the follower `name`. The transfer begins again when the follower needs it."""
         self._outgoing.pop(name, None)
 
     def stop_sending(self) -> None:
-        """This replica does not lead any more."""
+        """Stop all outgoing transfers, because this replica does not lead any more."""
         self._outgoing.clear()
 
     def receive_ack(self, name: str, ack: log_pb2.InstallAck) -> None:
-        """The follower has received a part, or installed the snapshot."""
+        """Send the next part after a follower's acknowledgement, or end the transfer if it has installed the
+        snapshot."""
         outgoing = self._outgoing.get(name)
         if outgoing is None or ack.last_index != outgoing.info.last_index:
             return
@@ -129,7 +130,7 @@ class SnapshotInstaller:
     # --- the follower's end ------------------------------------------------------------------
 
     def receive_part(self, name: str, install: log_pb2.InstallSnapshot) -> None:
-        """The leader has sent a part."""
+        """Take a part from the leader, and install the snapshot once it is complete."""
         info = SnapshotInfo(install.last_index, install.last_term)
         if info.last_index <= self._core.applied_index:
             self._acknowledge(name, info.last_index, installed=True)

@@ -17,15 +17,18 @@ from h9s.store.state_machine import StateMachine
 def load_state(
     machine: StateMachine, *, snapshots: SnapshotFiles, journal: Journal, membership: Membership
 ) -> int:
-    """Restore the state and the members; returns the index of the last applied entry. The rest of the log is
-    applied when a leader says that it is committed. Raises JournalCorruptError, SnapshotCorruptError."""
+    """Restore the state and the members, and return the index of the last applied entry. The rest of the log
+    is applied when a leader says that it is committed. Raises JournalCorruptError, SnapshotCorruptError."""
     _restore_snapshot(machine, snapshots=snapshots, journal=journal, membership=membership)
     return _apply_committed(machine, journal)
 
 
 def _apply_committed(machine: StateMachine, journal: Journal) -> int:
-    """Before the replica joins the others: one that is busy applying old entries notices too late that the
-    leader is gone."""
+    """Apply the entries that are known to be committed, and return the last applied index.
+
+    This happens before the replica joins the others, because a replica that is busy applying old entries
+    notices too late that the leader is gone.
+    """
     if not journal:
         return 0
     first = journal[0].index

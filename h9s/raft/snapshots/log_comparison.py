@@ -23,7 +23,7 @@ class ReplicaLog(NamedTuple):
 
     @property
     def is_undamaged(self) -> bool:
-        """Whether nothing in it is damaged."""
+        """Whether no part of the data is damaged."""
         return not self.report.problems
 
 

@@ -43,7 +43,7 @@ def create_log(
 ) -> None:
     """Fill an empty data folder. `snapshot` is the state after the entry `at`; nobody got a vote in `term`.
 
-    `configuration`: the members, if not those from the settings. Raises UsageError.
+    `configuration` has the members, if they are not those from the settings. Raises UsageError.
     """
     try:
         files = SnapshotFiles(FileStorage(data_dir / SNAPSHOTS), identity=cluster_id)
@@ -69,11 +69,12 @@ def _with_restored_records(snapshot: StateSnapshot) -> StateSnapshot:
 def create_recovered_log(
     folder: Path, report: DataReport, *, cluster_id: str, member: Member, former: Configuration
 ) -> int:
-    """Fill the empty `folder` with the data of a cluster that has only `member`; returns its first revision.
+    """Fill the empty `folder` with the data of a cluster that has only `member`, and return its first
+    revision.
 
-    It begins with the state after the whole log in `report`. The revision jumps ahead as in a restored
-    cluster (see `h9s.store.state_snapshot`), because the lost replicas may have shown revisions that this
-    one never had. `former`: the members until now. Raises UsageError.
+    The cluster begins with the state after the whole log in `report`. The revision jumps ahead as in a
+    restored cluster (see `h9s.store.state_snapshot`), because the lost replicas may have shown revisions that
+    this one never had. `former` has the members until now. Raises UsageError.
     """
     term, index = report.last
     if not index:

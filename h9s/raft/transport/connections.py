@@ -51,7 +51,7 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True)
 class TlsFiles:
-    """PEM files: the cluster's CA, this replica's certificate and key."""
+    """The PEM files of a replica: the cluster's CA, and the replica's certificate and key."""
 
     ca: Path
     certificate: Path
@@ -83,7 +83,8 @@ class TlsPeerConnections:
         rng: random.Random,
         hello: PeerHello,
     ) -> None:
-        """`hello`: what this replica says of itself. The addresses there may differ from `listen`."""
+        """Prepare the connections. `hello` is what this replica says of itself; its addresses may differ from
+        `listen`."""
         self.cluster_id = cluster_id
         self.replica_id = replica_id
         self.hello = hello
@@ -104,7 +105,7 @@ class TlsPeerConnections:
         self.refusals = RefusedConnections(monotonic=loop.time)
 
     async def open(self) -> None:
-        """Listen. Raises UsageError if the address is not available."""
+        """Listen for the other replicas. Raises UsageError if the address is not available."""
         host, port = split_address(self.listen)
         self.reload_certificates()
         context = self._tls.context(ssl.Purpose.CLIENT_AUTH)
@@ -129,7 +130,7 @@ class TlsPeerConnections:
         self._dial_all()
 
     def set_peers(self, addresses: Mapping[str, Sequence[str]]) -> None:
-        """Existing connections stay."""
+        """Set the peers and their possible addresses. Existing connections stay open."""
         self._peers = {name: tuple(places) for name, places in sorted(addresses.items()) if places}
         if self._handler is not None and not self._closed:
             self._dial_all()
@@ -157,7 +158,7 @@ class TlsPeerConnections:
     # --- connections -------------------------------------------------------------------------
 
     async def _dial(self, name: str) -> None:
-        """Keep a connection to the peer while it is one."""
+        """Keep a connection to the replica `name` for as long as it is a peer."""
         wait, attempt = _RETRY_MIN, 0
         await self._wait_until_should_dial(name)
         while places := self._peers.get(name):
@@ -200,17 +201,18 @@ class TlsPeerConnections:
                 await self._connections[name].lost
 
     def opened(self, connection: _Connection) -> None:
-        """The TLS handshake of a connection is done."""
+        """Keep track of a connection whose TLS handshake is done, or abort it during a shutdown."""
         self._open.add(connection)
         if self._closed:
             connection.abort(_SHUTTING_DOWN)
 
     def closed(self, connection: _Connection) -> None:
-        """A connection is closed."""
+        """Forget a connection that is closed."""
         self._open.discard(connection)
 
     def established(self, connection: _Connection, name: str, hello: PeerHello) -> str:
-        """The other side has proven who it is. Returns why it is refused; empty if it is not."""
+        """Accept a connection whose other side has proven who it is. Return why it is refused, or "" if it is
+        accepted."""
         if self._closed or self._handler is None:
             return "this replica is not ready"
         rejection = self._handler.peer_rejection(name, hello)
@@ -226,12 +228,12 @@ class TlsPeerConnections:
         return ""
 
     def received(self, name: str, data: bytes) -> None:
-        """A whole message came."""
+        """Pass a whole message on to the handler."""
         if self._handler is not None and not self._closed:
             self._handler.peer_sent(name, data)
 
     def lost(self, connection: _Connection, name: str) -> None:
-        """An established connection is closed."""
+        """Tell the handler that an established connection is closed, unless a newer one has replaced it."""
         if self._connections.get(name) is connection:
             del self._connections[name]
             log.info("lost the connection with replica %s", name)
@@ -253,7 +255,7 @@ class _Connection(asyncio.Protocol):
         self.lost: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     def send(self, data: bytes) -> bool:
-        """Write one message; False if the connection is closing, or the peer accepts nothing."""
+        """Write one message. Return False if the connection is closing, or the peer accepts nothing."""
         transport = self._transport
         if transport is None or transport.is_closing():
             return False
@@ -272,7 +274,7 @@ class _Connection(asyncio.Protocol):
         self._gone()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """The TLS handshake is done. See `asyncio.Protocol`."""
+        """Send this replica's Hello once the TLS handshake is done. See `asyncio.Protocol`."""
         self._transport = cast(asyncio.Transport, transport)
         self._owner.opened(self)
         raw = transport.get_extra_info("socket")
@@ -327,8 +329,8 @@ class _Connection(asyncio.Protocol):
         return not problem
 
     def _introduce(self, message: bytes, name: str, role: str) -> str:
-        """Compare the Hello with the certificate. Returns why the connection is refused; empty if it is
-        not."""
+        """Compare the Hello with the certificate. Return why the connection is refused, or "" if it is
+        accepted."""
         try:
             hello = log_pb2.PeerMessage.FromString(message).hello
         except DecodeError as error:
@@ -365,7 +367,8 @@ class _Connection(asyncio.Protocol):
 
 
 def subject_of(certificate: Mapping[str, Any] | None) -> tuple[str, str]:
-    """Common name and organization in the answer of `SSLSocket.getpeercert()`; empty if missing."""
+    """Return the common name and the organization in the answer of `SSLSocket.getpeercert()`. A missing one
+    is empty."""
     fields = {key: value for part in (certificate or {}).get("subject", ()) for key, value in part}
     return fields.get("commonName", ""), fields.get("organizationName", "")
 

@@ -68,7 +68,7 @@ class CoreTransport(Transport):  # type: ignore[misc]
         return self._acknowledged.get(name, 0)
 
     def connected(self, name: str) -> None:
-        """There is a new connection. Send again what was not acknowledged."""
+        """Tell PySyncObj of a new connection. A leader sends again what the follower has not acknowledged."""
         core = self._core
         if core.is_leader and library_node(name) in core.followers:
             # If the follower has not answered in this term, begin at the end of the log. Its answer will say
@@ -78,7 +78,7 @@ class CoreTransport(Transport):  # type: ignore[misc]
         self._onNodeConnected(library_node(name))
 
     def disconnected(self, name: str) -> None:
-        """The connection is closed."""
+        """Tell PySyncObj that the connection is closed."""
         self._onNodeDisconnected(library_node(name))
 
     # --- from PySyncObj ---------------------------------------------------------------------
@@ -136,8 +136,8 @@ class CoreTransport(Transport):  # type: ignore[misc]
     def receive(self, name: str, message: log_pb2.PeerMessage) -> bool:
         """Check a message from the replica `name`, and pass it to PySyncObj if it is one that it knows.
 
-        False if it was dropped: meant for or sent by another incarnation or a non-member, or of an older
-        term.
+        Return False if the message was dropped, because it is meant for or sent by another incarnation or a
+        non-member, or because it is of an older term.
         """
         core = self._core
         kind = message.WhichOneof("body") or ""

@@ -43,7 +43,7 @@ class Peers:
         return f"{name} is still connected at {first.peer_address}, so {hello.peer_address} may be a clone"
 
     def connected(self, name: str, hello: PeerHello) -> None:
-        """A replica has connected."""
+        """Record that a replica has connected, and the address that it announces."""
         self.hellos[name] = hello
         if hello.peer_address:
             self.announce(name, hello.peer_address)
@@ -60,7 +60,7 @@ class Peers:
         return announced if announced != configured_then == self._configured(name) else ""
 
     def disconnected(self, name: str) -> None:
-        """A replica has disconnected."""
+        """Record that a replica has disconnected."""
         self.hellos.pop(name, None)
 
     def take_new_incarnations(self) -> set[str]:

@@ -18,15 +18,15 @@ class PeerHandler(Protocol):
         ...
 
     def peer_connected(self, replica_id: str, hello: PeerHello) -> None:
-        """The replica has connected."""
+        """Take note that the replica has connected."""
         ...
 
     def peer_disconnected(self, replica_id: str) -> None:
-        """The connection is closed. Messages on it may be lost."""
+        """Take note that the connection is closed. Messages on it may be lost."""
         ...
 
     def peer_sent(self, replica_id: str, data: bytes) -> None:
-        """The replica has sent a message. Messages come whole and in order."""
+        """Handle a message from the replica. Messages come whole and in order."""
         ...
 
 
@@ -43,5 +43,5 @@ class PeerConnections(Protocol):
         ...
 
     def send(self, replica_id: str, data: bytes) -> bool:
-        """Send a message; False if there is no connection. Never blocks."""
+        """Send a message, and return False if there is no connection. The call never blocks."""
         ...

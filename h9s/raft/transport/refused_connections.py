@@ -28,5 +28,5 @@ class RefusedConnections:
             log.warning("refusing the connection of %s: %s", name or "?", reason)
 
     def accepted(self, name: str) -> None:
-        """The replica is accepted now. Its next refusal is logged at once."""
+        """Forget the refusals of a replica that is accepted now, so that the next one is logged at once."""
         self._said.pop(name, None)
