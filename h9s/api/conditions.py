@@ -55,7 +55,7 @@ def set_condition(
 
 
 def remove(conditions: RepeatedCompositeFieldContainer[meta_pb2.Condition], type: str) -> bool:  # noqa: A002
-    """Take the condition of that type away; False if there was none."""
+    """Remove the condition of this type, and return whether there was one."""
     current = get(conditions, type)
     if current is None:
         return False

@@ -18,7 +18,7 @@ def set_defaults(message: ApiObject) -> None:
 
 
 def set_status_defaults(message: ApiObject) -> None:
-    """The same as `set_defaults` for an update that only changes the status."""
+    """Set the defaults, in place, for an update that only changes the status."""
     if isinstance(message, core_pb2.Pod):
         pod_status_defaults(message)
     else:

@@ -22,7 +22,8 @@ _LONGEST_FIELD = 1000
 
 
 class Fault(StrEnum):
-    """The values are stored and sent between versions, so they never change."""
+    """The code of something that went wrong. The values are stored and sent between versions, so they never
+    change."""
 
     #: These are about the object with `kind` and `name`. `value` is the key, or the limits of the quota.
     NOT_FOUND = "NotFound"
@@ -50,7 +51,7 @@ class Fault(StrEnum):
 
 
 class Check(StrEnum):
-    """What can fail while a container runs. The values are stored too."""
+    """A check that can fail while a container runs. The values are stored, so they never change."""
 
     STARTUP = "Startup"
     LIVENESS = "Liveness"
@@ -69,7 +70,10 @@ CHECK_NAMES: Mapping[str, str] = {
 
 
 class Details(NamedTuple):
-    """Any field may be empty, and a newer version may write a fault or a check that this one lacks."""
+    """The facts behind one message.
+
+    Any field may be empty, and a newer version may write a fault or a check that this one lacks.
+    """
 
     fault: str = ""
     kind: str = ""

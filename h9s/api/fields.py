@@ -46,7 +46,7 @@ _ALIASES = {
 
 @dataclass(frozen=True)
 class FieldRequirement:
-    """One field must have this value, or must not."""
+    """The requirement that one field has a value, or does not have it."""
 
     path: str
     equal: bool
@@ -65,8 +65,10 @@ class FieldSelector:
 
     @classmethod
     def parse(cls, text: str) -> FieldSelector:
-        """Return a backslash before `,`, `=` or itself takes it literally. Raises InvalidError with the place
-        where the text cannot be understood."""
+        """Parse a field selector. A backslash makes the `,`, `=` or backslash after it literal.
+
+        Raises InvalidError with the place where the text cannot be understood.
+        """
         requirements: list[FieldRequirement] = []
         position = 0
         more = bool(text.strip())
@@ -86,7 +88,7 @@ class FieldSelector:
         return cls(tuple(requirements))
 
     def check(self, kind: Kind) -> None:
-        """Raises InvalidError if objects of this kind do not have one of the fields."""
+        """Raise InvalidError if objects of this kind do not have one of the fields."""
         for requirement in self.requirements:
             if kind.is_custom:
                 if requirement.path not in (known := _selectable_paths(kind)):
@@ -118,8 +120,10 @@ class FieldSelector:
 
 
 def _unescaped(value: str) -> str:
-    """In a valid value, each `,` and `=` has its backslash right before it. A pattern would take a second
-    for a megabyte of escapes."""
+    """Remove the escapes from a valid value, in which each `,` and `=` has its backslash right before it.
+
+    A regular expression would take a second for a megabyte of escapes.
+    """
     return value.replace(r"\,", ",").replace(r"\=", "=").replace(r"\\", "\\")
 
 

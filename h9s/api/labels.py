@@ -20,7 +20,7 @@ MAX_VALUES = 20_000
 
 
 class Operator(Enum):
-    """As `LabelSelectorRequirement.operator` writes them."""
+    """An operator of a label selector, as `LabelSelectorRequirement.operator` writes it."""
 
     IN = "In"
     NOT_IN = "NotIn"
@@ -29,7 +29,7 @@ class Operator(Enum):
 
 
 class Comparison(Enum):
-    """Of a label that is a number. Only the text form has them."""
+    """An operator for a label that is a number. Only the text form of a selector has these."""
 
     GREATER = ">"
     LESS = "<"
@@ -44,7 +44,7 @@ class Requirement:
     values: tuple[str, ...] = ()
 
     def matches(self, labels: Mapping[str, str]) -> bool:
-        """Return whether the labels meet it. NotIn holds too where the label is absent."""
+        """Return whether the labels meet the requirement. NotIn also holds if the label is absent."""
         if self.operator is Operator.IN:
             return self.key in labels and labels[self.key] in self.values
         if self.operator is Operator.NOT_IN:
@@ -88,7 +88,7 @@ class Selector:
 
     @classmethod
     def parse(cls, text: str) -> Selector:
-        """Raises InvalidError with the place where the text cannot be understood."""
+        """Parse a label selector. Raises InvalidError with the place where the text cannot be understood."""
         requirements: list[Requirement] = []
         position = 0
         more = bool(text.strip())
@@ -106,7 +106,8 @@ class Selector:
 
     @classmethod
     def from_spec(cls, selector: meta_pb2.LabelSelector | Mapping[str, str]) -> Selector:
-        """`from_label_selector`, also for Services and ReplicationControllers, which have only labels."""
+        """Return the selector of a spec, which is a LabelSelector or, in Services and ReplicationControllers,
+        a map of labels."""
         if not isinstance(selector, meta_pb2.LabelSelector):
             selector = meta_pb2.LabelSelector(match_labels=selector)
         return cls.from_label_selector(selector)

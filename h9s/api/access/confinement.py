@@ -11,11 +11,13 @@ INGRESS_HOSTS = "h9s.io/ingress-hosts"
 
 
 def is_confined(namespace: meta_pb2.ObjectMeta) -> bool:
-    """Return an invalid label, which an earlier version may have stored, confines too."""
+    """Return whether the namespace is confined. An invalid label, which an earlier version may have stored,
+    confines it too."""
     return namespace.labels.get(CONFINED, "false") != "false"
 
 
 def hosts_set_aside(namespace: meta_pb2.ObjectMeta) -> frozenset[str] | None:
-    """Return the hosts and wildcards; None without the annotation."""
+    """Return the hosts and wildcards that are set aside for a namespace, or None if it lacks the
+    annotation."""
     listed = namespace.annotations.get(INGRESS_HOSTS)
     return None if listed is None else frozenset(listed.replace(",", " ").split())

@@ -32,19 +32,19 @@ _WORD = re.compile(r"[!-~]{1,256}")
 
 
 def issuer_problem(issuer: str) -> str:
-    """Return why this cannot be the provider's URL, or ""."""
+    """Return why the text cannot be the provider's URL, or "" if it can."""
     if not is_https(issuer) or len(issuer) > 256 or re.search("[?#]", issuer):
         return "must be an https:// URL of at most 256 characters, without ? and #"
     return "must not be the cluster itself" if issuer == ISSUER else ""
 
 
 def word_problem(word: str) -> str:
-    """Return why this cannot be a client id, a claim or a scope, or ""."""
+    """Return why the word cannot be a client id, a claim or a scope, or "" if it can."""
     return "" if _WORD.fullmatch(word) else "must have 1 to 256 ASCII characters, and no spaces"
 
 
 def prefix_problem(prefix: str) -> str:
-    """Return why names or groups cannot begin with this, or ""."""
+    """Return why names or groups cannot begin with the prefix, or "" if they can."""
     # No User has a colon in its name, so the provider can pose as none of them.
     if not _PREFIX.fullmatch(prefix) or prefix in RESERVED:
         return "must be a word and a colon, as in oidc:, but not system: or h9s:"
@@ -52,7 +52,8 @@ def prefix_problem(prefix: str) -> str:
 
 
 def is_https(url: object) -> bool:
-    """Return whether it is an https:// URL with a host, and without a user, spaces or control characters."""
+    """Return whether the text is an https:// URL with a host, and without a user, spaces or control
+    characters."""
     if not isinstance(url, str) or not re.fullmatch(r"https://[!-~]{1,2048}", url):
         return False
     try:

@@ -15,10 +15,13 @@ CA_NOTE = "your browser will warn that it does not know the cluster's own certif
 
 
 def page_url(address: str) -> str:
-    """Return the web page of the gateway at "host:port"."""
+    """Return the URL of the web page of the gateway at "host:port"."""
     return f"https://{address}{PAGE_PATH}"
 
 
 def sign_in_link(address: str, code: str) -> str:
-    """The code is in the fragment, which browsers do not send, so no proxy logs it."""
+    """Return the link that signs a user in with a code.
+
+    The code is in the fragment, which browsers do not send, so no proxy logs it.
+    """
     return f"{page_url(address)}#/sign-in/{code}"

@@ -46,15 +46,16 @@ def is_automatic(volume: volumes_pb2.Volume) -> bool:
 
 
 def is_unchanged(volume: volumes_pb2.Volume) -> bool:
-    """Return whether it is the volume exactly as admission adds it: valid, and with all defaults."""
+    """Return whether the volume is exactly as admission adds it: valid, and with all defaults."""
     return volume.name == NAME and volume == _VOLUME
 
 
 def add(spec: core_pb2.PodSpec) -> None:
-    """Mount the volume in every container that has nothing at its path, in place. May be repeated.
+    """Mount the token volume in every container that has nothing at its path, in place. The call may be
+    repeated.
 
-    A volume of the pod whose name has Kubernetes' prefix is used instead of a new one: the spec may be a copy
-    of a stored pod.
+    A volume of the pod whose name has Kubernetes' prefix is used instead of a new one, because the spec may
+    be a copy of a stored pod.
     """
     lacking = [
         container

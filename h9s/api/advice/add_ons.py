@@ -23,7 +23,7 @@ _POOL = "the pool in `loadBalancerAddresses` of the ClusterNetwork"
 
 
 def add_on_advice(obj: ApiObject) -> Iterator[str]:
-    """For each such key, what to use instead."""
+    """Yield a warning for each annotation or label of such an add-on, which says what to use instead."""
     if isinstance(obj, Node) or (isinstance(obj, Service) and not obj.spec.load_balancer_class):
         for field, entries in (("annotations", obj.metadata.annotations), ("labels", obj.metadata.labels)):
             for key in sorted(filter(_BALANCER.match, entries)):

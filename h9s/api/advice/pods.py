@@ -16,7 +16,8 @@ _LOST = "and an apply may keep only one of them"
 
 
 def pod_spec_advice(spec: core_pb2.PodSpec, path: str) -> tuple[str, ...]:
-    """Return the first warnings. They are cached, because many objects have the same spec."""
+    """Return the first warnings about a pod spec. They are cached, because many objects have the same
+    spec."""
     return _of_serialized(spec.SerializeToString(deterministic=True), path)
 
 
@@ -29,7 +30,10 @@ def _of_serialized(serialized: bytes, path: str) -> tuple[str, ...]:
 
 
 def pull_policy_advice(spec: core_pb2.PodSpec, path: str) -> Iterator[str]:
-    """For a pod with a claim. Kubernetes has no such warning."""
+    """Yield a warning for each container that may run another version of its image after any restart.
+
+    The warning is meant for pods with a claim. Kubernetes has no such warning.
+    """
     for field, containers in (("initContainers", spec.init_containers), ("containers", spec.containers)):
         for index, container in enumerate(containers):
             if container.image_pull_policy == "Always" and "@" not in container.image:

@@ -24,7 +24,7 @@ _OLD_LABELS = {
 
 
 def repeated(items: Iterable[Hashable]) -> Iterator[tuple[int, int]]:
-    """Yield the position of each item that came before, and that of the first one."""
+    """Yield the position of each item that repeats an earlier one, with the position of the first."""
     first: dict[Hashable, int] = {}
     for index, item in enumerate(items):
         if first.setdefault(item, index) != index:
@@ -34,7 +34,10 @@ def repeated(items: Iterable[Hashable]) -> Iterator[tuple[int, int]]:
 def fractional_bytes(
     resources: core_pb2.ResourceRequirements | volumes_pb2.VolumeResourceRequirements, path: str
 ) -> Iterator[str]:
-    """`100m` is a tenth of a byte. `path`: of what has the resources."""
+    """Yield a warning for each amount that is not a whole number of bytes, such as `100m`.
+
+    `path` leads to the container or the claim that has the resources.
+    """
     is_claim = isinstance(resources, volumes_pb2.VolumeResourceRequirements)
     for field, amounts in (("limits", resources.limits), ("requests", resources.requests)):
         for name in ("storage",) if is_claim else ("memory", "ephemeral-storage"):
@@ -45,7 +48,8 @@ def fractional_bytes(
 
 
 def node_label(key: str, path: str, values: Sequence[str] = ()) -> Iterator[str]:
-    """For a label that Kubernetes has replaced, and for values that only other clusters give a label."""
+    """Yield warnings about a node label that Kubernetes has replaced, and about values that only other
+    clusters give a label."""
     if key == CONTROL_PLANE_LABEL and values and "true" not in values:
         yield (
             f'{path}: h9s gives its servers this label with the value "true", as k3s does; '
@@ -56,25 +60,25 @@ def node_label(key: str, path: str, values: Sequence[str] = ()) -> Iterator[str]
 
 
 def node_selector(selector: placement_pb2.NodeSelector, path: str) -> Iterator[str]:
-    """For the labels in all its terms."""
+    """Yield the warnings about the labels in all terms of a node selector."""
     for index, term in enumerate(selector.node_selector_terms):
         yield from node_term(term, f"{path}.nodeSelectorTerms[{index}]")
 
 
 def node_term(term: placement_pb2.NodeSelectorTerm, path: str) -> Iterator[str]:
-    """For the labels in it."""
+    """Yield the warnings about the labels in one term of a node selector."""
     for index, requirement in enumerate(term.match_expressions):
         yield from node_label(requirement.key, f"{path}.matchExpressions[{index}].key", requirement.values)
 
 
 def address(text: str, path: str) -> Iterator[str]:
-    """For an IPv6 address that programs would write otherwise."""
+    """Yield a warning if the text is an IPv6 address that programs would write differently."""
     if ":" in text and check.is_ip_address(text) and (usual := str(ipaddress.ip_address(text))) != text:
         yield f"{path}: write {text} as {usual}"
 
 
 def block(text: str, path: str) -> Iterator[str]:
-    """For a CIDR that has bits set beyond its length."""
+    """Yield a warning if the text is a CIDR block that has bits set beyond its prefix length."""
     if text and not check.cidr("", text):
         given = ipaddress.ip_interface(text)
         if given.ip != given.network.network_address:

@@ -11,7 +11,7 @@ from h9s.api.backups import backups
 
 
 class Removal(NamedTuple):
-    """What removing a backup means."""
+    """What would happen if a backup were removed, or why that is refused."""
 
     #: Whether the target has data to delete, or is getting some. Then `spec.remove` removes the backup.
     #: Otherwise it is enough to delete the object.
@@ -25,7 +25,7 @@ class Removal(NamedTuple):
 def removal_of(
     backup: ClusterBackup, target: BackupTarget | None, all_backups: Iterable[ClusterBackup]
 ) -> Removal:
-    """`target` is the backup's target, or None if that was deleted."""
+    """Decide whether and how a backup can be removed. `target` is None if the backup's target was deleted."""
     name = backup.metadata.name
     if target is None or not (backup.status.snapshot or backups.is_unfinished(backup)):
         return Removal(deletes_data=False)

@@ -62,12 +62,12 @@ _PASSWORD = re.compile(r"[a-z0-9]+:(https?:)?//[^/:]*:.*@|s3:.*@")
 
 
 def secret_name(target_name: str) -> str:
-    """Return the Secret with a target's password and keys."""
+    """Return the name of the Secret with a target's password and keys."""
     return f"backup-target-{target_name}"
 
 
 def url_problem(url: str) -> str:
-    """Return why this cannot be the URL of a target; "" if it can. It never repeats the URL."""
+    """Return why a URL cannot be that of a target, or "" if it can. The answer never repeats the URL."""
     if _PASSWORD.match(url):
         return (
             "must not contain a password: put RESTIC_REST_USERNAME and RESTIC_REST_PASSWORD, or the keys for "
@@ -87,36 +87,41 @@ def address_block(text: str) -> str:
 
 
 def is_unfinished(backup: ClusterBackup) -> bool:
-    """Return whether it is being made, or waits for that."""
+    """Return whether the backup is being made, or waits to be made."""
     return backup.status.phase in (PENDING, RUNNING)
 
 
 def is_proven(backup: ClusterBackup) -> bool:
-    """Return whether it is complete, and has passed its last trial restore."""
+    """Return whether the backup is complete and has passed its last trial restore."""
     status = backup.status
     return status.phase == COMPLETE and status.HasField("trial") and not status.trial.problem
 
 
 def volumes_repository(target: BackupTarget) -> str:
-    """Return where new parts go. restic would reuse damaged data, and version 0.14 cannot repair it."""
+    """Return the repository that new parts go to.
+
+    The repository changes after damage, because restic would reuse damaged data, and its version 0.14 cannot
+    repair it.
+    """
     count = target.status.damaged_repositories
     return f"volumes-{count + 1}" if count else "volumes"
 
 
 def is_suspect(backup: ClusterBackup, target: BackupTarget) -> bool:
-    """Return whether it may share the damaged data of another."""
+    """Return whether the backup may share the damaged data of another backup."""
     return backup.status.repository not in ("", volumes_repository(target))
 
 
 def newest_first(backups: Iterable[ClusterBackup]) -> list[ClusterBackup]:
-    """Backups of one owner. Revisions give the order, since a clock may have been wrong."""
+    """Sort the backups of one owner, the newest first. Revisions decide, since a clock may have been
+    wrong."""
     return sorted(
         backups, key=lambda each: (each.status.revision, each.status.start_time.seconds), reverse=True
     )
 
 
 def find_part(backup: ClusterBackup, namespace: str, name: str) -> BackupPart | None:
-    """Return the part, whether it has arrived or not."""
+    """Return a backup's part with this namespace and name, whether or not it has arrived at the target."""
     found = (part for part in backup.status.parts if (part.namespace, part.name) == (namespace, name))
     return next(found, None)
 
@@ -128,7 +133,7 @@ def has_part(backup: ClusterBackup, namespace: str, name: str) -> bool:
 
 
 def problem_of(backup: ClusterBackup) -> str:
-    """Return what is wrong with it; "" if nothing is."""
+    """Return what is wrong with the backup, or "" if nothing is."""
     name, status = backup.metadata.name, backup.status
     if state := {PARTIAL: "is PARTIAL. It lacks", FAILED: "has failed:", DAMAGED: "is DAMAGED:"}.get(
         status.phase
@@ -148,7 +153,7 @@ def removal_problem(backup: ClusterBackup, target: BackupTarget) -> str:
 
 
 def part_name(part: BackupPart) -> str:
-    """Return what messages call it: `claim shop/data`."""
+    """Return what messages call a part of a backup, such as `claim shop/data`."""
     if part.type == IMAGE:
         return f"image archive {part.name[7:19]}"
     return f"{'volume' if '/' in part.name else 'claim'} {part.namespace}/{part.name}"

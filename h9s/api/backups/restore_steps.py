@@ -80,14 +80,15 @@ def listed(steps: Sequence[RestoreStep]) -> list[RestoreStep]:
 
 
 def _importance(step: RestoreStep) -> int:
-    """Lower numbers get their places first."""
+    """Return the step's rank. Steps with lower numbers get their places in the status first."""
     if destroys(step):
         return -1
     return _PREFERRED.index(step.type) if step.type in _PREFERRED else len(_PREFERRED)
 
 
 def _size(step: RestoreStep) -> int:
-    """A status has each text twice, because released clients read `steps`."""
+    """Return the bytes that a step takes in a status. Its text counts twice, because released clients read
+    `steps`."""
     return step.ByteSize() + len(step.text.encode()) + _FRAMING_BYTES
 
 
@@ -99,8 +100,10 @@ def steps_of(status: BackupRestoreStatus) -> list[RestoreStep]:
 
 
 def _is_typed(status: BackupRestoreStatus) -> bool:
-    """Return an older coordinator that takes a restore over writes new sentences, and leaves `plan` as it
-    was."""
+    """Return whether the typed steps in `plan` are up to date.
+
+    An older coordinator that takes a restore over writes new sentences, and leaves `plan` as it was.
+    """
     return [each.text for each in status.plan] == list(status.steps)
 
 

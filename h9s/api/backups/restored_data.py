@@ -28,7 +28,8 @@ def places_of(part: BackupPart) -> Iterator[str]:
 
 
 def data_of(pod: Pod) -> Iterator[str]:
-    """Yield what the pod may write to and what outlives it, as messages name that."""
+    """Yield the data that the pod may write to and that outlives the pod, under the names that messages
+    use."""
     mounts = (mount for each in pods.all_containers(pod) for mount in each.volume_mounts)
     written = {mount.name for mount in mounts if not mount.read_only}
     for volume in () if is_helper(pod) else (each for each in pod.spec.volumes if each.name in written):

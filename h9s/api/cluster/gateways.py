@@ -18,7 +18,7 @@ ANNOUNCE_SECONDS = 1.0
 
 
 class ApiEndpoint(NamedTuple):
-    """Where a gateway or an apiserver is reached."""
+    """The address at which a gateway or an apiserver is reached."""
 
     address: str
     port: int

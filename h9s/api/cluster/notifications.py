@@ -12,7 +12,7 @@ STATE_PREFIX = "notify-"
 
 
 def url_problem(url: str) -> str:
-    """Return why this cannot be a webhook, or "". The answer never repeats the URL."""
+    """Return why a URL cannot be that of a webhook, or "" if it can. The answer never repeats the URL."""
     try:
         parts = urlsplit(url)
         _ = parts.port

@@ -40,7 +40,7 @@ def version_of(
 
 
 class CustomKinds:
-    """The kinds of some definitions. Immutable; iterates in the order of the definitions."""
+    """An immutable collection of custom kinds, which iterates in the order of their definitions."""
 
     def __init__(self, definitions: Iterable[CustomResourceDefinition] = ()) -> None:
         kinds = list(map(kind_of_definition, definitions))
@@ -51,15 +51,18 @@ class CustomKinds:
         return iter(self._by_name.values())
 
     def by_name(self, group: str, kind: str) -> CustomKind | None:
-        """Return the kind whose CamelCase name is this."""
+        """Return the kind with this group and CamelCase name, or None."""
         return self._by_name.get((group, kind))
 
     def by_plural(self, group: str, plural: str) -> CustomKind | None:
-        """Return the kind whose resource is this."""
+        """Return the kind with this group and plural, or None."""
         return self._by_plural.get((group, plural))
 
     def find(self, name: str) -> Kind:
-        """`find_kind` among built-in and custom kinds. Without a group, a built-in kind goes first."""
+        """Return the built-in or custom kind that a user means by a name, as `find_kind` does.
+
+        If the name has no group, a built-in kind goes first.
+        """
         wanted, _, group = name.lower().partition(".")
         found = [kind for kind in self if wanted in kind.names and group in ("", kind.group)]
         if not found or (not group and any(wanted in kind.names for kind in KINDS)):

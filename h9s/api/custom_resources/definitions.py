@@ -52,7 +52,7 @@ def set_status(definition: CustomResourceDefinition, now: Timestamp) -> None:
 def name_conflicts(
     definition: CustomResourceDefinition, others: Iterable[CustomResourceDefinition]
 ) -> list[FieldError]:
-    """Return the names that another definition of the same group has already."""
+    """Return an error for each name that another definition of the same group has already."""
     resources, kinds = _resource_names(definition.spec.names), _kind_names(definition.spec.names)
     return [
         FieldError(f"spec.names.{own[name]}", f"{name!r} is already in use by {other.metadata.name}")
@@ -73,14 +73,15 @@ def schemas_changed(new: CustomResourceDefinition, old: CustomResourceDefinition
 
 
 def check_schemas(definition: bytes, old: bytes = b"") -> list[FieldError]:
-    """`schema_errors` for a worker process. Only that loads CEL, which would hold up the event loop."""
+    """Call `schema_errors` in a worker process. Only the worker loads CEL, which would hold up the event
+    loop."""
     from h9s.api.custom_resources.schema_validation import schema_errors
 
     return schema_errors(definition, old)
 
 
 def _resource_names(names: CustomResourceDefinitionNames) -> dict[str, str]:
-    """Each with the field that has it."""
+    """Map the plural, the singular and each short name to the field that declares it."""
     return dict.fromkeys(names.short_names, "shortNames") | {
         names.singular: "singular",
         names.plural: "plural",

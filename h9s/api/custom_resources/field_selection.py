@@ -17,8 +17,10 @@ _METADATA = ("metadata.name", "metadata.namespace")
 
 
 def split_selector(kind: Kind, selector: FieldSelector) -> tuple[FieldSelector, FieldSelector]:
-    """Return the part for stored objects, and that for objects in the kind's version. Raises InvalidError for
-    a field that this version does not declare as selectable."""
+    """Split a selector into the part for stored objects and the part for objects in the kind's version.
+
+    Raises InvalidError for a field that this version does not declare as selectable.
+    """
     definition, version = kind.definition, kind.declared_version
     if definition is None or version is None:
         return selector, FieldSelector()

@@ -26,7 +26,7 @@ _TYPE_NAMES = {
 
 
 def canonical(value: Any) -> bytes:
-    """Compact JSON with sorted keys."""
+    """Return the value as compact JSON with sorted keys."""
     return orjson.dumps(value, option=orjson.OPT_SORT_KEYS)
 
 
@@ -36,7 +36,7 @@ def same(a: Any, b: Any) -> bool:
 
 
 def type_name(value: Any) -> str:
-    """As OpenAPI names it."""
+    """Return the name that OpenAPI gives the value's type."""
     return _TYPE_NAMES[type(value)]
 
 
@@ -68,7 +68,7 @@ def value_at(document: Any, names: Sequence[str]) -> Any:
 
 
 def path_text(location: Location) -> str:
-    """`spec.ports[0].name`."""
+    """Return a location as a path, such as `spec.ports[0].name`."""
     steps = []
     while location is not None:
         location, step = location

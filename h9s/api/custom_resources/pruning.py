@@ -25,7 +25,10 @@ def prune(value: Any, schema: Schema) -> list[str]:
 
 
 def _prune(value: Any, schema: Schema, location: Location, pruned: list[Location], *, keep: bool) -> None:
-    """`keep`: it is an item of a list that preserves unknown fields."""
+    """Remove the unknown fields of a value, and add their locations to `pruned`.
+
+    `keep` says that the value is an item of a list that preserves unknown fields.
+    """
     keep = keep or schema.preserves_unknown
     if isinstance(value, list):
         if schema.items or not keep:
@@ -60,6 +63,8 @@ def with_defaults(value: Any, schema: Schema) -> Any:
 
 
 class _Defaulter:
+    """A walk over one object that fills in defaults, and limits how much they add."""
+
     def __init__(self) -> None:
         self._added = 0
 

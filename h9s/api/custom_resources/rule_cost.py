@@ -36,8 +36,10 @@ _VALUE_BYTES = 32
 
 
 def estimated_turns(expression: str, schema: Schema, *, max_items: int = sys.maxsize) -> int:
-    """For an expression whose `self` has this schema, if no list or map in `self` has more than `max_items`.
-    0 if it does not compile."""
+    """Return how often the loops of an expression can turn, or 0 if it does not compile.
+
+    `schema` describes `self`, in which no list or map has more than `max_items` items.
+    """
     try:
         return _turns(parse(expression, FUNCTIONS), dict.fromkeys(VARIABLES, schema), max_items)
     except (CompileError, RecursionError):
@@ -45,7 +47,7 @@ def estimated_turns(expression: str, schema: Schema, *, max_items: int = sys.max
 
 
 def _turns(node: Node, scope: Mapping[str, Schema], max_items: int) -> int:
-    """Of all loops in the node, for the largest values."""
+    """Return how often all loops in the node turn for the largest values."""
     parts: list[Node] = []
     match node:
         case Macro():
@@ -82,14 +84,14 @@ def _length(node: Node, scope: Mapping[str, Schema], max_items: int) -> int:
 
 
 def _schema_of(node: Node, scope: Mapping[str, Schema]) -> Schema | None:
-    """Of `self.a.b`."""
+    """Return the schema of a variable or of a field such as `self.a.b`, or None if it is not known."""
     if isinstance(node, Select) and not node.optional and (parent := _schema_of(node.target, scope)):
         return parent.properties.get(property_name(node.field))
     return scope.get(node.name) if isinstance(node, Name) else None
 
 
 def _shortest(schema: Schema) -> int:
-    """At least the bytes of the shortest value in JSON."""
+    """Return the estimated size in bytes of the schema's shortest value in JSON."""
     required = (name for name in set(schema.required) if name in schema.properties)
     return _VALUE_BYTES + sum(
         len(name.encode()) + 4 + _shortest(schema.properties[name]) for name in required

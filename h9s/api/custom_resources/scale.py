@@ -15,7 +15,7 @@ _MAX_REPLICAS = 2**31 - 1
 
 
 class Scale(NamedTuple):
-    """What is missing in the object is 0 or ""."""
+    """The wanted replicas, observed replicas and selector of an object. A missing field is 0 or ""."""
 
     replicas: int
     status_replicas: int
@@ -23,7 +23,7 @@ class Scale(NamedTuple):
 
 
 def scale_of(version: CustomResourceDefinitionVersion, obj: CustomObject) -> Scale:
-    """Raises InvalidError if one of the fields has a value that it cannot have."""
+    """Return the Scale of an object. Raises InvalidError if one of its fields has an invalid value."""
     content, paths = content_of(obj), version.subresources.scale
     if field_errors := scale_errors(version, content, {}):
         raise InvalidError(", ".join(map(str, field_errors)), field_errors=field_errors)
@@ -51,7 +51,7 @@ def only_replicas_differ(
 def scale_errors(
     version: CustomResourceDefinitionVersion, content: dict[str, Any], old: dict[str, Any]
 ) -> list[FieldError]:
-    """Errors of the fields that the subresource shows, as far as they differ from `old`."""
+    """Return the errors in the fields that the subresource shows, as far as they differ from `old`."""
     paths, field_errors = version.subresources.scale, []
     for path in (paths.spec_replicas_path, paths.status_replicas_path, paths.label_selector_path):
         value = _at(content, path)
@@ -71,7 +71,8 @@ def scale_errors(
 
 
 def scale_warnings(definition: bytes) -> list[FieldError]:
-    """About the versions of a valid, serialized definition whose schema prunes the wanted replicas."""
+    """Return a warning for each version of a valid, serialized definition whose schema prunes the wanted
+    replicas."""
     found = []
     for index, version in enumerate(CustomResourceDefinition.FromString(definition).spec.versions):
         path = version.subresources.scale.spec_replicas_path

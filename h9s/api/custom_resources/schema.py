@@ -46,7 +46,7 @@ class ValidationRule(NamedTuple):
 
 
 class Schema:
-    """One node, with those below it. Made of keywords that have the right types; never changed afterwards."""
+    """One node of a schema, with those below it. Its keywords have the right types, and it never changes."""
 
     def __init__(self, node: dict[str, Any]) -> None:
         get = node.get
@@ -95,7 +95,7 @@ class Schema:
         yield from filter(None, (self.items, self.values))
 
     def nodes(self) -> Iterator[Schema]:
-        """This node and all below it, also those in allOf, anyOf, oneOf and not."""
+        """Yield this node and all below it, also those in allOf, anyOf, oneOf and not."""
         waiting = [self]
         while waiting:
             node = waiting.pop()

@@ -19,7 +19,8 @@ _STAGES = (None, "beta", "alpha")
 
 
 def priority(name: str) -> tuple[int, int, int, str]:
-    """Sorts the preferred version first: v2, v1, v1beta2, v1beta1, v1alpha1, then others by name."""
+    """Return a sort key that puts the preferred version first: v2, v1, v1beta2, v1beta1, v1alpha1, then
+    others by name."""
     match = _CONVENTIONAL.fullmatch(name)
     if match is None:
         return len(_STAGES), 0, 0, name
@@ -27,7 +28,7 @@ def priority(name: str) -> tuple[int, int, int, str]:
 
 
 def served_versions(definition: CustomResourceDefinition) -> list[str]:
-    """Their names, the preferred one first."""
+    """Return the names of the versions that are served, the preferred one first."""
     return sorted((version.name for version in definition.spec.versions if version.served), key=priority)
 
 
@@ -45,7 +46,7 @@ def has_status(version: CustomResourceDefinitionVersion) -> bool:
 
 
 def has_scale(version: CustomResourceDefinitionVersion) -> bool:
-    """Return whether it has the scale subresource."""
+    """Return whether the version has the scale subresource."""
     return version.subresources.HasField("scale")
 
 

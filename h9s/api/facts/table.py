@@ -32,7 +32,8 @@ _STORED_VERSIONS = ("v1", "meta", "autoscaling/v2")
 
 
 class Field(NamedTuple):
-    """One field. `shape` is LIST, MAP or ""; `type` is a scalar or one of `types()`."""
+    """One field of a Kubernetes type. `shape` is LIST, MAP or "", and `type` is a scalar or one of
+    `types()`."""
 
     number: int
     name: str
@@ -96,7 +97,7 @@ def json_fields(type_name: str) -> dict[str, Field]:
 
 @cache
 def type_of(message: str) -> str:
-    """Kubernetes' type for the name of one of h9s' messages; "" if it has none."""
+    """Return Kubernetes' type for the name of one of h9s' messages, or "" if there is none."""
     if message in TYPE_NAMES:
         return TYPE_NAMES[message]
     preferred = (name for version in _STORED_VERSIONS if (name := f"{version}.{message}") in types())
@@ -122,5 +123,5 @@ def manifest_fields(descriptor: Descriptor) -> list[FieldDescriptor]:
 
 
 def is_quantity(field: FieldDescriptor) -> bool:
-    """Return whether it is a quantity or a map of them. h9s keeps them as text."""
+    """Return whether the field is a quantity or a map of quantities. h9s keeps them as text."""
     return facts_of(field).type == "meta.Quantity"

@@ -54,7 +54,7 @@ def keeps_version(pod: core_pb2.Pod) -> bool:
 
 
 def containers(pod: core_pb2.Pod) -> list[core_pb2.Container]:
-    """Return those that belong to the pod's revision, which ephemeral ones do not."""
+    """Return the containers that belong to the pod's revision, which leaves out the ephemeral ones."""
     return [*pod.spec.init_containers, *pod.spec.containers]
 
 
@@ -80,7 +80,10 @@ def pin_key(pod: core_pb2.Pod) -> Key | None:
 
 
 def _programs(pod: core_pb2.Pod) -> str:
-    """Stands for the revision where the owner has none. The rest of a spec can differ from pod to pod."""
+    """Return a checksum of the pod's images, commands and variables.
+
+    The checksum stands for the revision if the owner has none. The rest of a spec can differ from pod to pod.
+    """
     parts = [pod.metadata.annotations.get(NEW_IMAGE, "")]
     for each in containers(pod):
         parts += (each.name, each.image, each.image_pull_policy, *each.command, *each.args)
@@ -126,7 +129,7 @@ def new_pin(pod: core_pb2.Pod) -> ImagePin:
 
 
 def inherits_from(new: ImagePin, others: Sequence[ImagePin]) -> ImagePin | None:
-    """Return the pin whose images a new one takes over. `others`: those of its workload, the latest first.
+    """Return the pin whose images a new pin takes over. `others` are its workload's pins, the latest first.
 
     That is the latest if nobody has asked for the new revision: a restore has changed the template, or a
     changed ConfigMap or Secret. After a rollback that has kept the marks of restarts, it is the one that last
@@ -147,7 +150,8 @@ def inherits_from(new: ImagePin, others: Sequence[ImagePin]) -> ImagePin | None:
 
 
 def is_for(entry: PinnedImage, container: core_pb2.Container) -> bool:
-    """Return whether it is the container's. Those that follow a tag share no entry with those that do not."""
+    """Return whether the entry is for the container. Containers that follow a tag share no entry with those
+    that do not."""
     follows = container.image_pull_policy == ALWAYS
     return entry.image == container.image and (entry.pull_policy == ALWAYS) == follows
 
@@ -158,12 +162,12 @@ def entry_of(pin: ImagePin, container: core_pb2.Container) -> PinnedImage | None
 
 
 def covers(entry: PinnedImage, platform: str) -> bool:
-    """Return whether it says which image a node of this platform runs."""
+    """Return whether the entry says which image a node of this platform runs."""
     return bool(entry.digest) or any(each.platform == platform for each in entry.platforms)
 
 
 def last_use(pin: ImagePin) -> tuple[bool, int, int]:
-    """Orders the pins of a workload; the one that is in use comes last."""
+    """Return a key that sorts the pins of a workload by their last use. The one that is in use comes last."""
     spec = pin.spec
     return (
         not spec.HasField("idle_since"),
@@ -178,7 +182,7 @@ def has_images(node: core_pb2.Node) -> bool:
 
 
 def standby_key(wanted: StandbyImage) -> str:
-    """Under which a node reports about it. It changes with the image."""
+    """Return the key under which a node reports about a standby image. The key changes with the image."""
     version = hashlib.sha256(wanted.image.SerializeToString(deterministic=True)).hexdigest()[:12]
     return f"{wanted.namespace}/{wanted.pin}/{version}"
 
@@ -195,7 +199,8 @@ def reports(
 
 
 def pin_states(images: StandbyImageSet | None, pin: Key | None = None) -> dict[Key, str]:
-    """By pin: Present if the node has all its images, Failed if it cannot get one, and else Pulling."""
+    """Return the state of each pin on a node: Present if the node has all its images, Failed if it cannot get
+    one, and else Pulling."""
     found: dict[Key, str] = {}
     for wanted, report in reports(images, pin):
         key = wanted.namespace, wanted.pin

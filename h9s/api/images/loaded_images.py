@@ -67,23 +67,23 @@ def uses_image(pod: core_pb2.Pod, name: str) -> bool:
 
 
 def platform_of(node: core_pb2.Node) -> str:
-    """`linux/amd64`."""
+    """Return the node's platform, such as `linux/amd64`."""
     return f"{node.status.node_info.operating_system}/{node.status.node_info.architecture}"
 
 
 def ready_nodes(nodes: Iterable[core_pb2.Node]) -> list[core_pb2.Node]:
-    """Return those that are ready, by name."""
+    """Return the nodes that are ready, sorted by name."""
     ready = (node for node in nodes if conditions.is_true(node.status.conditions, "Ready"))
     return sorted(ready, key=lambda node: node.metadata.name)
 
 
 def takes_images(node: core_pb2.Node) -> bool:
-    """Return whether the node's howbelet is new enough."""
+    """Return whether the node's howbelet is new enough to take loaded images."""
     return NODE_FEATURE in node.status.declared_features
 
 
 def platforms_text(spec: images_pb2.LoadedImageSpec) -> str:
-    """`linux/amd64,linux/arm64`."""
+    """Return the image's platforms as text, such as `linux/amd64,linux/arm64`."""
     return ",".join(each.platform for each in spec.platforms)
 
 

@@ -46,12 +46,12 @@ def opt_out_of(ingress: networking_pb2.Ingress) -> str:
 
 
 def wants_certificates(ingress: networking_pb2.Ingress) -> bool:
-    """Return whether h9s may get its certificates."""
+    """Return whether h9s may get certificates for the Ingress."""
     return not opt_out_of(ingress)
 
 
 def is_account(namespace: str, name: str) -> bool:
-    """Return whether the Secret of this name has an account."""
+    """Return whether the Secret of this name holds an ACME account."""
     return namespace == NAMESPACE and name.startswith(ACCOUNT_PREFIX)
 
 

@@ -37,7 +37,7 @@ PUBLIC_OPTIONS = ("server", "key_name", _ALGORITHM)
 
 
 class DnsError(Exception):
-    """The message is fit for an event: it has no credentials."""
+    """A failure of DNS settings or of a DNS provider. Its message has no credentials, so it fits an event."""
 
 
 class Server(NamedTuple):
@@ -52,7 +52,7 @@ class Server(NamedTuple):
 
 @dataclass(frozen=True)
 class DnsSettings:
-    """What the Secret says. With a `problem`, only `domains` and `version` count."""
+    """The settings in the Secret. If there is a `problem`, only `domains` and `version` count."""
 
     provider: str = ""
     #: The provider's own entries, with the credentials.
@@ -77,7 +77,8 @@ class DnsSettings:
 
 
 def settings_in(secret: config_pb2.Secret) -> DnsSettings:
-    """`auth-token` means the same as `auth_token`, and space around a value nothing."""
+    """Read the settings in the Secret. `auth-token` means the same as `auth_token`, and values are
+    stripped."""
     entries = {
         name.replace("-", "_"): value.decode(errors="replace").strip() for name, value in secret.data.items()
     }
@@ -165,7 +166,7 @@ def tsig_access(options: Mapping[str, str]) -> tuple[Server, Key]:
 
 
 def server_at(text: str) -> Server:
-    """Raises ValueError, whose message continues the name of an entry."""
+    """Parse the address of a name server. Raises ValueError, whose message continues the name of an entry."""
     if is_ip(text):
         return Server(text)
     if found := _ADDRESS.fullmatch(text):

@@ -38,7 +38,10 @@ _TRUE_SNIPPET = re.compile(rf"(?:\s|#[^\n]*+|proxy_set_header\s+(?:{_TRUE_HEADER
 
 
 class AuthUrl(NamedTuple):
-    """`host`: a name in lower case, an address or `REQUEST_HOST`. `target`: the path and the query."""
+    """A parsed `auth-url`.
+
+    `host` is a name in lower case, an address or `REQUEST_HOST`. `path_and_query` begins with a slash.
+    """
 
     is_https: bool
     host: str
@@ -46,18 +49,18 @@ class AuthUrl(NamedTuple):
     target: str
 
     def service(self, domain: str) -> tuple[str, str] | None:
-        """Return the namespace and the name, if the host is `NAME.NAMESPACE.svc`, with the cluster's domain
-        or without."""
+        """Return the namespace and the name of the Service, if the host is `NAME.NAMESPACE.svc`, with the
+        cluster's domain or without."""
         labels = self.host.split(".", 2)
         return (labels[1], labels[0]) if labels[2:] in (["svc"], [f"svc.{domain}"]) else None
 
     def is_own_host(self, ingress: networking_pb2.Ingress) -> bool:
-        """Return whether it leads to a host of the Ingress itself."""
+        """Return whether the URL leads to a host of the Ingress itself."""
         return self.host == REQUEST_HOST or any(self.host == one.host.lower() for one in ingress.spec.rules)
 
 
 def parse_auth_url(text: str) -> AuthUrl:
-    """Raises ValueError."""
+    """Parse the value of `auth-url`. Raises ValueError if it is invalid."""
     found = _URL.fullmatch(text)
     if found is None or not 0 < int(found["port"] or 1) < 2**16:
         raise ValueError(f"expected an HTTP or HTTPS URL whose host is a name, an address or {REQUEST_HOST}")
@@ -74,7 +77,7 @@ def parse_auth_url(text: str) -> AuthUrl:
 
 
 def allowed_auth_urls(namespace: meta_pb2.ObjectMeta) -> frozenset[str]:
-    """Return those that its annotation lists."""
+    """Return the URLs that the namespace's annotation allows."""
     return frozenset(namespace.annotations.get(AUTH_URLS, "").replace(",", " ").split())
 
 
@@ -88,7 +91,8 @@ def confined_auth_problem(ingress: networking_pb2.Ingress, allowed: Collection[s
     """Return why the Ingress must not be in a confined namespace that is allowed these URLs; "" if it may.
 
     The request comes from a machine, past all NetworkPolicies, and the Ingress's pods can get the headers of
-    the answer. `domain`: the cluster's."""
+    the answer. `domain` is the cluster's domain.
+    """
     text, method, snippet = judged_auth_annotations(ingress.metadata)
     if not text:
         return ""

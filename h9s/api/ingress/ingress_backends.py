@@ -10,7 +10,7 @@ NOT_FOLLOWED = "has the type ExternalName, which howbe-ingress does not follow"
 
 
 def backends_of(ingress: Ingress) -> list[IngressBackend]:
-    """Each once, the default first."""
+    """Return each backend of the Ingress once, the default backend first."""
     spec = ingress.spec
     backends = [spec.default_backend] if spec.HasField("default_backend") else []
     backends += [path.backend for rule in spec.rules for path in rule.http.paths]
@@ -18,7 +18,7 @@ def backends_of(ingress: Ingress) -> list[IngressBackend]:
 
 
 def service_keys_of(ingress: Ingress) -> list[tuple[str, str]]:
-    """Return the namespace and name of each Service that it leads to."""
+    """Return the namespace and name of each Service that the Ingress leads to."""
     names = {each.service.name for each in backends_of(ingress)} - {""}
     return [(ingress.metadata.namespace, name) for name in sorted(names)]
 

@@ -27,8 +27,11 @@ def class_of(ingress: Ingress) -> str:
 
 
 def our_classes(classes: Iterable[IngressClass], names: Collection[str]) -> set[str]:
-    """Return the names of the classes to serve; "" for Ingresses without a class, unless another controller's
-    class is the default. `names`: classes to serve even without an IngressClass object."""
+    """Return the names of the classes to serve.
+
+    They include "" for Ingresses without a class, unless another controller's class is the default. The
+    classes in `names` are served even without an IngressClass object.
+    """
     ours, foreign = {"", *names}, set()
     for one in classes:
         if one.spec.controller == CONTROLLER:
@@ -41,12 +44,13 @@ def our_classes(classes: Iterable[IngressClass], names: Collection[str]) -> set[
 
 
 def is_ours(ingress: Ingress, classes: Iterable[IngressClass], nodes: Iterable[Node]) -> bool:
-    """Return whether its class is one of howbe-ingress."""
+    """Return whether the Ingress has a class that howbe-ingress serves."""
     return class_of(ingress) in our_classes(classes, announced_classes(nodes))
 
 
 def serves(node: Node) -> bool:
-    """Return whether howbe-ingress works there. Its condition stays as it was while the node is not ready."""
+    """Return whether howbe-ingress works on the node. Its condition stays as it was while the node is not
+    ready."""
     return all(conditions.is_true(node.status.conditions, each) for each in (READY, INGRESS_CONTROLLER_READY))
 
 
@@ -75,8 +79,10 @@ def canary_annotation(ingress: Ingress) -> str:
 def why_unserved(
     ingress: Ingress, classes: Sequence[IngressClass], names: Collection[str]
 ) -> Iterator[FieldError]:
-    """Yield why no request gets to the Ingress; nothing about one of another controller. `names`: the classes
-    that any machine serves without an IngressClass object."""
+    """Yield the reasons why no request gets to the Ingress, unless it belongs to another controller.
+
+    `names` are the classes that any machine serves without an IngressClass object.
+    """
     name = class_of(ingress)
     if name not in our_classes(classes, names):
         if not name or any(one.metadata.name == name for one in classes):

@@ -51,7 +51,7 @@ class KindOf(Protocol[M_co]):
 
     @property
     def message(self) -> type[M_co]:
-        """The class."""
+        """The class of the kind's objects."""
         ...
 
 

@@ -180,12 +180,13 @@ class Kind:
 
     @cached_property
     def built_in_name(self) -> str:
-        """`kind`, for rules that go by name; "" for a custom kind, which may be called Service or Job too."""
+        """The CamelCase name, for rules that go by name. It is "" for a custom kind, which may be called
+        Service or Job too."""
         return "" if self.is_custom else self.kind
 
     @property
     def declared_version(self) -> extensions_pb2.CustomResourceDefinitionVersion | None:
-        """What `definition` says of `version`."""
+        """The entry for `version` in the kind's definition."""
         versions = self.definition.spec.versions if self.definition else ()
         return next((version for version in versions if version.name == self.version), None)
 
@@ -197,17 +198,17 @@ class Kind:
 
     @cached_property
     def api_version(self) -> str:
-        """`v1`, `apps/v1`: as manifests write it."""
+        """The group and the version as manifests write them, such as `v1` or `apps/v1`."""
         return f"{self.group}/{self.version}" if self.group else self.version
 
     @property
     def is_own(self) -> bool:
-        """Whether only h9s has it, and not Kubernetes."""
+        """Whether only h9s has the kind, and Kubernetes does not."""
         return self.group == "h9s.io"
 
     @cached_property
     def resource(self) -> str:
-        """`pods`, `deployments.apps`: the plural with its group."""
+        """The plural with its group, such as `pods` or `deployments.apps`."""
         return f"{self.plural}.{self.group}" if self.group else self.plural
 
     @cached_property
@@ -217,7 +218,7 @@ class Kind:
 
     @cached_property
     def type_url(self) -> str:
-        """`type.googleapis.com/h9s.v1.Pod`: what a message of this kind is called in an Any."""
+        """The name of the kind's message in an Any, such as `type.googleapis.com/h9s.v1.Pod`."""
         return "type.googleapis.com/" + self.message.DESCRIPTOR.full_name
 
     @cached_property
@@ -232,14 +233,14 @@ class Kind:
 
     @property
     def names(self) -> tuple[str, ...]:
-        """All lower-case names that users may write for it."""
+        """All lower-case names that users may write for the kind."""
         return (self.kind.lower(), self.plural, self.singular, *self.short_names)
 
 
 def _kind(
     message: type[ApiObject], api_version: str, names: str, *, namespaced: bool = True, **rest: Any
 ) -> Kind:
-    """`names`: the plural, then the short names."""
+    """Describe a built-in kind. `names` holds the plural and then the short names, separated by spaces."""
     group, _, version = api_version.rpartition("/")
     kind, (plural, *short_names) = message.__name__, names.split()
     return Kind(group, version, kind, plural, kind.lower(), tuple(short_names), namespaced, message, **rest)

@@ -44,7 +44,8 @@ def to_document(message: ApiObject, api_version: str) -> Document:
 
 
 def item_text(message: ApiObject, api_version: str) -> bytes:
-    """`to_document` as JSON, without kind and apiVersion. It is faster for objects that resemble others."""
+    """Return the JSON of `to_document`, without kind and apiVersion. It is faster for objects that resemble
+    others."""
     is_stored_version = api_version == kind_of(message).api_version
     document = _fields(message, _SHARING_WRITER) if is_stored_version else to_document(message, api_version)
     document.pop("kind", None)
@@ -53,7 +54,7 @@ def item_text(message: ApiObject, api_version: str) -> bytes:
 
 
 def _fields(message: ApiObject, writer: KubernetesWriter) -> Document:
-    """In the stored version."""
+    """Return the fields of an object as a document in the stored version."""
     document = writer.write(message)
     if isinstance(message, apps_pb2.ControllerRevision):
         _rewrite_template(document.get("data", {}).get("spec"))
@@ -128,7 +129,10 @@ def _read(document: Document, kind: Kind, *, is_limited: bool = True) -> tuple[A
 
 
 def _restore(new: Message, shown: Message, live: Message) -> None:
-    """`shown` is what a client that changes nothing sends back for `live`."""
+    """Give the fields of `new` that equal those of `shown` the values of `live`, in place.
+
+    `shown` is what a client that changes nothing sends back for `live`.
+    """
     if shown == live:
         return
     if new == shown:
@@ -154,7 +158,10 @@ def _restore(new: Message, shown: Message, live: Message) -> None:
 
 
 def _restore_items(new: Any, shown: Any, live: Any) -> None:
-    """Items are matched by name, and conditions by type. Other items of a changed list stay as sent."""
+    """Call `_restore` for the items of a list.
+
+    Items are matched by name, and conditions by type. Other items of a changed list stay as they were sent.
+    """
     descriptor = live[0].DESCRIPTOR
     key = "type" if descriptor.name == "Condition" else "name"
     if key in descriptor.fields_by_name:
@@ -182,7 +189,8 @@ def _rewrite_template(spec: Any) -> None:
 
 
 def _add_zero_utilization(autoscaler: Document) -> None:
-    """A measured utilization of 0 is stored as none, which clients show as unknown."""
+    """Write a measured utilization of 0 into the document. It is stored as none, which clients show as
+    unknown."""
     for source in ("resource", "containerResource"):
         targets = [metric[source] for metric in autoscaler["spec"].get("metrics", ()) if source in metric]
         names = {each["name"] for each in targets if "averageUtilization" in each["target"]}

@@ -36,7 +36,7 @@ _SHARED_BYTES = 8 * 1024
 
 
 class KubernetesWriter(Writer):
-    """Writes messages as a Kubernetes apiserver would."""
+    """A writer that gives messages the JSON that a Kubernetes apiserver would."""
 
     ordered = False
 
@@ -70,7 +70,10 @@ class KubernetesWriter(Writer):
         return dict if empty() == {} else empty
 
     def _condition_converter(self, type_name: str) -> Convert:
-        """h9s has one message for all conditions, while Kubernetes has a type for each kind."""
+        """Return a function that writes a condition as this type.
+
+        h9s has one message for all conditions, while Kubernetes has a type for each kind.
+        """
         write = self.message_converter(meta_pb2.Condition.DESCRIPTOR)
         own = json_fields(type_name)
         foreign = [name for name in _OPTIONAL_CONDITION_FIELDS if name not in own]
@@ -93,7 +96,8 @@ class KubernetesWriter(Writer):
 
 
 class SharingWriter(KubernetesWriter):
-    """Writes the parts that replicas have in common only once, as text. Only orjson takes the results."""
+    """A writer that writes the parts which replicas have in common only once, as text. Only orjson takes its
+    results."""
 
     def value_converter(self, field: FieldDescriptor) -> Convert | None:
         convert, part = super().value_converter(field), field.message_type
@@ -117,7 +121,8 @@ def _text(convert: Callable[[bytes], Any], stored: bytes) -> orjson.Fragment:
 
 
 def compact_json(value: Any) -> bytes:
-    """JSON text to be kept: a copy of the exact size, since orjson's result keeps the whole of its buffer."""
+    """Return JSON text that is fit to be kept. It is a copy of the exact size, since orjson's result keeps
+    the whole of its buffer."""
     return bytes(memoryview(orjson.dumps(value)))
 
 
@@ -127,10 +132,11 @@ MAX_PARTS = 100_000
 
 
 class KubernetesReader(Reader):
-    """Reads what Kubernetes' clients send. Unknown fields are not errors: the request decides about them."""
+    """A reader of what Kubernetes' clients send. Unknown fields are not errors: the request decides about
+    them."""
 
     def __init__(self, *, is_limited: bool = True) -> None:
-        """`is_limited`: it raises TooLargeError beyond MAX_PARTS."""
+        """Make a reader. If `is_limited` is set, it raises TooLargeError beyond MAX_PARTS."""
         super().__init__()
         self.unknown_paths: list[str] = []
         self._is_limited, self._parts = is_limited, 0
@@ -182,7 +188,8 @@ class KubernetesReader(Reader):
 
 
 def _quantity(text: str) -> str:
-    """Go clients send a quantity back in its canonical form, which must not look like a change."""
+    """Return a quantity in its canonical form. Go clients send it back so, which must not look like a
+    change."""
     try:
         return quantity.canonical(text)
     except InvalidError:

@@ -14,7 +14,10 @@ _METADATA = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 def scale_document(
     workload: Any, metadata: dict[str, Any], version: CustomResourceDefinitionVersion | None
 ) -> dict[str, Any]:
-    """`metadata`: that of the workload's document. Raises InvalidError for bad fields of a custom object."""
+    """Return the Scale of a workload. `metadata` is that of the workload's document.
+
+    Raises InvalidError for bad fields of a custom object.
+    """
     if version is not None:
         wanted, observed, selected = custom.scale_of(version, workload)
     else:

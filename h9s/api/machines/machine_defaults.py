@@ -45,7 +45,7 @@ def as_options(values: MachineDefaults, *, ca_file: str = "FILE") -> str:
 def with_report(
     stored: ClusterSettings, own: MachineReport, *, members: Collection[str], voters: Collection[str]
 ) -> ClusterSettings:
-    """Return the object after a server has reported.
+    """Return the ClusterSettings as they are after a server has reported.
 
     A cluster without defaults gets them once all voters have reported. Later, a default follows when the last
     server that had its value changes to the value that all others have.
@@ -74,7 +74,10 @@ def with_report(
 
 
 def _most_common(servers: Sequence[MachineDefaults]) -> MachineDefaults:
-    """Servers without a virtual address or an Ingress do not count for it: they may just have missed it."""
+    """Return the virtual address and the Ingress settings that most servers have.
+
+    A server that lacks one of the two does not count for it, because it may just have missed it.
+    """
     addresses = [each.vip for each in servers if each.vip]
     ingresses = [only(each, set(FIELDS) - {"vip"}) for each in servers if each.ingress]
     found = max(ingresses, key=ingresses.count, default=MachineDefaults())

@@ -47,7 +47,7 @@ class OwnMachine:
 
     @property
     def agent(self) -> str:
-        """What is appended to the user agent."""
+        """The text that is appended to the user agent."""
         return _PREFIX + "/".join(self.claimant) if self.claimant else ""
 
     def notice(self, error: BaseException) -> None:

@@ -32,14 +32,17 @@ _METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 
 
 class Redirect(NamedTuple):
-    """`location` may have a `VARIABLE`."""
+    """A redirect with its status code. `location` may contain a `VARIABLE`."""
 
     location: str
     code: int
 
 
 class BasicAuth(NamedTuple):
-    """`is_map`: each key of the Secret is a user; else its key `auth` is an htpasswd file."""
+    """The Secret and the realm for basic authentication.
+
+    If `is_map` is set, each key of the Secret is a user. Otherwise its key `auth` is an htpasswd file.
+    """
 
     secret: str
     is_map: bool
@@ -47,7 +50,8 @@ class BasicAuth(NamedTuple):
 
 
 class Cookie(NamedTuple):
-    """The cookie that keeps a client with one pod. `path` "": that of the rule. Times are seconds."""
+    """The cookie that keeps a client with one pod. An empty `path` means that of the rule. Times are in
+    seconds."""
 
     name: str
     path: str
@@ -60,7 +64,10 @@ class Cookie(NamedTuple):
 
 @dataclass(frozen=True)
 class BackendOptions:
-    """What needs a backend of the Ingress's own in HAProxy. 0, "" and None: not set. Times are seconds."""
+    """The options for which an Ingress needs a backend of its own in HAProxy.
+
+    0, "" and None mean that an option is not set. Times are in seconds.
+    """
 
     is_closed: bool = False
     allowed: tuple[str, ...] = ()
@@ -88,7 +95,7 @@ class BackendOptions:
 
 @dataclass(frozen=True)
 class Annotations:
-    """What the annotations of one Ingress ask for. `problems`: reasons and messages for events."""
+    """What the annotations of one Ingress ask for. `problems` has the reasons and messages for events."""
 
     backend: BackendOptions = BackendOptions()
     ssl_redirect: bool = True
@@ -105,7 +112,7 @@ class Annotations:
     problems: tuple[tuple[str, str], ...] = ()
 
     def closed(self) -> Annotations:
-        """Return the same for an Ingress that refuses all requests."""
+        """Return a copy of the annotations that refuses all requests."""
         return replace(self, backend=BackendOptions(is_closed=True))
 
 
@@ -115,7 +122,7 @@ NO_ANNOTATIONS = Annotations()
 def annotations_of(
     ingress: networking_pb2.Ingress, services: Iterable[services_pb2.Service] = ()
 ) -> Annotations:
-    """Read an Ingress's annotations. `services`: those that it leads to."""
+    """Read an Ingress's annotations. `services` are the Services that it leads to."""
     values = {
         key: text
         for key, text in ingress.metadata.annotations.items()
@@ -174,7 +181,7 @@ def annotations_of(
 
 
 class _Reader:
-    """Parses values, and collects their problems."""
+    """A parser of the annotations of one Ingress, which collects their problems."""
 
     def __init__(self, values: dict[str, str]) -> None:
         self.unread = dict(values)
@@ -185,7 +192,10 @@ class _Reader:
         return NGINX_PREFIX + name in self.unread
 
     def get(self, name: str, parse: Callable[[str], T], default: T, *, closes: bool = False) -> T:
-        """`parse` raises ValueError. `closes`: whether a bad value closes the Ingress."""
+        """Return the parsed value of an annotation, or the default if it is missing or invalid.
+
+        `parse` raises ValueError for an invalid value, which closes the Ingress if `closes` is set.
+        """
         text = self.unread.pop(NGINX_PREFIX + name, None)
         if text is None:
             return default

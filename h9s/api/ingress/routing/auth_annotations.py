@@ -33,8 +33,11 @@ _SET_HEADER = re.compile(r"""proxy_set_header\s+([\w-]+)\s+(?:"([^"\\]*)"|'([^'\
 
 
 class ExternalAuth(NamedTuple):
-    """The service that decides about each request. The target of `url`, `signin` and the values of
-    `request_headers` are templates; a header whose value is empty is not sent."""
+    """The service that decides about each request.
+
+    The path and query of `url`, `signin` and the values of `request_headers` are templates. A header whose
+    value is empty is not sent.
+    """
 
     url: AuthUrl
     method: str
@@ -45,13 +48,16 @@ class ExternalAuth(NamedTuple):
 
 
 def parse_url(text: str) -> AuthUrl:
-    """For `auth-url`."""
+    """Parse the value of `auth-url`, and turn its path and query into a template."""
     url = parse_auth_url(text)
     return url._replace(target=_url_template(url.target.partition("#")[0]))
 
 
 def parse_signin(text: str, parameter: str) -> str:
-    """For `auth-signin`. Unless its query has `parameter`, that is added, with the URL of the request."""
+    """Parse the value of `auth-signin` into a template.
+
+    Unless its query has `parameter`, that is added, with the URL of the request.
+    """
     template = _url_template(text)
     if not re.match(r"(https?|\$\{scheme\})://.|/(?![/$])", template):
         raise ValueError("expected a URL or a path")
@@ -63,7 +69,7 @@ def parse_signin(text: str, parameter: str) -> str:
 
 
 def parse_header_names(text: str) -> tuple[str, ...]:
-    """For `auth-response-headers`; in lower case."""
+    """Parse the value of `auth-response-headers` into names in lower case."""
     names = tuple(dict.fromkeys(_header_name(name) for name in text.replace(",", " ").split()))
     if len(names) > _MAX_HEADERS or "host" in names:
         raise ValueError(f"expected at most {_MAX_HEADERS} headers, and not Host")
@@ -71,7 +77,7 @@ def parse_header_names(text: str) -> tuple[str, ...]:
 
 
 def parse_snippet(text: str) -> dict[str, str]:
-    """For `auth-snippet`: the headers that it sets, with names in lower case."""
+    """Return the headers that an `auth-snippet` sets, with names in lower case."""
     if len(text) > 16 * _MAX_LENGTH:
         raise ValueError(f"expected at most {16 * _MAX_LENGTH} characters")
     headers: dict[str, str] = {}
@@ -88,7 +94,7 @@ def parse_snippet(text: str) -> dict[str, str]:
 
 
 def parse_template(text: str) -> str:
-    """For the value of a header."""
+    """Parse the value of a header into a template."""
     if not text.isprintable() or len(text) > _MAX_LENGTH or text.count("$") > _MAX_VARIABLES:
         raise ValueError(f"expected one line of at most {_MAX_LENGTH} characters and {_MAX_VARIABLES} `$`")
     return _VARIABLE.sub(_variable, text)

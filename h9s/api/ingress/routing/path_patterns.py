@@ -38,8 +38,11 @@ class PatternError(ValueError):
 
 
 class Pattern(NamedTuple):
-    """`text` matches the beginning of a path, whatever the case. Each path that it matches begins with
-    `literal`, which is in lower case."""
+    """The regular expression of a path.
+
+    `text` matches the beginning of a path, whatever the case. Each path that it matches begins with
+    `literal`, which is in lower case.
+    """
 
     text: str
     literal: str
@@ -69,7 +72,8 @@ def literal_of(path: str) -> str:
 
 
 def _check_tokens(text: str) -> bool:
-    """Returns whether there is a `|` outside all groups. Raises PatternError."""
+    """Raise PatternError unless the expression is accepted, and return whether it has a `|` outside all
+    groups."""
     position, depth, groups, copies = 0, 0, 0, 1
     previous: str | None = None
     has_alternatives = False

@@ -65,27 +65,31 @@ _DOUBTFUL_CODE = re.compile(
 
 
 class Protection(NamedTuple):
-    """`name`: what its owner lists in `GUARDS_NOTHING`. `place`: the annotation that asks for it."""
+    """Something with which another ingress controller would keep clients out.
+
+    `name` is what the owner lists in `GUARDS_NOTHING`, and `place` is the annotation that asks for it.
+    """
 
     name: str
     place: str
 
 
 def surely_refuses(key: str, text: str) -> bool:
-    """Return whether an annotation of an Ingress is so plainly a guard that nobody can call it harmless."""
+    """Return whether an annotation of an Ingress is so plainly a protection that nobody can call it
+    harmless."""
     name = key.rpartition("/")[2]
     found = _REFUSING_CODE.search(text) if "snippet" in name else _REFUSES.fullmatch(name)
     return bool(found and re.fullmatch(_COMMON, key))
 
 
 def protections_in(annotations: Mapping[str, str]) -> list[Protection]:
-    """Return the guards that these annotations ask for."""
+    """Return the protections that these annotations ask for."""
     keys = sorted(filter(FOR_A_CONTROLLER.fullmatch, annotations))
     return [Protection(name, key) for key in keys for name in _names(key, annotations[key].strip())]
 
 
 def protections_of_service(service: Service) -> list[Protection]:
-    """Return the guards that a Service asks of every Ingress that leads to it."""
+    """Return the protections that a Service asks of every Ingress that leads to it."""
     return [
         Protection(name, f"{key} of the Service {service.metadata.name}")
         for name, key in protections_in(service.metadata.annotations)
@@ -116,23 +120,25 @@ def _names(key: str, text: str) -> Iterator[str]:
 
 
 def _plain(name: str, text: str) -> str:
-    """Names are printed in a command for a shell."""
+    """Return the text as a protection's name if a shell command can hold it unquoted, and else a hashed
+    name."""
     return text if re.fullmatch(r"[\w@.:/-]{1,253}", text, re.ASCII) else _hashed(name, text)
 
 
 def _hashed(name: str, text: str) -> str:
-    """A changed value is another guard, which closes the Ingress again."""
+    """Return a protection's name with a hash of its value, so that a changed value closes the Ingress
+    again."""
     return f"{name}:{hashlib.sha256(text.encode()).hexdigest()[:8]}"
 
 
 def in_force(ingress: Ingress, guards: Sequence[Protection]) -> list[Protection]:
-    """Return the guards that the owner of the Ingress has not called harmless."""
+    """Return the protections that the owner of the Ingress has not called harmless."""
     harmless = set(ingress.metadata.annotations.get(GUARDS_NOTHING, "").replace(",", " ").split())
     return [each for each in dict.fromkeys(guards) if each.name not in harmless]
 
 
 def explain(ingress: Ingress, guards: Sequence[Protection]) -> tuple[str, str]:
-    """Return why these guards close the Ingress, and the way out. Some must be in force."""
+    """Return why these protections close the Ingress, and the way out. At least one must be in force."""
     left = in_force(ingress, guards)
     unnamed = set(left[_MAX_NAMED:])
     names = ",".join(dict.fromkeys(each.name for each in guards if each not in unnamed))

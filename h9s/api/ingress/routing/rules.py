@@ -44,10 +44,11 @@ Key: TypeAlias = tuple[str, str]
 
 
 class ServiceBackend(NamedTuple):
-    """A port of a Service. `ingress`: the name of an Ingress whose annotations need a backend of its own.
+    """A port of a Service.
 
-    A sign-in service has a `protocol` if that is not the Service's. One outside the cluster has no namespace,
-    and its host as `service`."""
+    `ingress` names an Ingress whose annotations need a backend of its own. A sign-in service has a `protocol`
+    if that is not the Service's. One outside the cluster has no namespace, and its host as `service`.
+    """
 
     namespace: str
     service: str
@@ -57,8 +58,11 @@ class ServiceBackend(NamedTuple):
 
 
 class Match(NamedTuple):
-    """The requests that a rule matches. Host: an exact name, `*.` and a domain, or "" for all others. Path:
-    exact, a regular expression, or a prefix of whole path elements, which ends in "/"."""
+    """The requests that a rule matches.
+
+    The host is an exact name, `*.` and a domain, or "" for all others. The path is exact, a regular
+    expression, or a prefix of whole path elements, which ends in "/".
+    """
 
     host: str
     path: str
@@ -67,8 +71,11 @@ class Match(NamedTuple):
 
 
 class Origin(NamedTuple):
-    """The Ingress that a route comes from. `www_of`: the route only redirects to this host, which has `www.`
-    more or less. `asks`: the sign-in service that decides about its requests."""
+    """The Ingress that a route comes from.
+
+    If `www_of` is set, the route only redirects to that host, which differs by `www.`. `asks` is the sign-in
+    service that decides about the route's requests.
+    """
 
     ingress: Key
     annotations: Annotations
@@ -94,7 +101,7 @@ class Certificate(NamedTuple):
 
 @dataclass(frozen=True)
 class Rules:
-    """The rules of all Ingresses. Requests whose target is None get the status 503."""
+    """The rules of all Ingresses. Requests whose backend is None get the status 503."""
 
     routes: Mapping[Match, ServiceBackend | None]
     certificates: tuple[Certificate, ...]
@@ -105,7 +112,7 @@ class Rules:
 
     @property
     def targets(self) -> set[ServiceBackend]:
-        """All targets."""
+        """All backends that the rules name."""
         asked = (origin.asks for origin in self.origins.values())
         return {target for target in (*self.routes.values(), *asked) if target is not None}
 
@@ -115,7 +122,7 @@ def served_ingresses(
     classes: Iterable[networking_pb2.IngressClass],
     names: Collection[str],
 ) -> list[networking_pb2.Ingress]:
-    """Return the Ingresses of this controller's classes, the oldest first. `names`: see `our_classes`."""
+    """Return the Ingresses of this controller's classes, the oldest first. `our_classes` explains `names`."""
     ours = our_classes(classes, names)
     living = (one for one in ingresses if not one.metadata.HasField("deletion_timestamp"))
     return sorted((one for one in living if class_of(one) in ours), key=_age)
@@ -130,8 +137,11 @@ def rules_of(
     namespaces: Iterable[core_pb2.Namespace] | None = None,
     domain: str = DEFAULT_DOMAIN,
 ) -> Rules:
-    """Return the rules of all Ingresses that this controller serves. `names`: see `our_classes`. A namespace
-    that is not among `namespaces` counts as confined; with None, none does. `domain`: the cluster's."""
+    """Return the rules of all Ingresses that this controller serves.
+
+    `our_classes` explains `names`. A namespace that is not among `namespaces` counts as confined; with None,
+    none does. `domain` is the cluster's domain.
+    """
     ours = served_ingresses(ingresses, classes, names)
     chosen = [one for one in ours if not canary_annotation(one)]
     asked = {
@@ -160,7 +170,7 @@ class _NoServiceError(Exception):
 
 
 class _RuleCollector:
-    """Collects the rules; the oldest Ingress must be added first."""
+    """The rules of the Ingresses that have been added so far. The oldest Ingress must be added first."""
 
     def __init__(
         self, services: Mapping[Key, services_pb2.Service], annotations: Mapping[Key, Annotations]
@@ -215,7 +225,7 @@ class _RuleCollector:
         namespaces: Iterable[core_pb2.Namespace] | None,
         domain: str,
     ) -> None:
-        """Find the target of each `auth-url`, and close the routes for which there is none."""
+        """Find the backend of each `auth-url`, and close the routes for which there is none."""
         by_key = {key_of(one): one for one in ingresses}
         known = {one.metadata.name: one.metadata for one in namespaces or ()}
         by_host: dict[str, dict[Match, tuple[Origin, ServiceBackend | None]]] = defaultdict(dict)
@@ -342,12 +352,16 @@ class _RuleCollector:
 def _routed_service(
     url: AuthUrl, namespace: str, routes: Mapping[Match, tuple[Origin, ServiceBackend | None]]
 ) -> ServiceBackend:
-    """Return the target that the routes of a host have for the path of a URL. Whatever else is asked may
-    answer with 200, so any doubt raises _NoServiceError. `namespace`: that of the Ingress which asks."""
+    """Return the backend that the routes of a host have for the path of a URL.
+
+    Any other backend may answer with 200, so any doubt raises _NoServiceError. `namespace` is that of the
+    Ingress which asks.
+    """
     path = url.target.partition("?")[0]
 
     def rank(match: Match) -> tuple[int, bool]:
-        """As in scripts.lua, but a regular expression is taken to match if its plain beginning does."""
+        """Rank a match as scripts.lua does, but take a regular expression to match if its plain beginning
+        does."""
         if match.exact:
             return MAX_PATH_LENGTH + 1 if match.path == path else 0, False
         if match.regex:
