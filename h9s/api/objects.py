@@ -79,7 +79,8 @@ def from_any(value: PbAny) -> ApiObject:
 
 
 def from_object(stored: api_pb2.Object) -> ApiObject:
-    """Return the message of an answer, `metadata.resource_version` filled from its mod_revision."""
+    """Return the message in an apiserver's answer, with `metadata.resource_version` filled from its
+    mod_revision."""
     return _decode(_class_of_any(stored.value), stored.value.value, stored.mod_revision)
 
 
@@ -113,8 +114,10 @@ def collection_prefix(kind: Kind, namespace: str = "") -> str:
 
 
 def parse_key(key: str) -> tuple[Kind, str, str]:
-    """(kind, namespace, name) of a key. Raises InvalidError if it is none or its kind is unknown. A custom
-    kind comes without its definition."""
+    """Return the kind, the namespace and the name in a key. A custom kind comes without its definition.
+
+    Raises InvalidError if the text is not a key, or if its kind is unknown.
+    """
     parts = key.split("/")
     if len(parts) != 5 or parts[0] or not parts[4]:
         raise InvalidError(f"{key!r} is not a key: expected /<group>/<kind>/<namespace>/<name>")
@@ -133,7 +136,11 @@ def controller_of(message: ApiObject) -> meta_pb2.OwnerReference | None:
 
 
 def eventual_controller_of(message: ApiObject) -> meta_pb2.OwnerReference | None:
-    """As `controller_of`. But a moving pod controls its replacement only until the other owner takes it."""
+    """Return the owner that will manage the object in the end.
+
+    That differs from `controller_of` for the replacement of a moving pod, which the moving pod controls only
+    until the other owner takes it.
+    """
     found = controller_of(message)
     if found is None or found.kind != "Pod":
         return found
@@ -155,7 +162,7 @@ def new_owner_ref(owner: ApiObject) -> meta_pb2.OwnerReference:
 
 
 def new_controller_ref(owner: ApiObject) -> meta_pb2.OwnerReference:
-    """Return the reference by which what `owner` creates belongs to it and is managed by it."""
+    """Return the reference that makes `owner` the controller of an object."""
     reference = new_owner_ref(owner)
     reference.controller = reference.block_owner_deletion = True
     return reference

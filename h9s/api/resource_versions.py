@@ -31,8 +31,11 @@ def of_collection(revision: int) -> int:
 
 
 def normalized(version: int) -> int:
-    """Return a positive number as a REST resourceVersion. One that is too small to be that is a plain
-    revision. A larger one may be too: see `is_plain_revision`."""
+    """Return a positive number as a REST resourceVersion.
+
+    A number that is too small to be one is taken for a plain revision. A larger one may be that too: see
+    `is_plain_revision`.
+    """
     return version if version >= _POSITIONS else of_collection(version)
 
 

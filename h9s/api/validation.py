@@ -68,5 +68,5 @@ def validate_status(message: ApiObject) -> list[FieldError]:
 
 
 def validate_name(kind: Kind, name: str) -> list[FieldError]:
-    """Errors of a name for an object of this kind."""
+    """Return the errors of a name for an object of this kind."""
     return check.required("metadata.name", name) or check.error("metadata.name", name_problem(kind, name))

@@ -1,4 +1,4 @@
-"""The words of a Maintenance, which orders a round of reboots or a drill. Pure."""
+"""The words of a Maintenance, which asks for a round of reboots or a drill. Pure."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ CORDONED = "h9s.io/cordoned-for-reboot"
 
 
 def is_active(order: Maintenance) -> bool:
-    """Return whether the order has not ended yet."""
+    """Return whether the Maintenance has not ended yet."""
     return order.status.phase in ("", RUNNING)
 
 
 def by_age(orders: Iterable[Maintenance], action: str = "") -> list[Maintenance]:
-    """Return all orders or those of one action, the newest first."""
+    """Return all Maintenances, or those of one action, the newest first."""
     return sorted(
         (each for each in orders if action in ("", each.spec.action)),
         key=lambda each: (each.metadata.creation_timestamp.seconds, int(each.metadata.resource_version or 0)),
@@ -36,7 +36,7 @@ def by_age(orders: Iterable[Maintenance], action: str = "") -> list[Maintenance]
 
 
 def latest(orders: Iterable[Maintenance], action: str) -> Maintenance | None:
-    """Return the last order with an outcome. A refusal counts only if nobody was there to read it."""
+    """Return the last Maintenance with an outcome. A refusal counts only if nobody was there to read it."""
     for order in by_age(orders, action):
         phase = order.status.phase
         if phase in (SUCCEEDED, FAILED) or (phase == REFUSED and order.spec.HasField("not_after")):

@@ -20,12 +20,12 @@ _CONFIG_MAP = kind_of(config_pb2.ConfigMap)
 
 
 def is_upgrade_request(kind: Kind, name: str) -> bool:
-    """Return whether an object of this name could order machines to upgrade, or be a part of the wheel."""
+    """Return whether an object of this name could ask machines to upgrade, or be a part of the wheel."""
     return kind is _CONFIG_MAP and name.startswith(UPGRADE)
 
 
 def controls_upgrades(kind: Kind, name: str) -> bool:
-    """Return whether an object of this name could order upgrades, or block them."""
+    """Return whether an object of this name could start upgrades, or block them."""
     return is_upgrade_request(kind, name) or (kind.message is Lease and name in (UPGRADE, RESERVATION))
 
 

@@ -11,7 +11,7 @@ from h9s.errors import ConflictError, FieldError
 
 
 class ApplyConflictError(ConflictError):
-    """Other managers own fields that an apply would change. Trying again does not help; force does."""
+    """An apply would change fields that other managers own. Trying again does not help, but force does."""
 
     def __init__(self, message: str, *, field_errors: Sequence[FieldError] = ()) -> None:
         super().__init__(message)

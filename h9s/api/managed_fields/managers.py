@@ -25,7 +25,7 @@ _LARGE_MAPS = (("f:data",), ("f:binaryData",))
 
 
 class Manager(NamedTuple):
-    """What tells the entries of managedFields apart."""
+    """The values that tell the entries of managedFields apart."""
 
     name: str
     operation: str
@@ -34,7 +34,7 @@ class Manager(NamedTuple):
 
 @dataclass
 class Entry:
-    """What one manager owns, and when it last changed the object (0: unknown)."""
+    """The paths that one manager owns, and when it last changed the object, or 0 if that is unknown."""
 
     api_version: str
     time: int = 0
@@ -47,7 +47,8 @@ Managers: TypeAlias = dict[Manager, Entry]
 
 
 def read_managers(entries: Iterable[meta_pb2.ManagedFieldsEntry], live: Values) -> Managers:
-    """Return the managers of an object with these values. As in Kubernetes, none if an entry is invalid."""
+    """Return the managers of an object with these values. As in Kubernetes, there are none if an entry is
+    invalid."""
     managers: Managers = {}
     for each in entries:
         if each.operation not in (APPLY, UPDATE) or each.fields_type != _FIELDS_TYPE or not each.api_version:

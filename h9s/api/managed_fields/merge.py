@@ -14,7 +14,7 @@ _ATOMIC = Rule()
 def merge(live: Any, config: Any, rule: Rule, *, clear_unions: bool) -> Any:
     """Return the live value with everything that the configuration sets.
 
-    `clear_unions`: a field of a union removes the others.
+    With `clear_unions`, setting one field of a union removes the others.
     """
     if rule.shape is Shape.ATOMIC or live is None:
         return config
@@ -34,15 +34,20 @@ def merge(live: Any, config: Any, rule: Rule, *, clear_unions: bool) -> Any:
 
 
 def _has_parts(value: Any, rule: Rule) -> bool:
-    """In a custom object, a value can have any type until the apiserver has validated it."""
+    """Return whether the value is a list or an object that the rule merges part by part.
+
+    In a custom object, a value can have any type until the apiserver has validated it.
+    """
     if rule.shape in (Shape.KEYED_LIST, Shape.SET):
         return isinstance(value, list)
     return rule.shape is not Shape.ATOMIC and isinstance(value, dict)
 
 
 def _merge_lists(live: list[Any], config: list[Any], rule: Rule, clear_unions: bool) -> list[Any]:
-    """Return the configuration's items come in its order. The others keep their places among them, since a
-    new order in a pod template would start a rollout."""
+    """Merge two lists, so that the configuration's items come in the configuration's order.
+
+    The other items keep their places among them, since a new order in a pod template would start a rollout.
+    """
     existing, wanted = items_by_step(live, rule), items_by_step(config, rule)
     steps = [item_step(item, rule) for item in config]
     items = [

@@ -88,7 +88,8 @@ def _key_value(item: Document, name: str, rule: Rule) -> Any:
 
 
 def is_permanent(path: Path, value: Any) -> bool:
-    """Return whether it is a struct such as the `spec` of a built-in kind, which nobody adds or removes."""
+    """Return whether the value is a struct that nobody adds or removes, such as the `spec` of a built-in
+    kind."""
     return value is Shape.STRUCT and _PERMANENT.issuperset(path)
 
 

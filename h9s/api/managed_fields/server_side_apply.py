@@ -150,9 +150,10 @@ class Applier:
         return result
 
     def take_ownership(self, result: ApiObject, *, force: bool, from_last_applied: bool = False) -> None:
-        """Set the result's managedFields. Raises ApplyConflictError unless `force`.
+        """Set the result's managedFields. Raises ApplyConflictError unless `force` is set.
 
-        `from_last_applied`: fields that are still as the last-applied annotation has them are no conflicts.
+        With `from_last_applied`, fields that are still as the last-applied annotation has them are no
+        conflicts.
         """
         before, after = self.before, object_values(result, self._manager.subresource, self._kind)
         applied = applied_paths(self.wanted) | self.extra_paths
@@ -177,7 +178,10 @@ class Applier:
         write_managers(result, {**self.others, self._manager: self.entry}, self._live)
 
     def _is_collection(self, path: Path) -> bool:
-        """Not in the content of a custom object: there, an empty one is not the same as none."""
+        """Return whether the live value at a path is a list or a map that means nothing when it is empty.
+
+        That never holds in the content of a custom object, where an empty one is not the same as none.
+        """
         is_content = self._kind.is_custom and path[0] != "f:metadata"
         return not is_content and self.before[path] in _COLLECTIONS
 

@@ -21,10 +21,10 @@ class Action(Enum):
 
 @dataclass(frozen=True)
 class Step:
-    """What to do with one object. `message` is what to send, or the current object if nothing changes.
+    """What to do with one object.
 
-    `has_resource_version`: the manifest has a resourceVersion, which must still match. `before`: the current
-    object.
+    `message` is what to send, or the current object if nothing changes. `has_resource_version` says that the
+    manifest has a resourceVersion, which must still match. `before` is the current object.
     """
 
     action: Action
@@ -34,8 +34,10 @@ class Step:
 
 
 def step_towards(wanted: ApiObject, current: ApiObject | None, revision: str = "") -> Step:
-    """Return the step from `current`, None if it does not exist, to `wanted`. `revision`: the manifest's
-    own."""
+    """Return the step from `current` to `wanted`.
+
+    `current` is None if the object does not exist. `revision` is the one that the manifest names.
+    """
     if current is None:
         return Step(Action.CREATE, wanted)
     if revision:

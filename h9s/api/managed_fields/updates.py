@@ -67,7 +67,7 @@ def record_update(
 
 
 def initial_managers(live: ApiObject, now: float, kind: Kind | None = None) -> Managers:
-    """Managers for the fields of an object that has none."""
+    """Return managers for the fields of an object that has none yet."""
     api_version = kind_of(live).api_version
     paths = changed_paths({}, object_values(live, kind=kind))
     applied = applied_paths(last_applied_values(live, kind))

@@ -14,7 +14,8 @@ Document = dict[str, Any]
 
 
 class _Side(NamedTuple):
-    """What is wanted or what is measured. Both have the same structure under different names."""
+    """The wanted or the measured side of an autoscaler. Both have the same structure under different
+    names."""
 
     part: str
     metrics: str
@@ -113,7 +114,10 @@ def _sources(document: Document) -> Iterator[tuple[_Side, str, Document]]:
 
 
 def _old_names(side: _Side, source: str) -> dict[str, dict[str, str]]:
-    """By an object in a metric's source and a field of that: the name it had in the source itself."""
+    """Return the names that fields had in v2beta1, where they were in the metric's source itself.
+
+    The keys are an object in today's source, and then a field of that object.
+    """
     return {
         "metric": {
             "name": "metricName",
@@ -149,7 +153,8 @@ def _from_annotation(document: Document, annotation: str, part: str, name: str, 
 
 
 def _uncapitalized(value: Document) -> Document:
-    """Kubernetes writes the keys of a behavior with capitals, and reads both forms."""
+    """Return a behavior with its keys uncapitalized. Kubernetes writes them with capitals, and reads both
+    forms."""
     return {key[:1].lower() + key[1:]: item for key, item in value.items()}
 
 

@@ -25,7 +25,7 @@ _TYPE_FIELDS = frozenset({"apiVersion", "kind"})
 
 
 class Loaded(NamedTuple):
-    """One object of a text."""
+    """One object that was read from a text."""
 
     message: ApiObject
     #: As it was written, in the version of today.
@@ -46,7 +46,7 @@ class UnknownKind(NamedTuple):
 
 
 def load_manifests(text: str, *, source: str = "", custom: Sequence[Kind] = ()) -> list[ApiObject]:
-    """Return the messages of `load`."""
+    """Return the objects of a text as `load` does, but only their messages."""
     return [loaded.message for loaded in load(text, source=source, custom=custom)]
 
 
@@ -55,10 +55,11 @@ def load(
 ) -> list[Loaded]:
     """Return all objects of a text with any number of YAML or JSON documents, those in a `kind: List` too.
 
-    `source` (a file's name) is for errors. Raises InvalidError naming every error with source, line
-    and path: `web.yaml:12: spec.replica: unknown field, did you mean 'replicas'?` Where `unknown` is
-    given, objects of unknown kinds are added to it and are no errors. `custom`: further kinds, each in one
-    version.
+    `source` is the file's name, for errors. Raises InvalidError naming every error with source, line and
+    path: `web.yaml:12: spec.replica: unknown field, did you mean 'replicas'?`
+
+    If `unknown` is given, objects of unknown kinds are added to it and are no errors. `custom` has further
+    kinds, each in one version.
     """
     from h9s.api.manifests import yaml_text
 
@@ -73,7 +74,8 @@ def load(
 def read_documents(
     documents: Iterable[Any], *, unknown: list[UnknownKind], custom: Sequence[Kind] = ()
 ) -> tuple[list[Loaded], list[ReadError]]:
-    """As `load`, for the values of `yaml_text.documents`: the objects without an error, and all errors."""
+    """Read the values of `yaml_text.documents` as `load` does. Return the objects without an error, and all
+    errors."""
     reading = _Reading("", unknown, custom)
     for document in documents:
         if document is not None:
@@ -118,7 +120,7 @@ def with_explicit_zeros(known: dict[str, Any], written: Mapping[str, Any]) -> di
 
 
 def list_to_dict(messages: Sequence[ApiObject]) -> dict[str, Any]:
-    """One manifest of kind List that holds all of them."""
+    """Return one manifest of kind List that holds all these objects."""
     return {"apiVersion": "v1", "kind": "List", "items": [to_dict(message) for message in messages]}
 
 
@@ -149,7 +151,7 @@ class _Reading:
         self._custom = [kind for kind in custom if kind.is_custom]
 
     def is_list(self, document: dict[str, Any]) -> bool:
-        """Return whether it is a List, or one of a certain kind, as `kind: PodList`."""
+        """Return whether the document is a List, or a list of one kind, such as `kind: PodList`."""
         name = document.get("kind")
         if not isinstance(name, str) or not name.endswith("List") or self._custom_kind(document, name):
             return False
@@ -220,8 +222,8 @@ class _Reading:
 
 
 def _is_foreign(document: dict[str, Any]) -> bool:
-    """Return whether it is another API's, or of a kind that h9s has not: no slip in the name of one that it
-    has."""
+    """Return whether the document belongs to another API or to a kind that h9s lacks, and is not just
+    misspelt."""
     name, api_version = document.get("kind"), document.get("apiVersion")
     if not isinstance(name, str) or not name or not isinstance(api_version, str):
         return False

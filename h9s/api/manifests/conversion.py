@@ -20,7 +20,7 @@ _TOPOLOGY_LABELS = {"nodeName": "kubernetes.io/hostname", "zone": "topology.kube
 
 
 class Conversion(NamedTuple):
-    """A manifest in a version of today; `warning` says what it was in before, or is ""."""
+    """A manifest in a version of today. `warning` names the version that it had before, or is ""."""
 
     document: Document
     warning: str = ""
@@ -51,7 +51,8 @@ def write_as(document: Document, old_version: str) -> None:
 
 
 def _selects_its_template(spec: Document) -> None:
-    """Where the selector was open, it was the template's labels."""
+    """Set a missing selector to the template's labels, as old versions did, and drop the fields that are
+    gone."""
     metadata = _map(_map(spec.get("template")).get("metadata"))
     labels = metadata.get("labels")
     if spec.get("selector") is None and isinstance(labels, dict):
@@ -61,14 +62,18 @@ def _selects_its_template(spec: Document) -> None:
 
 
 def _waits_for_deletion(spec: Document) -> None:
-    """The same, and pods were only replaced once somebody deleted them."""
+    """Convert a spec as `_selects_its_template` does, and set a missing update strategy to OnDelete.
+
+    In the old version, pods were only replaced once somebody deleted them.
+    """
     _selects_its_template(spec)
     if spec.get("updateStrategy") in (None, {}):
         _set(spec, "updateStrategy", {"type": "OnDelete"})
 
 
 def _budget(spec: Document) -> None:
-    """Where the selector was empty it chose no pods, as one that is left out does today."""
+    """Convert the selector of a disruption budget. An empty one used to choose no pods, as a missing one does
+    today."""
     selector = spec.get("selector")
     if isinstance(selector, dict) and not any(selector.values()):
         del spec["selector"]
@@ -88,7 +93,7 @@ def _all_pods() -> Document:
 
 
 def _endpoint_slice(document: Document) -> None:
-    """An endpoint's zone and node were entries of its topology."""
+    """Move each endpoint's zone and node out of its topology, where the old version had them."""
     endpoints = document.get("endpoints")
     for endpoint in endpoints if isinstance(endpoints, list) else ():
         if "topology" not in _map(endpoint):
@@ -158,7 +163,7 @@ def _old_ingress(spec: Document) -> None:
 
 
 def _like(mapping: Document) -> Document:
-    """Return an empty one that stands in the same place of the text."""
+    """Return an empty mapping that has the same position in the text as this one."""
     return MarkedDict(mapping.line) if isinstance(mapping, MarkedDict) else {}
 
 

@@ -61,8 +61,10 @@ def read(
     ignore: frozenset[str] = frozenset(),
     dropped: list[ReadError] | None = None,
 ) -> list[ReadError]:
-    """Fill an empty message from a JSON object, but for the keys to ignore. Returns all errors; if
-    there are any, the message is incomplete. To `dropped` is added what was left out."""
+    """Fill an empty message from a JSON object, except for the keys in `ignore`, and return all errors.
+
+    If there are errors, the message is incomplete. The fields that were left out are added to `dropped`.
+    """
     reader = Reader()
     reader.fill(message, value, "", 0, ignore)
     if dropped is not None:
@@ -77,7 +79,8 @@ def _fields(descriptor: Descriptor) -> dict[str, FieldDescriptor]:
 
 @lru_cache(maxsize=512)
 def _simple_fields(descriptor: Descriptor) -> dict[str, tuple[str, type]]:
-    """By JSON name: the fields that take a JSON value as it is, with their own name and the value's type."""
+    """Map the JSON name of each field that takes a JSON value as it is to its own name and the value's
+    type."""
     return {
         field.json_name: (field.name, type(field.default_value))
         for field in manifest_fields(descriptor)
@@ -132,7 +135,7 @@ class Reader:
                 self.fill_field(message, field, item, item_path, item_line, text)
 
     def unknown(self, message: Message, name: str, _value: Any, path: str, line: int, /) -> None:
-        """A field that the contract has not: Kubernetes may have it."""
+        """Report a field that the contract lacks as refused, left out or unknown. Kubernetes may have it."""
         known = f"{message.DESCRIPTOR.name}.{name}"
         if known in unsupported_fields.REFUSED:
             self.field_error(path, line, f"h9s does not support it: {unsupported_fields.REFUSED[known]}")
@@ -217,7 +220,8 @@ class Reader:
     def fill_custom_object(
         self, message: extensions_pb2.CustomObject, value: Any, path: str, line: int
     ) -> None:
-        """Only its metadata is checked here: the schema is the apiserver's business."""
+        """Fill a custom object. Only its metadata is checked here, because the apiserver checks the
+        schema."""
         if not isinstance(value, dict):
             self.field_error(path, line, f"expected an object, got {_described(value)}")
             return
@@ -316,7 +320,7 @@ _COMPACT_JSON = json.JSONEncoder(ensure_ascii=False, allow_nan=False, sort_keys=
 
 
 def _place(path: str, line: int, mapping: dict[str, Any], name: str) -> tuple[str, int, str]:
-    """(path, line, text) of a mapping's value."""
+    """Return the path, the line and the text of a mapping's value."""
     item_path = f"{path}.{name}" if path else str(name)
     if isinstance(mapping, MarkedDict) and name in mapping.marks:
         mark = mapping.marks[name]

@@ -33,7 +33,7 @@ _ALWAYS_WRITTEN: dict[str, EmptyValues] = {
 
 
 class Writer:
-    """Writes messages as manifests show them. A subclass can change how single fields are written."""
+    """A writer of messages as manifests show them. A subclass can change how single fields are written."""
 
     #: Whether keys follow the order of the contract. It takes time, and only people care.
     ordered = True
@@ -59,14 +59,15 @@ class Writer:
         return _ALWAYS_WRITTEN.get(descriptor.name, {})
 
     def value_converter(self, field: FieldDescriptor) -> Convert | None:
-        """Return what writes one value of a field, also of a list or a map. None: it is written as it is."""
+        """Return the function that writes one value of a field, a list or a map, or None if it is written as
+        it is."""
         value = map_value(field) or field
         if value.message_type is not None:
             return self.message_converter(value.message_type)
         return _base64 if value.type == FieldDescriptor.TYPE_BYTES else None
 
     def message_converter(self, descriptor: Descriptor) -> Convert:
-        """Return what writes messages of a type. The type must not contain itself."""
+        """Return the function that writes messages of a type. The type must not contain itself."""
         if descriptor not in self._converters:
             self._converters[descriptor] = self._object_converter(descriptor)
         return self._converters[descriptor]
@@ -142,7 +143,10 @@ def _int_or_string(message: meta_pb2.IntOrString) -> int | str:
 
 
 def _with_whole_numbers(value: Any) -> Any:
-    """A Struct has floating point numbers only. Its keys come in another order in each process."""
+    """Return a Struct's value with whole numbers as integers, and with sorted keys.
+
+    A Struct has floating point numbers only, and its keys come in another order in each process.
+    """
     if isinstance(value, dict):
         return {key: _with_whole_numbers(value[key]) for key in sorted(value)}
     if isinstance(value, list):

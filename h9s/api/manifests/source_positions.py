@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 
 class Mark(NamedTuple):
-    """Where a value was written: its key's line, from 1, and if it is a scalar its own text."""
+    """The place where a value was written: its key's line, counted from 1, and the text of a scalar."""
 
     line: int
     text: str

@@ -140,16 +140,17 @@ HARMLESS: dict[str, tuple[str | bool | int, ...]] = {
 
 
 class IgnoredField(NamedTuple):
-    """A place in an object that has no effect: `spec.template.spec.hostUsers`, and why."""
+    """A field of an object that has no effect, such as `spec.template.spec.hostUsers`, and the reason."""
 
     path: str
     reason: str
 
 
 def ignored_fields(message: ApiObject) -> list[IgnoredField]:
-    """Return all that the object says without effect, in the order of the contract; its status says nothing.
+    """Return the object's fields that have no effect, in the order of the contract, except those of its
+    status.
 
-    For an object with its defaults set: those are never listed.
+    The object must have its defaults set. Default values are never listed.
     """
     found = [IgnoredField(*each) for each in config_changes.without_effect(message)]
     if (reason := IGNORED.get(message.DESCRIPTOR.name)) is not None:
@@ -167,8 +168,11 @@ def ignored_fields(message: ApiObject) -> list[IgnoredField]:
 
 
 class _Part(NamedTuple):
-    """A field to be listed, for `reason` and unless its value is harmless; without a reason,
-    there is something to look for below it."""
+    """A field to look at.
+
+    With a `reason`, it is listed unless its value is harmless. Without one, there is something to look for
+    below it.
+    """
 
     reason: str | None
     harmless: tuple[str | bool | int, ...]

@@ -79,9 +79,11 @@ def built_documents(
     max_alias_bytes: int | None,
     reuses_anchors: bool = False,
 ) -> Iterator[Any]:
-    """As `documents`, with the same limits and errors, for formats with other rules for values: `build` gets
-    PyYAML's loader and the node of each document. `reuses_anchors`: an anchor may be defined again, and holds
-    in later documents too."""
+    """Yield the values of all documents in a format that has its own rules for values.
+
+    The limits and errors are those of `documents`. `build` gets PyYAML's loader and the node of each
+    document. With `reuses_anchors`, an anchor may be defined again, and holds in later documents too.
+    """
     try:
         _check_limits(text, max_alias_bytes)
         loader = _ReusingLoader(text) if reuses_anchors else _Loader(text)
@@ -110,7 +112,8 @@ def stops_at(text: str) -> int | None:
 
 
 def dump(value: object) -> str:
-    """YAML in block style, keys in the order given, long texts over several lines as `|`."""
+    """Return a value as YAML in block style, with its keys in the given order and texts of several lines as
+    `|`."""
     text: str = yaml.dump(
         value, Dumper=_Dumper, default_flow_style=False, sort_keys=False, allow_unicode=True, width=2**20
     )
@@ -118,6 +121,8 @@ def dump(value: object) -> str:
 
 
 class _Loader(_SafeLoader):  # type: ignore[misc]
+    """PyYAML's loader, with this module's rules for the types of plain scalars."""
+
     yaml_implicit_resolvers: dict[str, Any] = {}  # noqa: RUF012 - PyYAML's own name and shape
 
 
@@ -146,6 +151,8 @@ class _ReusingLoader(_Loader):
 
 
 class _Dumper(_SafeDumper):  # type: ignore[misc]
+    """PyYAML's dumper, which writes repeated values in full instead of as aliases."""
+
     def ignore_aliases(self, _data: object) -> bool:
         return True
 
@@ -195,7 +202,7 @@ def _mapping(loader: Any, node: yaml.Node, built: dict[yaml.Node, Any]) -> Marke
 
 
 def scalar(node: yaml.ScalarNode) -> Any:
-    """Return the value of a scalar; for `built_documents`, which explains its errors."""
+    """Return the value of a scalar node. Call it only within `built_documents`, which explains its errors."""
     text: str = node.value
     if node.tag == _TAG + "str":
         return text
@@ -226,8 +233,11 @@ def _error(problem: str, place: Any) -> yaml.YAMLError:
 
 
 def _check_limits(text: str, max_alias_bytes: int | None) -> None:
-    """PyYAML builds nodes recursively, in C without a limit: deep nesting would end the process. And aliases
-    of aliases double a document with each line."""
+    """Refuse a text that is nested too deeply, or whose aliases repeat too much.
+
+    PyYAML builds nodes recursively, in C without a limit, so deep nesting would end the process. And aliases
+    of aliases double a document with each line.
+    """
     size = repeated = 0
     limit = _MAX_ALIAS_BYTES if max_alias_bytes is None else max_alias_bytes
     anchor_sizes: dict[str | None, int] = {}

@@ -74,7 +74,7 @@ class Ranges:
         return range(int(self.pods.network_address), int(self.pods.broadcast_address) + 1, step)
 
     def node_range(self, first: int) -> str:
-        """Return the pod CIDR that begins there, as in `Node.spec.podCIDR`."""
+        """Return the pod CIDR that begins at the address `first`, as in `Node.spec.podCIDR`."""
         return f"{address(first)}/{self.node_prefix_length}"
 
 
@@ -118,7 +118,7 @@ def set_defaults(network: network_pb2.ClusterNetwork) -> None:
 
 
 def address(number: int) -> str:
-    """`10.96.0.1`."""
+    """Return the IPv4 address with this number as text, such as `10.96.0.1`."""
     return str(IPv4Address(number))
 
 
@@ -131,7 +131,7 @@ def number_of(text: str) -> int:
 
 
 def port_range(text: str) -> range:
-    """Of `30000-32767`, both included. Raises ValueError."""
+    """Parse a range of ports such as `30000-32767`, which includes both ends. Raises ValueError."""
     match = _PORT_RANGE.fullmatch(text)
     first, last = (int(number) for number in match.groups()) if match else (0, 0)
     if not 0 < first <= last <= _MAX_PORT:
@@ -140,7 +140,8 @@ def port_range(text: str) -> range:
 
 
 def address_range(text: str) -> range:
-    """Of `192.168.1.0/28`, `192.168.1.5-192.168.1.9` (both included) or one address. Raises ValueError."""
+    """Parse `192.168.1.0/28`, `192.168.1.5-192.168.1.9` (which includes both ends) or one address. Raises
+    ValueError."""
     first, dash, last = text.partition("-")
     try:
         if dash:
@@ -158,12 +159,12 @@ def address_range(text: str) -> range:
 
 
 def blocks(found: range) -> Iterator[IPv4Network]:
-    """Return the smallest number of CIDR blocks that make up a range of addresses."""
+    """Return the fewest CIDR blocks that make up a range of addresses."""
     return summarize_address_range(IPv4Address(found[0]), IPv4Address(found[-1]))
 
 
 def name_server(text: str) -> tuple[str, int]:
-    """Address and port of `192.0.2.1`, `192.0.2.1:5353`, `2001:db8::1` or `[2001:db8::1]:53`.
+    """Return the address and port of `192.0.2.1`, `192.0.2.1:5353`, `2001:db8::1` or `[2001:db8::1]:53`.
     Raises ValueError."""
     host, port = text, "53"
     if text.startswith("[") and "]:" in text:
@@ -181,7 +182,7 @@ def connects_pods(node: core_pb2.Node) -> bool:
 
 
 def hindrances(nodes: Iterable[core_pb2.Node], transport: str) -> list[str]:
-    """For each node that needs the transport and cannot use it: why, and the cure."""
+    """Return a reason and a cure for each node that needs the transport and cannot use it."""
     found = []
     for node in filter(connects_pods, nodes if transport in NODE_FEATURES else ()):
         name, features = node.metadata.name, node.status.declared_features

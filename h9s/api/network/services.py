@@ -20,17 +20,17 @@ Key: TypeAlias = tuple[str, str]
 
 
 def selects_pods(service: services_pb2.Service) -> bool:
-    """Return whether its endpoints are the pods that its selector matches."""
+    """Return whether the Service's endpoints are the pods that its selector matches."""
     return bool(service.spec.selector) and service.spec.type != "ExternalName"
 
 
 def is_headless(service: services_pb2.Service) -> bool:
-    """Return whether its name stands for its endpoints' addresses."""
+    """Return whether the Service's name stands for its endpoints' addresses."""
     return service.spec.cluster_ip == HEADLESS
 
 
 def selects_pod(service: services_pb2.Service, namespace: str, labels: Mapping[str, str]) -> bool:
-    """Return whether a pod of these labels is one of its pods."""
+    """Return whether the Service selects a pod with this namespace and these labels."""
     return (
         namespace == service.metadata.namespace
         and selects_pods(service)
@@ -45,13 +45,16 @@ def service_of(endpoint_slice: services_pb2.EndpointSlice) -> Key | None:
 
 
 def service_keys(endpoint_slice: services_pb2.EndpointSlice) -> tuple[Key, ...]:
-    """`service_of` for an index: one key or none."""
+    """Return the key of the slice's Service as an index wants it: a tuple of one key or none."""
     return (key,) if (key := service_of(endpoint_slice)) else ()
 
 
 class ServicesByPod:
-    """Finds the Services that select a pod, at the price of one look for each set of labels' names that
-    selectors of the namespace use: a handful, however many Services there are."""
+    """An index that finds the Services which select a pod.
+
+    A search takes one lookup for each set of label names that the namespace's selectors use. There are a
+    handful of these, however many Services there are.
+    """
 
     def __init__(self) -> None:
         #: By namespace: the names of labels in selectors, and how many selectors have just these.
@@ -59,7 +62,7 @@ class ServicesByPod:
         self._found: defaultdict[tuple[str, tuple[tuple[str, str], ...]], dict[Key, None]] = defaultdict(dict)
 
     def on_change(self, old: services_pb2.Service | None, new: services_pb2.Service | None) -> None:
-        """A Service has become `new`; None: it was not there, or is gone."""
+        """Record the change of a Service. `old` is None if it is new, and `new` is None if it is gone."""
         if old is not None and selects_pods(old):
             self._remove(old)
         if new is not None and selects_pods(new):
@@ -68,7 +71,7 @@ class ServicesByPod:
             self._found[new.metadata.namespace, selector][_key(new)] = None
 
     def of(self, namespace: str, labels: Mapping[str, str]) -> list[Key]:
-        """Return those that select a pod of these labels."""
+        """Return the keys of the Services that select a pod with this namespace and these labels."""
         found: list[Key] = []
         for names in self._names.get(namespace, ()):
             values = tuple((name, labels[name]) for name in names if name in labels)
@@ -106,41 +109,41 @@ HEADLESS = "None"
 
 
 def has_cluster_ip(spec: services_pb2.ServiceSpec) -> bool:
-    """Return whether it is to have an address of its own."""
+    """Return whether the Service gets an address of its own."""
     return spec.type != "ExternalName" and spec.cluster_ip != HEADLESS
 
 
 def may_have_node_ports(spec: services_pb2.ServiceSpec) -> bool:
-    """Return whether it may be reached from outside, so that it may have node ports."""
+    """Return whether the Service may be reached from outside, and so may have node ports."""
     return spec.type in ("NodePort", "LoadBalancer")
 
 
 def accepts_external_traffic(spec: services_pb2.ServiceSpec) -> bool:
-    """Return whether it has ways in for others than the cluster's pods, so that it may have a policy for
-    these."""
+    """Return whether clients other than the cluster's pods can reach the Service, so that it may have a
+    policy for them."""
     return may_have_node_ports(spec) or (spec.type == "ClusterIP" and bool(spec.external_ips))
 
 
 def needs_node_ports(spec: services_pb2.ServiceSpec) -> bool:
-    """Return whether every port is to have a node port."""
+    """Return whether every port of the Service gets a node port."""
     if spec.type != "LoadBalancer":
         return spec.type == "NodePort"
     return not spec.HasField("allocate_load_balancer_node_ports") or spec.allocate_load_balancer_node_ports
 
 
 def needs_health_check_port(spec: services_pb2.ServiceSpec) -> bool:
-    """Return whether nodes tell on a port of their own if they have endpoints of it."""
+    """Return whether the Service gets a port on which each node tells whether it has endpoints."""
     return spec.type == "LoadBalancer" and spec.external_traffic_policy == "Local"
 
 
 def uses_builtin_load_balancer(spec: services_pb2.ServiceSpec) -> bool:
-    """Return whether it is for h9s, and nobody else, to give it an address for the outside."""
+    """Return whether h9s, and no other controller, gives the Service its external address."""
     return spec.type == "LoadBalancer" and not spec.load_balancer_class
 
 
 def load_balancer_address(service: services_pb2.Service, network: network_pb2.ClusterNetwork) -> str:
-    """Return the address of the network's pools that a stored Service has; "": none, so that it is reached at
-    the nodes' own."""
+    """Return the address from the network's pools that a stored Service has, or "" if it is reached at the
+    nodes' addresses."""
     spec = service.spec
     if not uses_builtin_load_balancer(spec) or not spec.load_balancer_ip:
         return ""
@@ -150,8 +153,10 @@ def load_balancer_address(service: services_pb2.Service, network: network_pb2.Cl
 
 
 def keep_allocated(new: services_pb2.ServiceSpec, old: services_pb2.ServiceSpec) -> None:
-    """Make an update, complete with its defaults, mean what it has been given already where it does not
-    say it, and drop what goes with the type that it had: in place."""
+    """Complete an update of a Service with the addresses and ports that it was given before, in place.
+
+    The update must have its defaults. Fields that belong only to the Service's former type are dropped.
+    """
     _drop_other_type(new, old)
     if new.type != "ExternalName" and old.type != "ExternalName":
         new.cluster_ip = new.cluster_ip or old.cluster_ip
@@ -166,7 +171,10 @@ def keep_allocated(new: services_pb2.ServiceSpec, old: services_pb2.ServiceSpec)
 
 
 def _keep_node_ports(new: services_pb2.ServiceSpec, old: services_pb2.ServiceSpec) -> None:
-    """A port is what it was by its name, as in Kubernetes; one that is renamed by its number."""
+    """Give each port without a node port the one that it had, in place.
+
+    A port is recognized by its name, as in Kubernetes, or by its number if it was renamed.
+    """
     by_name = {port.name: port.node_port for port in old.ports}
     by_number = {(port.port, port.protocol): port.node_port for port in old.ports}
     said = {(port.node_port, port.protocol) for port in new.ports}
@@ -181,7 +189,8 @@ def _keep_node_ports(new: services_pb2.ServiceSpec, old: services_pb2.ServiceSpe
 
 
 def _drop_other_type(new: services_pb2.ServiceSpec, old: services_pb2.ServiceSpec) -> None:
-    """Only what is as it was: what is new is for validation to name."""
+    """Clear the unchanged fields that only the former type has. Changed ones stay, so that validation reports
+    them."""
     if new.type == "ExternalName" != old.type:
         if new.cluster_ip == old.cluster_ip:
             new.ClearField("cluster_ip")

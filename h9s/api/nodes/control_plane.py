@@ -12,7 +12,7 @@ from h9s.syntax.addresses import host_of, is_ip
 
 
 def lacks_label(node: Node, status: ClusterStatusResponse) -> bool:
-    """Return whether it is a server's and has no such label yet, with whatever value.
+    """Return whether the Node is a server's, and does not have the control plane's label with any value.
 
     Any node can give itself `SERVER_LABEL`. So it must also have the name of a replica, unless the whole
     cluster is on one machine.

@@ -18,17 +18,17 @@ _LONGEST_NAME = 253
 
 
 def name_for(node: str) -> str:
-    """Return the name of this node's guard."""
+    """Return the name of this node's drain guard."""
     return f"copies-on-{node}"[:_LONGEST_NAME].rstrip(".-")
 
 
 def is_drain_guard(pod: Pod) -> bool:
-    """Return whether the pod is the guard of its node."""
+    """Return whether the pod is the drain guard of its node."""
     return pod.metadata.namespace == NAMESPACE and pod.metadata.name == name_for(pod.spec.node_name)
 
 
 def new_drain_guard(node: Node) -> Pod:
-    """Return the node's guard, with its status."""
+    """Return the node's drain guard, with its status."""
     guard, name = Pod(), node.metadata.name
     guard.metadata.namespace, guard.metadata.name = NAMESPACE, name_for(name)
     guard.metadata.owner_references.append(new_controller_ref(node))

@@ -28,7 +28,7 @@ _OWN_CONDITIONS = (
 
 
 def last_heartbeat(node: Node, now: float) -> int:
-    """In seconds since 1970; 0 if none of its howbelet is known."""
+    """Return the time of the howbelet's last heartbeat in seconds since 1970, or 0 if none is known."""
     ready = conditions.get(node.status.conditions, components.READY)
     if ready is None:
         return 0

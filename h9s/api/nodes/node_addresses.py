@@ -32,7 +32,7 @@ def addresses_of(node: core_pb2.Node) -> list[str]:
 
 
 def address_of(node: core_pb2.Node) -> str:
-    """Return the same as a target for gRPC, which tries several addresses in their order."""
+    """Return the addresses of `addresses_of` as one name for gRPC, which tries them in their order."""
     found = addresses_of(node)
     return found[0] if len(found) == 1 else f"ipv4:{','.join(found)}"
 

@@ -39,7 +39,7 @@ def strategic_merge_patch(
 
 
 class _Merger:
-    """Its methods may change both the current value and the patch."""
+    """One strategic merge. Its methods may change both the current value and the patch."""
 
     def __init__(self, extended: bool) -> None:
         self._extended = extended

@@ -54,7 +54,7 @@ def validating_policy_errors(policy: pb.ValidatingAdmissionPolicy) -> FieldError
 
 @rules.status
 def _policy_status_errors(_policy: pb.ValidatingAdmissionPolicy) -> FieldErrors:
-    """Its conditions may be anything."""
+    """Accept every status, because a policy's conditions may be anything."""
     return []
 
 

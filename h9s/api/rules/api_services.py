@@ -20,7 +20,7 @@ def _api_service_defaults(service: APIService) -> None:
 
 @rules.spec
 def api_service_errors(service: APIService) -> FieldErrors:
-    """Errors of an APIService's name and spec."""
+    """Return the errors in an APIService's name and spec."""
     spec = service.spec
     errors = check.dns_label("spec.version", spec.version)
     errors += check.subdomain("spec.group", spec.group)

@@ -29,7 +29,7 @@ _MAX_PEM_BYTES = 64 * 1024
 
 @rules.spec
 def request_errors(request: CertificateSigningRequest) -> FieldErrors:
-    """Errors of the spec."""
+    """Return the errors in a request's spec."""
     spec = request.spec
     errors = _too_long("spec.request", spec.request) or check.parses(
         "spec.request", spec.request.decode(errors="replace"), lambda text: pki.read_csr(text.encode())
@@ -44,7 +44,7 @@ def request_errors(request: CertificateSigningRequest) -> FieldErrors:
 
 @rules.status
 def request_status_errors(request: CertificateSigningRequest) -> FieldErrors:
-    """Errors of the conditions and the certificate."""
+    """Return the errors in a request's conditions and certificate."""
     status = request.status
     errors = condition_errors(status.conditions)
     for index, condition in enumerate(status.conditions):

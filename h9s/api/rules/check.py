@@ -22,7 +22,7 @@ MAX_PORT = 65535
 
 
 class RecentError(FieldError):
-    """Of a rule that released versions of h9s did not have: stored objects may have it."""
+    """An error by a rule that released versions of h9s did not have, so that stored objects may have it."""
 
 
 def recent(errors: FieldErrors) -> FieldErrors:
@@ -31,7 +31,7 @@ def recent(errors: FieldErrors) -> FieldErrors:
 
 
 def error(path: str, message: str, code: FieldCode = FieldCode.INVALID) -> FieldErrors:
-    """One error, or none if the message is empty."""
+    """Return a list of one error, or an empty list if the message is empty."""
     return [FieldError(path, message, code)] if message else []
 
 
@@ -41,7 +41,7 @@ def each(path: str, items: Iterable[T], check: Callable[[T, str], FieldErrors]) 
 
 
 def parses(path: str, text: str, parse: Callable[[str], object]) -> FieldErrors:
-    """`parse` must accept the text, and not raise InvalidError."""
+    """Check that `parse` accepts the text without raising InvalidError."""
     try:
         parse(text)
     except InvalidError as invalid:
@@ -50,24 +50,24 @@ def parses(path: str, text: str, parse: Callable[[str], object]) -> FieldErrors:
 
 
 def has(message: Message, name: str) -> bool:
-    """Return whether a field of a message is set. `name`: as in the .proto file."""
+    """Return whether a field of a message is set. `name` is written as in the .proto file."""
     return message.HasField(name)
 
 
 def required(path: str, value: object) -> FieldErrors:
-    """The value must not be empty."""
+    """Check that the value is not empty."""
     return [] if value else error(path, REQUIRED, FieldCode.REQUIRED)
 
 
 def enum(path: str, value: str, allowed: tuple[str, ...]) -> FieldErrors:
-    """The value must be one of `allowed`, which includes "" if the field is optional."""
+    """Check that the value is one of `allowed`, which includes "" if the field is optional."""
     if value in allowed:
         return []
     return none_of(path, value, tuple(one for one in allowed if one))
 
 
 def enums(path: str, values: Iterable[str], allowed: tuple[str, ...]) -> FieldErrors:
-    """Each value of a list must be one of `allowed`."""
+    """Check that each value of a list is one of `allowed`."""
     return each(path, values, lambda value, place: enum(place, value, allowed))
 
 
@@ -82,7 +82,7 @@ def none_of(path: str, value: str, allowed: tuple[str, ...], hint: str = "") -> 
 
 
 def at_least(path: str, value: int, minimum: int) -> FieldErrors:
-    """The value must not be less than `minimum`."""
+    """Check that the value is not less than `minimum`."""
     if value >= minimum:
         return []
     return error(
@@ -94,12 +94,12 @@ def at_least(path: str, value: int, minimum: int) -> FieldErrors:
 
 
 def at_most(path: str, items: Sized, limit: int) -> FieldErrors:
-    """The list must not have more items than this."""
+    """Check that the list has no more than `limit` items."""
     return error(path, f"at most {limit} are allowed") if len(items) > limit else []
 
 
 def between(path: str, value: int, low: int, high: int) -> FieldErrors:
-    """The value must be between `low` and `high`, inclusive."""
+    """Check that the value is between `low` and `high`, inclusive."""
     return (
         []
         if low <= value <= high
@@ -108,7 +108,7 @@ def between(path: str, value: int, low: int, high: int) -> FieldErrors:
 
 
 def not_negative(message: Message, path: str, *fields: str) -> FieldErrors:
-    """None of these fields may be negative. Names as in the .proto file."""
+    """Check that none of these fields is negative. Their names are written as in the .proto file."""
     errors: FieldErrors = []
     for name in fields:
         if getattr(message, name) < 0:
@@ -118,7 +118,7 @@ def not_negative(message: Message, path: str, *fields: str) -> FieldErrors:
 
 
 def exactly_one(message: Message, path: str, *fields: str) -> FieldErrors:
-    """Exactly one of these fields must be set. Names as in the .proto file."""
+    """Check that exactly one of these fields is set. Their names are written as in the .proto file."""
     descriptor = message.DESCRIPTOR
     given = [name for name in fields if message.HasField(name)]
     if len(given) == 1:
@@ -130,7 +130,7 @@ def exactly_one(message: Message, path: str, *fields: str) -> FieldErrors:
 
 
 def port(path: str, number: int) -> FieldErrors:
-    """The value must be a port number."""
+    """Check that the value is a port number."""
     if 1 <= number <= MAX_PORT:
         return []
     message = f"{number} is not a valid port number: must be between 1 and {MAX_PORT}, inclusive"
@@ -138,14 +138,14 @@ def port(path: str, number: int) -> FieldErrors:
 
 
 def port_or_name(path: str, value: meta_pb2.IntOrString) -> FieldErrors:
-    """The value must be a port number or a port name."""
+    """Check that the value is a port number or a port name."""
     if value.WhichOneof("value") == "string_value":
         return error(path, names.port_name_problem(value.string_value))
     return port(path, value.int_value)
 
 
 def int_or_percentage(path: str, value: meta_pb2.IntOrString) -> FieldErrors:
-    """The value must be a number of at least 0, or a percentage."""
+    """Check that the value is a number of at least 0, or a percentage."""
     if value.WhichOneof("value") == "string_value":
         if int_or_string.percentage(value.string_value) is None:
             return error(path, f"expected a number or a percentage such as '25%', got {value.string_value!r}")
@@ -155,7 +155,7 @@ def int_or_percentage(path: str, value: meta_pb2.IntOrString) -> FieldErrors:
 
 
 def percentage_up_to_all(path: str, value: meta_pb2.IntOrString) -> FieldErrors:
-    """The value must be a number of at least 0, or a percentage of at most 100%."""
+    """Check that the value is a number of at least 0, or a percentage of at most 100%."""
     errors = int_or_percentage(path, value)
     if not errors and (int_or_string.percentage(value.string_value) or 0) > 100:
         return error(path, "cannot be more than 100%")
@@ -163,32 +163,32 @@ def percentage_up_to_all(path: str, value: meta_pb2.IntOrString) -> FieldErrors:
 
 
 def subdomain(path: str, name: str) -> FieldErrors:
-    """Return the name of another object, or ""."""
+    """Check that the text is empty, or can be the name of another object."""
     return error(path, names.dns_subdomain_problem(name)) if name else []
 
 
 def reference(path: str, name: str) -> FieldErrors:
-    """Return the required name of another object."""
+    """Check that the text is not empty, and can be the name of another object."""
     return required(path, name) or subdomain(path, name)
 
 
 def dns_label(path: str, name: str) -> FieldErrors:
-    """Return a required name that is a DNS label."""
+    """Check that the name is set, and is a DNS label."""
     return required(path, name) or error(path, names.dns_label_problem(name))
 
 
 def qualified(path: str, name: str) -> FieldErrors:
-    """Return a required name such as `example.com/gpu`."""
+    """Check that the name is set, and is a qualified name such as `example.com/gpu`."""
     return required(path, name) or error(path, names.label_key_problem(name))
 
 
 def path_segment(path: str, name: str) -> FieldErrors:
-    """Return a required name that can be one part of a URL's path."""
+    """Check that the name is set, and can be one part of a URL's path."""
     return required(path, name) or error(path, names.path_segment_problem(name))
 
 
 def domain_path(path: str, text: str) -> FieldErrors:
-    """Return the name of a controller, such as `example.com/jobs`, or ""."""
+    """Check that the text is empty, or can be the name of a controller, such as `example.com/jobs`."""
     domain, _, rest = text.partition("/")
     if not text or (rest and " " not in rest and not names.dns_subdomain_problem(domain)):
         return []
@@ -196,12 +196,12 @@ def domain_path(path: str, text: str) -> FieldErrors:
 
 
 def if_set(rule: Callable[[str, str], FieldErrors], path: str, text: str) -> FieldErrors:
-    """Return the rule's errors of an optional text."""
+    """Check an optional text by the rule, unless it is empty."""
     return rule(path, text) if text else []
 
 
 def ip_address(path: str, text: str) -> FieldErrors:
-    """The value must be an IP address or ""."""
+    """Check that the text is empty, or an IP address."""
     if not text or is_ip_address(text):
         return []
     return error(path, f"{text!r} is not an IP address")
@@ -213,7 +213,7 @@ def is_ip_address(text: str) -> bool:
 
 
 def cidr(path: str, text: str) -> FieldErrors:
-    """The value must be a CIDR such as 10.0.0.0/8."""
+    """Check that the text is a CIDR block such as 10.0.0.0/8."""
     try:
         ipaddress.ip_network(text, strict=False)
     except ValueError:
@@ -222,7 +222,7 @@ def cidr(path: str, text: str) -> FieldErrors:
 
 
 def amount(path: str, text: str) -> FieldErrors:
-    """The value must be a quantity of at least 0."""
+    """Check that the text is a quantity of at least 0."""
     try:
         return error(path, "must be greater than or equal to 0" if quantity.parse(text) < 0 else "")
     except InvalidError as invalid:
@@ -230,7 +230,7 @@ def amount(path: str, text: str) -> FieldErrors:
 
 
 def amounts(path: str, quantities: Mapping[str, str]) -> FieldErrors:
-    """Quantities by name."""
+    """Check that a map has valid resource names as keys, and quantities of at least 0 as values."""
     errors: FieldErrors = []
     for name, text in quantities.items():
         place = f"{path}[{name}]"
@@ -239,7 +239,10 @@ def amounts(path: str, quantities: Mapping[str, str]) -> FieldErrors:
 
 
 def unique(path: str, field: str, values: Iterable[object]) -> FieldErrors:
-    """This field of a list's items, or with "" the items, must have no duplicates, except empty values."""
+    """Check that no value occurs twice in a list, except empty ones.
+
+    `field` names the field of the items that the values come from, or is "" for the items themselves.
+    """
     errors: FieldErrors = []
     seen: set[object] = set()
     for index, value in enumerate(values):
@@ -252,7 +255,7 @@ def unique(path: str, field: str, values: Iterable[object]) -> FieldErrors:
 
 
 def relative_path(path: str, text: str, *, needed: bool = True) -> FieldErrors:
-    """The value must be a relative path without `..`."""
+    """Check that the text is a relative path without `..`. It may be empty unless it is `needed`."""
     if not text:
         return error(path, REQUIRED, FieldCode.REQUIRED) if needed else []
     if text.startswith("/"):
@@ -261,12 +264,12 @@ def relative_path(path: str, text: str, *, needed: bool = True) -> FieldErrors:
 
 
 def no_backsteps(path: str, text: str) -> FieldErrors:
-    """The path must not contain `..`."""
+    """Check that the text is a path without `..`."""
     return error(path, f"{text!r} must not contain '..'") if ".." in text.split("/") else []
 
 
 def labels(labels: Mapping[str, str], path: str) -> FieldErrors:
-    """Errors of label keys and values."""
+    """Check the keys and values of labels."""
     return [
         FieldError(f"{path}[{key}]", message)
         for key, value in labels.items()
@@ -275,7 +278,7 @@ def labels(labels: Mapping[str, str], path: str) -> FieldErrors:
 
 
 def label_selector(selector: meta_pb2.LabelSelector, path: str) -> FieldErrors:
-    """Errors of a label selector. It may be empty."""
+    """Check a label selector, which may be empty."""
     errors = labels(selector.match_labels, f"{path}.matchLabels") if selector.match_labels else []
     operators = tuple(operator.value for operator in Operator)
     for index, expression in enumerate(selector.match_expressions):
@@ -294,7 +297,7 @@ def label_selector(selector: meta_pb2.LabelSelector, path: str) -> FieldErrors:
 
 
 def unchanged(new: Message, old: Message, path: str, *, but: Sequence[str] = ()) -> FieldErrors:
-    """Only the fields in `but` may have changed. Names as in the .proto file."""
+    """Check that only the fields in `but` have changed. Their names are written as in the .proto file."""
     errors: FieldErrors = []
     changeable = ", ".join(new.DESCRIPTOR.fields_by_name[name].json_name for name in but)
     hint = f" (only {changeable} can)" if but else ""

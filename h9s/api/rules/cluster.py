@@ -102,7 +102,7 @@ def _event_errors(event: core_pb2.Event) -> FieldErrors:
 
 
 def _report_errors(event: core_pb2.Event) -> FieldErrors:
-    """Return an event of the newer form says who did what, and why."""
+    """Check that an event of the newer form says who did what, and why."""
     errors = check.qualified("reportingComponent", event.reporting_component)
     for field, text in (
         ("reportingInstance", event.reporting_instance),

@@ -23,7 +23,7 @@ rules.defaults(cluster_network.set_defaults)
 
 @rules.spec
 def cluster_network_errors(network: network_pb2.ClusterNetwork) -> FieldErrors:
-    """Errors of the spec and the name."""
+    """Return the errors in the ClusterNetwork's spec and name."""
     spec = network.spec
     errors: FieldErrors = []
     if network.metadata.name != cluster_network.NAME:
@@ -64,7 +64,7 @@ def cluster_network_errors(network: network_pb2.ClusterNetwork) -> FieldErrors:
 def cluster_network_update_errors(
     new: network_pb2.ClusterNetwork, old: network_pb2.ClusterNetwork
 ) -> FieldErrors:
-    """Changes of immutable fields."""
+    """Return an error for each immutable field that has changed."""
     return check.unchanged(new.spec, old.spec, "spec", but=_CHANGEABLE)
 
 

@@ -17,7 +17,7 @@ from h9s.syntax.addresses import is_ip
 
 @rules.spec
 def cluster_settings_errors(settings: ClusterSettings) -> FieldErrors:
-    """Errors of the spec and the name."""
+    """Return the errors in the spec and the name of the ClusterSettings."""
     errors = _defaults_errors(settings.spec.machine_defaults, "spec.machineDefaults")
     errors += _window_errors(settings.spec.reboot_window, "spec.rebootWindow")
     if settings.metadata.name != cluster_settings.NAME:
@@ -27,7 +27,7 @@ def cluster_settings_errors(settings: ClusterSettings) -> FieldErrors:
 
 @rules.status
 def cluster_settings_status_errors(settings: ClusterSettings) -> FieldErrors:
-    """Errors of the labels, which new Nodes get as they are."""
+    """Return the errors in the labels of former nodes, which new Nodes get as they are."""
     nodes = settings.status.former_nodes
     return check.each("status.formerNodes", nodes, lambda it, path: check.labels(it.labels, f"{path}.labels"))
 

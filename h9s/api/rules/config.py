@@ -53,7 +53,7 @@ def config_map_errors(config_map: config_pb2.ConfigMap) -> FieldErrors:
 
 @rules.update
 def config_map_update_errors(new: config_pb2.ConfigMap, old: config_pb2.ConfigMap) -> FieldErrors:
-    """An immutable ConfigMap must not change."""
+    """Refuse changes of an immutable ConfigMap."""
     return check.unchanged(new, old, "", but=("metadata",)) if old.immutable else []
 
 
@@ -98,7 +98,7 @@ def _json_errors(key: str, secret: config_pb2.Secret) -> FieldErrors:
 
 @rules.update
 def secret_update_errors(new: config_pb2.Secret, old: config_pb2.Secret) -> FieldErrors:
-    """A Secret's type is immutable; an immutable Secret must not change at all."""
+    """Refuse a change of a Secret's type, and all changes of an immutable Secret."""
     if old.immutable:
         return check.unchanged(new, old, "", but=("metadata",))
     return (
@@ -147,7 +147,7 @@ def resource_quota_errors(quota: config_pb2.ResourceQuota) -> FieldErrors:
 
 
 def _scope_errors(spec: config_pb2.ResourceQuotaSpec) -> FieldErrors:
-    """Scopes with which the quota could never limit anything."""
+    """Refuse scopes with which the quota could never limit anything."""
     scopes = {*spec.scopes, *(term.scope_name for term in spec.scope_selector.match_expressions)}
     errors: FieldErrors = []
     for scope in ("Terminating", "BestEffort"):
@@ -162,8 +162,8 @@ def _scope_errors(spec: config_pb2.ResourceQuotaSpec) -> FieldErrors:
 
 
 def _hard_errors(quota: config_pb2.ResourceQuota) -> FieldErrors:
-    """Each resource must be one that quotas can limit. Limits of objects must be whole numbers, and scopes
-    only apply to pods."""
+    """Check that quotas can limit each resource, that counts are whole numbers, and that a quota with scopes
+    limits only pods."""
     errors: FieldErrors = []
     has_scopes = bool(quota.spec.scopes or quota.spec.scope_selector.match_expressions)
     for name, text in quota.spec.hard.items():
@@ -179,7 +179,7 @@ def _hard_errors(quota: config_pb2.ResourceQuota) -> FieldErrors:
 
 @rules.update
 def resource_quota_update_errors(new: config_pb2.ResourceQuota, old: config_pb2.ResourceQuota) -> FieldErrors:
-    """The scopes of a quota are immutable."""
+    """Refuse a change of a quota's scopes."""
     return check.unchanged(new.spec, old.spec, "spec", but=("hard",))
 
 
@@ -239,7 +239,8 @@ def _senseless_limits(item: config_pb2.LimitRangeItem, path: str) -> FieldErrors
 
 
 def _limits_of(item: config_pb2.LimitRangeItem) -> tuple[tuple[str, Mapping[str, str]], ...]:
-    """Its quantities by the name of their field; the first four in ascending order."""
+    """Return the item's quantities, each with the name of its field. The first four are in ascending
+    order."""
     return (
         ("min", item.min),
         ("defaultRequest", item.default_request),
@@ -250,7 +251,8 @@ def _limits_of(item: config_pb2.LimitRangeItem) -> tuple[tuple[str, Mapping[str,
 
 
 def _order_errors(item: config_pb2.LimitRangeItem, path: str) -> FieldErrors:
-    """min, defaultRequest, default and max must be in ascending order."""
+    """Check that min, defaultRequest, default and max are in ascending order, and that ratios are at least
+    1."""
     errors: FieldErrors = []
     ordered = _limits_of(item)[:4]
     for index, (name, values) in enumerate(ordered):

@@ -30,7 +30,7 @@ _MAX_RESTART_RULES = 20
 
 
 def container_errors(container: core_pb2.Container, path: str, volumes: Collection[str]) -> FieldErrors:
-    """Errors of one container in a pod whose volumes have these names."""
+    """Return the errors of one container in a pod whose volumes have these names."""
     errors = check.dns_label(f"{path}.name", container.name)
     image = container.image
     errors += check.required(f"{path}.image", image.strip())
@@ -62,8 +62,8 @@ def container_errors(container: core_pb2.Container, path: str, volumes: Collecti
 
 
 def init_container_errors(container: core_pb2.Container, path: str) -> FieldErrors:
-    """Errors that only init containers can have. Sidecars (restartPolicy Always) have the rules of other
-    containers."""
+    """Return the errors that only init containers can have. Sidecars (restartPolicy Always) have the rules of
+    other containers."""
     if container.restart_policy == "Always":
         return []
     return [
@@ -118,8 +118,11 @@ def _port_errors(ports: Iterable[core_pb2.ContainerPort], path: str) -> FieldErr
 def host_port_errors(
     container: core_pb2.Container, path: str, seen: set[tuple[int, str, str]], *, host_network: bool
 ) -> FieldErrors:
-    """Host ports that are already in `seen`, the pod's earlier ones; the container's ports are added to it.
-    With hostNetwork, host ports must be equal to the container's ports."""
+    """Return an error for each host port that is already in `seen`, and add the container's ports to it.
+
+    `seen` holds the ports of the pod's earlier containers. With hostNetwork, host ports must be equal to the
+    container's ports.
+    """
     errors: FieldErrors = []
     for index, each in enumerate(container.ports):
         if not each.host_port:
@@ -233,7 +236,7 @@ def is_container_resource(name: str) -> bool:
 
 
 def resource_name_errors(path: str, resources: Iterable[str]) -> FieldErrors:
-    """The keys of a map must be resources of containers."""
+    """Check that the keys of a map are resources of containers."""
     message = "is not a resource of containers"
     return [FieldError(f"{path}[{name}]", message) for name in resources if not is_container_resource(name)]
 
@@ -251,8 +254,11 @@ def quantity_errors(
     *,
     but: Mapping[str, str] | None = None,
 ) -> FieldErrors:
-    """Errors of quantities by resource name. Each must be at least 0. If `known` is given, other resources
-    must have a domain. Quantities that are equal in `but`, the source of defaults, are validated there."""
+    """Check that each quantity in a map of resources is at least 0.
+
+    If `known` is given, other resources must have a domain. Quantities that are equal in `but`, the source of
+    defaults, are validated there.
+    """
     errors: FieldErrors = []
     for name, text in amounts.items():
         if but is not None and but.get(name) == text:

@@ -33,7 +33,7 @@ rules.defaults(definitions.set_defaults)
 
 @rules.spec
 def spec_errors(definition: extensions_pb2.CustomResourceDefinition) -> FieldErrors:
-    """Errors of everything but the status and the content of schemas."""
+    """Return the errors in everything but the status and the content of schemas."""
     spec = definition.spec
     errors = _group_errors(definition) + _names_errors(spec.names)
     if definition.metadata.name != (name := f"{spec.names.plural}.{spec.group}"):
@@ -55,7 +55,7 @@ def spec_errors(definition: extensions_pb2.CustomResourceDefinition) -> FieldErr
 def update_errors(
     new: extensions_pb2.CustomResourceDefinition, old: extensions_pb2.CustomResourceDefinition
 ) -> FieldErrors:
-    """Changes of what the keys and the paths of stored objects are made of."""
+    """Refuse changes of the fields that the keys and the paths of stored objects are made of."""
     return [
         each
         for path, value, before in (
@@ -71,8 +71,8 @@ def update_errors(
 
 @rules.status
 def status_errors(definition: extensions_pb2.CustomResourceDefinition) -> FieldErrors:
-    """A version cannot leave the spec while objects may be stored in it. As in Kubernetes, conditions
-    may be anything."""
+    """Check that the spec has every version in which objects may be stored. As in Kubernetes, conditions may
+    be anything."""
     stored = definition.status.stored_versions
     if too_many := _too_many("status.storedVersions", len(stored)):
         return too_many

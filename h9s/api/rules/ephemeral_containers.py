@@ -27,7 +27,7 @@ _FORBIDDEN_FIELDS = frozenset(
 
 
 def absent(spec: core_pb2.PodSpec, path: str) -> FieldErrors:
-    """A new pod and a template have none."""
+    """Check that the spec of a new pod or of a template has no ephemeral containers."""
     if not spec.ephemeral_containers:
         return []
     return check.error(
@@ -36,7 +36,8 @@ def absent(spec: core_pb2.PodSpec, path: str) -> FieldErrors:
 
 
 def update_errors(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> FieldErrors:
-    """Errors of the ephemeral containers in an update. Their order may change: a patch can insert one."""
+    """Return the errors of the ephemeral containers in an update. Their order may change, because a patch can
+    insert one."""
     errors: FieldErrors = []
     for container in old.ephemeral_containers:
         if container not in new.ephemeral_containers:

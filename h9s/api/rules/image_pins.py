@@ -14,13 +14,13 @@ from h9s.syntax.image_names import is_reference
 
 @rules.spec
 def pin_errors(pin: image_pins_pb2.ImagePin) -> FieldErrors:
-    """Errors of an ImagePin."""
+    """Return the errors of an ImagePin."""
     return check.each("spec.images", pin.spec.images, _image_errors)
 
 
 @rules.spec
 def set_errors(images: image_pins_pb2.StandbyImageSet) -> FieldErrors:
-    """Errors of a StandbyImageSet."""
+    """Return the errors of a StandbyImageSet."""
     return check.each(
         "spec.images", images.spec.images, lambda each, path: _image_errors(each.image, f"{path}.image")
     )
@@ -28,7 +28,7 @@ def set_errors(images: image_pins_pb2.StandbyImageSet) -> FieldErrors:
 
 @rules.status
 def report_errors(images: image_pins_pb2.StandbyImageSet) -> FieldErrors:
-    """Errors of a node's reports."""
+    """Return the errors in a node's reports."""
     return check.each(
         "status.images",
         images.status.images,

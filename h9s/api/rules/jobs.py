@@ -32,7 +32,7 @@ JOB_NAME_LABELS = ("batch.kubernetes.io/job-name", "job-name")
 
 @rules.defaults
 def _job_defaults(job: batch_pb2.Job) -> None:
-    """Without manualSelector, a Job that has a uid selects its pods by it."""
+    """Set a Job's defaults, in place. Without manualSelector, a Job that has a uid selects its pods by it."""
     spec = job.spec
     if not spec.HasField("parallelism"):
         set_missing(spec, completions=1)
@@ -135,7 +135,7 @@ def _job_spec_errors(spec: batch_pb2.JobSpec, path: str) -> FieldErrors:
 
 
 def _index_limit_errors(spec: batch_pb2.JobSpec, path: str) -> FieldErrors:
-    """These keep the lists of indexes in the status small."""
+    """Check the limits that keep the lists of indexes in the status small."""
     is_huge = spec.completions > _MANY_INDEXES and spec.HasField("backoff_limit_per_index")
     most = _MAX_FAILED_OF_MANY if is_huge else _MANY_INDEXES
     errors: FieldErrors = []
@@ -227,7 +227,7 @@ def _success_policy_errors(spec: batch_pb2.JobSpec, path: str) -> FieldErrors:
 
 
 def _listed_index_errors(rule: batch_pb2.SuccessPolicyRule, path: str, completions: int) -> FieldErrors:
-    """Errors of indexes whose syntax is right."""
+    """Return the errors in a rule's succeededIndexes, whose syntax is known to be right."""
     text, place = rule.succeeded_indexes, f"{path}.succeededIndexes"
     if not text:
         return []
@@ -243,8 +243,11 @@ def _listed_index_errors(rule: batch_pb2.SuccessPolicyRule, path: str, completio
 
 @rules.update
 def job_update_errors(new: batch_pb2.Job, old: batch_pb2.Job) -> FieldErrors:
-    """Return a Job's template, selector and completions are immutable; parallelism, deadlines and limits may
-    change. An indexed Job may change completions together with parallelism."""
+    """Refuse changes of a Job's template, selector and completions.
+
+    Parallelism, deadlines and limits may change. An indexed Job may change completions together with
+    parallelism.
+    """
     changeable = [
         "parallelism",
         "suspend",
@@ -271,7 +274,8 @@ def job_update_errors(new: batch_pb2.Job, old: batch_pb2.Job) -> FieldErrors:
 
 
 def _allow_scheduling_changes(expected: batch_pb2.JobSpec, new: batch_pb2.JobSpec) -> None:
-    """The scheduling fields, labels and annotations of a suspended Job's template may change."""
+    """Copy into `expected` what may change in a suspended Job's template: scheduling fields, labels and
+    annotations."""
     before, after = expected.template, new.template
     for name in ("node_selector", "affinity", "tolerations", "scheduling_gates"):
         before.spec.ClearField(name)

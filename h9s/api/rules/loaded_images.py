@@ -12,7 +12,8 @@ from h9s.syntax.image_names import short_name
 
 @rules.spec
 def spec_errors(image: images_pb2.LoadedImage) -> FieldErrors:
-    """Errors of a LoadedImage. Its name follows from the image's, so that no two are for the same one."""
+    """Return the errors of a LoadedImage. Its name follows from the image's, so that no two are for the same
+    image."""
     spec = image.spec
     errors = check.error("spec.image", loaded_images.name_problem(spec.image))
     if not errors and spec.image != short_name(spec.image):
@@ -29,7 +30,7 @@ def spec_errors(image: images_pb2.LoadedImage) -> FieldErrors:
 
 @rules.status
 def status_errors(image: images_pb2.LoadedImage) -> FieldErrors:
-    """Errors of the nodes' reports."""
+    """Return the errors in the nodes' reports."""
     errors = check.unique("status.nodes", "name", (report.name for report in image.status.nodes))
     for index, report in enumerate(image.status.nodes):
         errors += check.enum(f"status.nodes[{index}].state", report.state, loaded_images.STATES)

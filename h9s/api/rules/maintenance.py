@@ -23,7 +23,7 @@ def maintenance_defaults(order: Maintenance) -> None:
 
 @rules.spec
 def maintenance_errors(order: Maintenance) -> check.FieldErrors:
-    """Errors of the spec, including fields that its action would ignore."""
+    """Return the errors in the spec, including fields that its action would ignore."""
     spec = order.spec
     errors = [
         *check.enum("spec.action", spec.action, (REBOOT, DRILL)),
@@ -43,5 +43,5 @@ def maintenance_errors(order: Maintenance) -> check.FieldErrors:
 
 @rules.update
 def maintenance_update_errors(new: Maintenance, old: Maintenance) -> check.FieldErrors:
-    """An order can be cancelled, and nothing takes that back."""
+    """Refuse all changes of the spec but cancelling, which cannot be taken back."""
     return check.unchanged(new.spec, old.spec, "spec", but=() if old.spec.cancelled else ("cancelled",))

@@ -22,7 +22,7 @@ _NAME_RULES = {kind.kind: _NAME_FORMATS[kind.name_format] for kind in KINDS}
 
 
 def metadata_errors(metadata: meta_pb2.ObjectMeta, kind: Kind) -> FieldErrors:
-    """Errors of an object's metadata, except its resourceVersion."""
+    """Return the errors in an object's metadata, except in its resourceVersion."""
     if metadata.name:
         errors = check.error("metadata.name", name_problem(kind, metadata.name))
     else:
@@ -48,7 +48,7 @@ def name_problem(kind: Kind, name: str) -> str:
 
 
 def label_and_annotation_errors(metadata: meta_pb2.ObjectMeta, path: str) -> FieldErrors:
-    """Errors of labels and annotations; `path` is that of the metadata."""
+    """Return the errors in labels and annotations. `path` is that of the metadata."""
     labels, annotations = metadata.labels, metadata.annotations
     errors = check.labels(labels, f"{path}.labels") if labels else []
     if not annotations:
@@ -67,7 +67,7 @@ def label_and_annotation_errors(metadata: meta_pb2.ObjectMeta, path: str) -> Fie
 
 
 def owner_errors(metadata: meta_pb2.ObjectMeta) -> FieldErrors:
-    """Every owner reference must be complete, and at most one may have `controller`."""
+    """Check that every owner reference is complete, and that at most one has `controller`."""
     errors: FieldErrors = []
     controllers = 0
     for index, owner in enumerate(metadata.owner_references):
@@ -87,7 +87,7 @@ def owner_errors(metadata: meta_pb2.ObjectMeta) -> FieldErrors:
 
 
 def metadata_update_errors(new: meta_pb2.ObjectMeta, old: meta_pb2.ObjectMeta) -> FieldErrors:
-    """Changes of immutable metadata. Fields that the update omits count as unchanged."""
+    """Refuse changes of immutable metadata. Fields that the update omits count as unchanged."""
     errors: FieldErrors = []
     for field, value, before in (
         ("name", new.name, old.name),
@@ -115,7 +115,7 @@ def metadata_update_errors(new: meta_pb2.ObjectMeta, old: meta_pb2.ObjectMeta) -
 
 
 def condition_errors(conditions: Iterable[meta_pb2.Condition]) -> FieldErrors:
-    """Types must be unique, and each status must be True, False or Unknown."""
+    """Check that the types of conditions are unique, and that each status is True, False or Unknown."""
     errors: FieldErrors = []
     path = "status.conditions"
     seen: set[str] = set()

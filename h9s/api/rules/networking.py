@@ -63,7 +63,8 @@ def endpoint_slice_errors(slice_: services_pb2.EndpointSlice) -> FieldErrors:
 
 
 def _endpoint_address_errors(path: str, text: str) -> FieldErrors:
-    """Unlike in Kubernetes it may be a loopback address: pods that are plain processes have one."""
+    """Check an endpoint's address. Unlike in Kubernetes it may be loopback, which pods that are plain
+    processes have."""
     if errors := check.ip_address(path, text):
         return errors
     address = ipaddress.ip_address(text)
@@ -97,7 +98,7 @@ def _slice_address_errors(path: str, address: str, address_type: str) -> FieldEr
 def endpoint_slice_update_errors(
     new: services_pb2.EndpointSlice, old: services_pb2.EndpointSlice
 ) -> FieldErrors:
-    """The address type is immutable."""
+    """Refuse a change of the address type."""
     return (
         check.error("addressType", "cannot be changed", FieldCode.IMMUTABLE)
         if new.address_type != old.address_type

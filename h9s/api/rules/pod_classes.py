@@ -35,7 +35,7 @@ def priority_class_errors(priority: pod_classes_pb2.PriorityClass) -> FieldError
 def priority_class_update_errors(
     new: pod_classes_pb2.PriorityClass, old: pod_classes_pb2.PriorityClass
 ) -> FieldErrors:
-    """The value and the preemption policy are immutable."""
+    """Refuse changes of the value and the preemption policy."""
     return check.unchanged(new, old, "", but=("metadata", "description", "global_default"))
 
 
@@ -59,5 +59,5 @@ def runtime_class_errors(runtime: pod_classes_pb2.RuntimeClass) -> FieldErrors:
 def runtime_class_update_errors(
     new: pod_classes_pb2.RuntimeClass, old: pod_classes_pb2.RuntimeClass
 ) -> FieldErrors:
-    """The handler is immutable."""
+    """Refuse a change of the handler."""
     return check.unchanged(new, old, "", but=("metadata", "overhead", "scheduling"))

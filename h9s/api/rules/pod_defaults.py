@@ -18,7 +18,7 @@ _TOKEN_SECONDS = 3600
 
 @bounded_cache(4096)
 def default_pull_policy(image: str) -> str:
-    """Always for the tag `latest` or no tag, IfNotPresent for any other tag or a digest."""
+    """Return Always for the tag `latest` or no tag, and IfNotPresent for any other tag or a digest."""
     name, at, _ = image.partition("@")
     tag = name.rpartition("/")[2].partition(":")[2]
     return "Always" if tag == "latest" or not (tag or at) else "IfNotPresent"
@@ -72,7 +72,7 @@ def claim_spec_defaults(spec: volumes_pb2.PersistentVolumeClaimSpec) -> None:
 
 
 def use_ports_of_the_host(spec: core_pb2.PodSpec) -> None:
-    """With hostNetwork, set each hostPort to the containerPort."""
+    """Set each missing hostPort to the containerPort, as a pod with hostNetwork needs."""
     for containers in (spec.containers, spec.init_containers):
         for container in containers:
             for port in container.ports:

@@ -32,7 +32,7 @@ def set_defaults(spec: core_pb2.PodSpec) -> None:
 
 
 def spec_errors(spec: core_pb2.PodSpec, path: str) -> FieldErrors:
-    """Errors of the pod's own resources, and of its containers' resize policies."""
+    """Return the errors in the pod's own resources, and in its containers' resize policies."""
     errors = _own_errors(spec, path) if pods.has_own_resources(spec) else []
     for field, containers in (("initContainers", spec.init_containers), ("containers", spec.containers)):
         for index, container in enumerate(containers):
@@ -43,7 +43,8 @@ def spec_errors(spec: core_pb2.PodSpec, path: str) -> FieldErrors:
 
 
 def status_errors(status: core_pb2.PodStatus) -> FieldErrors:
-    """Errors of the quantities that the scheduler and quotas read from the containers' statuses."""
+    """Return the errors in the quantities that the scheduler and quotas read from the containers'
+    statuses."""
     errors: FieldErrors = []
     for field, statuses in (
         ("initContainerStatuses", status.init_container_statuses),
@@ -122,7 +123,8 @@ def _is_supported(name: str) -> bool:
 
 
 def _has_invalid_amounts(spec: core_pb2.PodSpec) -> bool:
-    """Return whether nothing can be added up; the rules for containers report that."""
+    """Return whether invalid quantities keep the resources from being added up. The rules for containers
+    report those."""
     return any(
         check.amounts("", each.resources.requests) or check.amounts("", each.resources.limits)
         for each in (*spec.init_containers, *spec.containers)

@@ -74,8 +74,8 @@ def _complete_pod_spec(serialized: bytes) -> bytes:
 
 @rules.spec
 def _pod_spec_errors(pod: core_pb2.Pod) -> FieldErrors:
-    """Errors of a pod's spec. They are cached without the node's name, because replicas differ only in
-    that."""
+    """Return the errors in a pod's spec. They are cached without the node's name, because replicas differ
+    only in that."""
     spec = core_pb2.PodSpec()
     spec.CopyFrom(pod.spec)
     errors = check.subdomain("spec.nodeName", spec.node_name)
@@ -118,7 +118,7 @@ def pod_template_errors(pod_template: core_pb2.PodTemplate) -> FieldErrors:
 
 
 def pod_spec_errors(spec: core_pb2.PodSpec, path: str, *, claims: Collection[str] = ()) -> FieldErrors:
-    """Errors of the spec of a pod or template at `path`. `claims`: names of the volumes that a StatefulSet
+    """Return the errors in the spec of a pod or template. `claims` names the volumes that a StatefulSet
     adds."""
     errors = check.enum(f"{path}.restartPolicy", spec.restart_policy, RESTART_POLICIES)
     if spec.HasField("active_deadline_seconds"):
@@ -239,10 +239,12 @@ def _machine_errors(spec: core_pb2.PodSpec, path: str) -> FieldErrors:
 
 
 def pod_spec_update_errors(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> FieldErrors:
-    """A pod's spec is immutable, with the exceptions of Kubernetes: container images, the node of an
-    unscheduled pod, an earlier activeDeadlineSeconds, additional tolerations and the seconds of all, a
-    narrower choice of nodes for a gated pod, and the removal of scheduling gates. Ephemeral containers have
-    rules of their own."""
+    """Refuse changes of a pod's spec, except those that Kubernetes allows.
+
+    These are container images, the node of an unscheduled pod, an earlier activeDeadlineSeconds, additional
+    tolerations and the seconds of all, a narrower choice of nodes for a gated pod, and the removal of
+    scheduling gates. Ephemeral containers have rules of their own.
+    """
     if new == old:
         return []
     errors: FieldErrors = []

@@ -17,7 +17,7 @@ _HEADER_PARTS = frozenset("!#$%&'*+-.^_`|~")
 
 
 def probe_and_hook_errors(container: core_pb2.Container, path: str) -> FieldErrors:
-    """Errors of a container's probes and hooks."""
+    """Return the errors in a container's probes and hooks."""
     errors: FieldErrors = []
     if container.HasField("liveness_probe"):
         errors += _probe(container.liveness_probe, f"{path}.livenessProbe", succeeds_once=True)
@@ -41,7 +41,7 @@ def probe_and_hook_errors(container: core_pb2.Container, path: str) -> FieldErro
 
 
 def sleep_errors(container: core_pb2.Container, path: str, grace_seconds: int) -> FieldErrors:
-    """A hook must not sleep for longer than the pod's grace period."""
+    """Check that no hook sleeps for longer than the pod's grace period."""
     errors: FieldErrors = []
     for name, hook in (
         ("postStart", container.lifecycle.post_start),

@@ -90,7 +90,7 @@ def _subject_errors(subject: rbac_pb2.Subject, path: str, *, namespaced: bool) -
 
 @rules.update
 def binding_update_errors(new: _Binding, old: _Binding) -> FieldErrors:
-    """Return a binding keeps its role."""
+    """Refuse a change of a binding's role."""
     return (
         []
         if new.role_ref == old.role_ref

@@ -34,7 +34,7 @@ def status_errors(record: ReplicatedVolume) -> FieldErrors:
 
 @rules.update
 def update_errors(new: ReplicatedVolume, old: ReplicatedVolume) -> FieldErrors:
-    """Copies never shrink, and keep their device."""
+    """Refuse a smaller size, and another port while there are copies, which keep their device."""
     errors: FieldErrors = []
     if new.spec.size_bytes < old.spec.size_bytes:
         errors += check.error("spec.sizeBytes", f"cannot be less than it was, {old.spec.size_bytes}")

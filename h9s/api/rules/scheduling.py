@@ -17,7 +17,7 @@ _PREFERRED_TERMS = "preferredDuringSchedulingIgnoredDuringExecution"
 
 
 def affinity_errors(affinity: placement_pb2.Affinity, path: str) -> FieldErrors:
-    """Errors of all three affinities."""
+    """Return the errors in node affinity, pod affinity and pod anti-affinity."""
     errors: FieldErrors = []
     if affinity.HasField("node_affinity"):
         errors += _node_affinity(affinity.node_affinity, f"{path}.nodeAffinity")
@@ -41,7 +41,7 @@ def _node_affinity(affinity: placement_pb2.NodeAffinity, path: str) -> FieldErro
 
 
 def node_selector_errors(selector: placement_pb2.NodeSelector, path: str) -> FieldErrors:
-    """Errors of a node selector."""
+    """Return the errors of a node selector."""
     terms = selector.node_selector_terms
     errors = check.required(f"{path}.nodeSelectorTerms", terms)
     return errors + check.each(f"{path}.nodeSelectorTerms", terms, _node_term)
@@ -135,7 +135,7 @@ def _label_key_errors(keys: Iterable[str], path: str) -> FieldErrors:
 
 
 def toleration_errors(toleration: placement_pb2.Toleration, path: str) -> FieldErrors:
-    """Errors of a toleration."""
+    """Return the errors of a toleration."""
     errors: FieldErrors = []
     operator = toleration.operator or "Equal"
     if toleration.key:
@@ -156,7 +156,7 @@ def toleration_errors(toleration: placement_pb2.Toleration, path: str) -> FieldE
 
 
 def taint_errors(taints: Iterable[placement_pb2.Taint], path: str) -> FieldErrors:
-    """Errors of a node's taints."""
+    """Return the errors in a node's taints."""
     errors: FieldErrors = []
     seen: set[tuple[str, str]] = set()
     for index, taint in enumerate(taints):
@@ -171,7 +171,7 @@ def taint_errors(taints: Iterable[placement_pb2.Taint], path: str) -> FieldError
 
 
 def spread_errors(constraints: Sequence[placement_pb2.TopologySpreadConstraint], path: str) -> FieldErrors:
-    """Errors of topology spread constraints."""
+    """Return the errors in topology spread constraints."""
     errors: FieldErrors = []
     seen: set[tuple[str, str]] = set()
     for index, constraint in enumerate(constraints):
@@ -205,7 +205,7 @@ def spread_errors(constraints: Sequence[placement_pb2.TopologySpreadConstraint],
 
 
 def scheduling_gate_errors(spec: core_pb2.PodSpec, path: str) -> FieldErrors:
-    """Errors of a pod's scheduling gates."""
+    """Return the errors in a pod's scheduling gates."""
     errors: FieldErrors = []
     gates = spec.scheduling_gates
     for index, gate in enumerate(gates):

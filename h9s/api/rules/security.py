@@ -16,7 +16,7 @@ _SYSCTL = re.compile(r"[a-z0-9](?:[-_a-z0-9]*[a-z0-9])?(?:[./][a-z0-9](?:[-_a-z0
 
 
 def pod_security_errors(context: security_pb2.PodSecurityContext, path: str) -> FieldErrors:
-    """Errors of a pod's security context."""
+    """Return the errors in a pod's security context."""
     errors = _identity_errors(context, path)
     errors += check.between(f"{path}.fsGroup", context.fs_group, 0, _MAX_ID)
     for index, group in enumerate(context.supplemental_groups):
@@ -44,7 +44,7 @@ def pod_security_errors(context: security_pb2.PodSecurityContext, path: str) -> 
 
 
 def security_errors(context: security_pb2.SecurityContext, path: str) -> FieldErrors:
-    """Errors of a container's security context."""
+    """Return the errors in a container's security context."""
     errors = _identity_errors(context, path)
     errors += check.enum(f"{path}.procMount", context.proc_mount, ("", "Default", "Unmasked"))
     if context.HasField("allow_privilege_escalation") and not context.allow_privilege_escalation:

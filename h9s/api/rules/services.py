@@ -97,7 +97,7 @@ def _choice_errors(spec: services_pb2.ServiceSpec) -> FieldErrors:
 
 
 def _special_errors(path: str, address: str) -> FieldErrors:
-    """An external IP must not be an address with a special meaning on every machine, such as loopback."""
+    """Refuse an external IP that has a special meaning on every machine, such as loopback."""
     parsed = ipaddress.ip_address(address)
     kinds = {
         "a loopback address": parsed.is_loopback,
@@ -148,7 +148,7 @@ def _load_balancer_errors(spec: services_pb2.ServiceSpec) -> FieldErrors:
 
 @rules.update
 def service_update_errors(new: services_pb2.Service, old: services_pb2.Service) -> FieldErrors:
-    """Assigned addresses and ports are immutable as long as the Service's type needs them."""
+    """Refuse changes of assigned addresses and ports, as long as the Service's type needs them."""
     after, before = new.spec, old.spec
     errors: FieldErrors = []
     named = "ExternalName" in (after.type, before.type)

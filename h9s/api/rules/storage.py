@@ -49,7 +49,7 @@ def claim_errors(claim: volumes_pb2.PersistentVolumeClaim) -> FieldErrors:
 
 
 def claim_spec_errors(spec: volumes_pb2.PersistentVolumeClaimSpec, path: str) -> FieldErrors:
-    """Errors of the spec of a claim or claim template at `path`."""
+    """Return the errors in the spec of a claim or claim template at `path`."""
     errors = _access_mode_errors(spec.access_modes, path)
     errors += check.amounts(f"{path}.resources.requests", spec.resources.requests)
     errors += check.amounts(f"{path}.resources.limits", spec.resources.limits)
@@ -95,8 +95,10 @@ def claim_status_errors(claim: volumes_pb2.PersistentVolumeClaim) -> FieldErrors
 def claim_update_errors(
     new: volumes_pb2.PersistentVolumeClaim, old: volumes_pb2.PersistentVolumeClaim
 ) -> FieldErrors:
-    """A claim's spec is immutable, except that its size may grow and empty fields may be set once. A
-    restore on another node gives it another volume, and says so in an annotation."""
+    """Refuse changes of a claim's spec, except that its size may grow and empty fields may be set once.
+
+    A restore on another node gives the claim another volume, and says so in an annotation.
+    """
     expected = volumes_pb2.PersistentVolumeClaimSpec()
     expected.CopyFrom(old.spec)
     restored = new.metadata.annotations.get(RESTORED_VOLUME)
@@ -160,12 +162,12 @@ def volume_object_errors(volume: volumes_pb2.PersistentVolume) -> FieldErrors:
 
 
 def host_path_type_errors(source: volumes_pb2.HostPathVolumeSource, path: str) -> FieldErrors:
-    """Errors of the type of a hostPath."""
+    """Check the type of a hostPath."""
     return check.enum(f"{path}.type", source.type, HOST_PATH_TYPES)
 
 
 def nfs_errors(source: volumes_pb2.NFSVolumeSource, path: str) -> FieldErrors:
-    """Errors of the NFS source of a pod's volume or a PersistentVolume."""
+    """Return the errors in the NFS source of a pod's volume or a PersistentVolume."""
     errors = check.required(f"{path}.server", source.server) + check.required(f"{path}.path", source.path)
     if source.server and not _SERVER.fullmatch(source.server):
         message = f"{source.server!r} must be a host name or an IP address, without a port or path"
@@ -184,8 +186,10 @@ def volume_object_status_errors(volume: volumes_pb2.PersistentVolume) -> FieldEr
 def volume_object_update_errors(
     new: volumes_pb2.PersistentVolume, old: volumes_pb2.PersistentVolume
 ) -> FieldErrors:
-    """A volume's location is immutable, but the nodes of a replicated one follow its copies, and that of a
-    host folder its claim."""
+    """Refuse changes of a volume's location.
+
+    But the nodes of a replicated volume follow its copies, and the node of a host folder follows its claim.
+    """
     can_move = replication.is_replicated(old) or host_folders.is_folder(old)
     has_fixed_nodes = old.spec.HasField("node_affinity") and not can_move
     fixed = [*_SOURCE, *(["node_affinity"] if has_fixed_nodes else [])]
@@ -247,6 +251,6 @@ def _replication_errors(storage_class: volumes_pb2.StorageClass) -> FieldErrors:
 
 @rules.update
 def storage_class_update_errors(new: volumes_pb2.StorageClass, old: volumes_pb2.StorageClass) -> FieldErrors:
-    """Return the fields that define how volumes are provisioned are immutable."""
+    """Refuse changes of the fields that define how volumes are provisioned."""
     changeable = ("metadata", "allow_volume_expansion", "allowed_topologies", "mount_options")
     return check.unchanged(new, old, "", but=changeable)

@@ -23,7 +23,7 @@ def sync_defaults(sync: Sync) -> None:
 
 @rules.spec
 def sync_errors(sync: Sync) -> check.FieldErrors:
-    """Errors of the spec."""
+    """Return the errors in a Sync's spec."""
     spec, (namespace, name) = sync.spec, syncs.account_of(sync)
     errors = [
         *check.parses("spec.url", spec.url, syncs.remote_of),
@@ -41,7 +41,8 @@ def sync_errors(sync: Sync) -> check.FieldErrors:
 
 @rules.update
 def sync_update_errors(new: Sync, old: Sync) -> check.FieldErrors:
-    """Return the status says what may be pruned, so it must not come under the rights of another account."""
+    """Refuse a change of the account. The status says what may be pruned, so it must not come under other
+    rights."""
     is_same = new.spec.service_account == old.spec.service_account
     return (
         []

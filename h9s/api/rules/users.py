@@ -17,7 +17,7 @@ _MAX_GROUPS = 64
 
 @rules.spec
 def user_errors(user: access_pb2.User) -> FieldErrors:
-    """Errors of a User's groups."""
+    """Return the errors in a User's groups."""
     groups = user.spec.groups
     if len(groups) > _MAX_GROUPS:
         return check.error("spec.groups", f"must have at most {_MAX_GROUPS} items")

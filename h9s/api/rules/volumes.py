@@ -30,7 +30,7 @@ RESOURCE_FIELDS = tuple(
 
 
 def volume_errors(volumes: Sequence[volumes_pb2.Volume], path: str) -> FieldErrors:
-    """Errors of a pod's volumes."""
+    """Return the errors in a pod's volumes."""
     errors = check.unique(path, "name", [volume.name for volume in volumes])
     for index, volume in enumerate(volumes):
         place = f"{path}[{index}]"
@@ -77,7 +77,7 @@ def _source_errors(volume: volumes_pb2.Volume, path: str) -> FieldErrors:
 
 
 def host_path_errors(source: volumes_pb2.HostPathVolumeSource, path: str) -> FieldErrors:
-    """Errors of a hostPath volume."""
+    """Return the errors of a hostPath volume."""
     errors = check.required(f"{path}.path", source.path) + check.no_backsteps(f"{path}.path", source.path)
     return errors + host_path_type_errors(source, path)
 
@@ -130,13 +130,13 @@ def _projected_errors(projected: volumes_pb2.ProjectedVolumeSource, path: str) -
 
 
 def item_paths(source: volumes_pb2.Volume | volumes_pb2.VolumeProjection) -> list[str]:
-    """Return the files that are named by the `items` of its ConfigMap, Secret or downward API."""
+    """Return the files that are named by the `items` of a source's ConfigMap, Secret or downward API."""
     lists = source.config_map.items, source.secret.items, source.downward_api.items
     return [item.path for items in lists for item in items]
 
 
 def divisor_errors(reference: meta_pb2.ResourceFieldSelector, path: str) -> FieldErrors:
-    """The divisor must be a unit of its resource. Kubernetes writes 0 for none."""
+    """Check that the divisor is a unit of its resource. Kubernetes writes 0 for none."""
     units = _CPU_UNITS if reference.resource.endswith(".cpu") else _BYTE_UNITS
     place, divisor = f"{path}.divisor", reference.divisor or "0"
     errors = check.amount(place, divisor)
@@ -191,7 +191,7 @@ def _downward_files(files: Sequence[volumes_pb2.DownwardAPIVolumeFile], path: st
 
 
 def mount_errors(container: core_pb2.Container, path: str, volumes: Collection[str]) -> FieldErrors:
-    """Errors of a container's volume mounts. `volumes`: names of the pod's volumes."""
+    """Return the errors in a container's volume mounts. `volumes` has the names of the pod's volumes."""
     mounts = container.volume_mounts
     errors = check.unique(f"{path}.volumeMounts", "mountPath", [mount.mount_path for mount in mounts])
     for index, mount in enumerate(mounts):

@@ -45,7 +45,8 @@ def _configuration_defaults(
 def configuration_errors(
     configuration: webhooks_pb2.MutatingWebhookConfiguration | webhooks_pb2.ValidatingWebhookConfiguration,
 ) -> FieldErrors:
-    """Errors of both kinds of configurations, except those in CEL expressions."""
+    """Return the errors of a mutating or validating webhook configuration, except those in CEL
+    expressions."""
     errors = check.unique("webhooks", "name", (webhook.name for webhook in configuration.webhooks))
     for index in range(len(configuration.webhooks)):
         errors += _webhook_errors(configuration.webhooks[index], f"webhooks[{index}]")
@@ -80,7 +81,8 @@ def _name_problem(name: str) -> str:
 
 
 def client_config_errors(config: webhooks_pb2.WebhookClientConfig, path: str) -> FieldErrors:
-    """Errors of where a webhook is. The caBundle may be anything: installers fill it in later."""
+    """Return the errors in a webhook's URL or Service. The caBundle may be anything, because installers fill
+    it in later."""
     if bool(config.url) == config.HasField("service"):
         return check.error(path, "required: exactly one of url and service", FieldCode.REQUIRED)
     if config.url:
@@ -94,7 +96,8 @@ def client_config_errors(config: webhooks_pb2.WebhookClientConfig, path: str) ->
 
 
 def _url_problem(text: str) -> str:
-    """The messages do not quote the URL: it may contain a password."""
+    """Return what is wrong with a webhook's URL, or "". The answer does not quote the URL, which may have a
+    password."""
     if not _PRINTABLE_ASCII.fullmatch(text):
         return "must be ASCII without spaces and control characters"
     try:
@@ -125,7 +128,7 @@ def _path_problem(path: str) -> str:
 
 
 def review_version_errors(versions: Sequence[str], path: str) -> FieldErrors:
-    """Errors of admissionReviewVersions or conversionReviewVersions."""
+    """Return the errors in admissionReviewVersions or conversionReviewVersions."""
     errors: FieldErrors = []
     seen: set[str] = set()
     for index, version in enumerate(versions):
@@ -144,7 +147,7 @@ def review_version_errors(versions: Sequence[str], path: str) -> FieldErrors:
 def rule_errors(
     rule: webhooks_pb2.RuleWithOperations | admission_policies_pb2.NamedRuleWithOperations, path: str
 ) -> FieldErrors:
-    """Errors of a rule, except in its resourceNames."""
+    """Return the errors of a rule, except in its resourceNames."""
     errors = check.enum(f"{path}.scope", rule.scope, ("Cluster", "Namespaced", "*"))
     lists = {"operations": rule.operations, "apiGroups": rule.api_groups, "apiVersions": rule.api_versions}
     for name, values in lists.items():
@@ -175,7 +178,7 @@ def _resource_errors(resources: Sequence[str], path: str) -> FieldErrors:
 
 
 def match_condition_errors(conditions: Sequence[webhooks_pb2.MatchCondition], path: str) -> FieldErrors:
-    """Errors of matchConditions, without compiling them."""
+    """Return the errors in matchConditions, without compiling them."""
     if len(conditions) > _MAX_MATCH_CONDITIONS:
         return check.error(path, f"at most {_MAX_MATCH_CONDITIONS} are allowed, not {len(conditions)}")
     errors = check.unique(path, "name", (condition.name for condition in conditions))

@@ -157,7 +157,7 @@ def stateful_set_errors(stateful_set: apps_pb2.StatefulSet) -> FieldErrors:
 
 @rules.update
 def stateful_set_update_errors(new: apps_pb2.StatefulSet, old: apps_pb2.StatefulSet) -> FieldErrors:
-    """Return the fields that define the identity of pods and claims are immutable."""
+    """Refuse changes of the fields that define the identity of pods and claims."""
     return check.unchanged(
         new.spec,
         old.spec,
@@ -210,7 +210,7 @@ def selector_update_errors(
     new: apps_pb2.ReplicaSet | apps_pb2.Deployment | apps_pb2.DaemonSet,
     old: apps_pb2.ReplicaSet | apps_pb2.Deployment | apps_pb2.DaemonSet,
 ) -> FieldErrors:
-    """A workload's selector is immutable, because it identifies the workload's pods."""
+    """Refuse a change of a workload's selector, because it identifies the workload's pods."""
     if new.spec.selector == old.spec.selector:
         return []
     return check.error("spec.selector", "cannot be changed in an existing object", FieldCode.IMMUTABLE)
@@ -224,7 +224,7 @@ def revision_errors(revision: apps_pb2.ControllerRevision) -> FieldErrors:
 
 @rules.update
 def revision_update_errors(new: apps_pb2.ControllerRevision, old: apps_pb2.ControllerRevision) -> FieldErrors:
-    """The data of a revision is immutable."""
+    """Refuse a change of a revision's data."""
     return check.unchanged(new, old, "", but=("metadata", "revision"))
 
 
@@ -234,7 +234,7 @@ def _set_if_open(value: meta_pb2.IntOrString, default: int | str) -> None:
 
 
 def selector_errors(selector: meta_pb2.LabelSelector, path: str) -> FieldErrors:
-    """Errors of a label selector that must not be empty."""
+    """Return the errors of a label selector that must not be empty."""
     if not selector.match_labels and not selector.match_expressions:
         return check.error(path, check.REQUIRED, FieldCode.REQUIRED)
     return check.label_selector(selector, path)
@@ -251,7 +251,7 @@ def _selector_and_template_errors(
 
 
 def _template_errors(template: core_pb2.PodTemplateSpec, *, claims: Collection[str] = ()) -> FieldErrors:
-    """Errors of the template of pods that must run indefinitely."""
+    """Return the errors in the template of pods that must run indefinitely."""
     errors = template_errors(template, "spec.template", claims=claims)
     if template.spec.restart_policy in ("OnFailure", "Never"):
         message = f"{template.spec.restart_policy!r} is not supported here: must be Always"
@@ -265,7 +265,7 @@ def _template_errors(template: core_pb2.PodTemplateSpec, *, claims: Collection[s
 def template_errors(
     template: core_pb2.PodTemplateSpec, path: str, *, claims: Collection[str] = ()
 ) -> FieldErrors:
-    """Errors of a pod template."""
+    """Return the errors in a pod template."""
     # Not at the top: `howbectl apply` needs only the defaults of this module.
     from h9s.api.rules.pods import pod_spec_errors
 

@@ -67,8 +67,8 @@ def usage(message: ApiObject) -> ResourceList:
 
 
 def is_free(message: ApiObject | None) -> bool:
-    """Return whether it is the claim of a folder that is not adopted, which uses none of the cluster's
-    storage."""
+    """Return whether the object is the claim of a host folder that is still on its machine, which uses none
+    of the cluster's storage."""
     return isinstance(message, volumes_pb2.PersistentVolumeClaim) and host_folders.is_tie(message)
 
 
@@ -118,28 +118,27 @@ def in_scope(quota: config_pb2.ResourceQuota, message: ApiObject) -> bool:
 
 
 def counted_kinds(hard: Iterable[str]) -> list[Kind]:
-    """Return the built-in kinds whose objects can take of these resources."""
+    """Return the built-in kinds whose objects can use these resources."""
     return [kind for kind in KINDS if kind.namespaced and any(_concerns(kind, name) for name in hard)]
 
 
 def counted_custom_kinds(hard: Collection[str], custom_kinds: Iterable[Kind]) -> list[Kind]:
-    """Return those of the custom kinds whose number is among these resources. Their objects take nothing
-    else."""
+    """Return the custom kinds whose count is among these resources. Their objects use nothing else."""
     return [kind for kind in custom_kinds if kind.namespaced and count_resource(kind) in hard]
 
 
 def count_resource(kind: Kind) -> str:
-    """`count/deployments.apps`."""
+    """Return the resource that counts a kind's objects, such as `count/deployments.apps`."""
     return f"count/{kind.resource}"
 
 
 def is_count(resource: str) -> bool:
-    """Return whether the resource is a number of objects, so a whole one."""
+    """Return whether the resource is a number of objects, which must be whole."""
     return resource in _COUNTS or resource.startswith("count/") or resource.endswith("persistentvolumeclaims")
 
 
 def is_of_pods(resource: str) -> bool:
-    """Return whether it is pods that take of it."""
+    """Return whether the resource is one that pods use."""
     return _concerns(_POD, resource)
 
 
@@ -154,12 +153,12 @@ def is_known(resource: str) -> bool:
 
 
 def texts(held: Mapping[str, Fraction]) -> dict[str, str]:
-    """Amounts as they are written in a status."""
+    """Return amounts as they are written in a status."""
     return {name: quantity.format_amount(name, amount) for name, amount in held.items()}
 
 
 def _in_billionths(amount: Fraction) -> Fraction:
-    """Rounded up, where it is finer."""
+    """Round an amount up to whole billionths."""
     if not _BILLION % amount.denominator:
         return amount
     return Fraction(math.ceil(amount * _BILLION), _BILLION)
@@ -185,7 +184,8 @@ def _is_compute(resource: str) -> bool:
 
 
 def _is_leaving(pod: core_pb2.Pod) -> bool:
-    """Return an eviction writes the condition before it deletes the pod."""
+    """Return whether the pod is on its way out. An eviction writes its condition before it deletes the
+    pod."""
     return not pods.is_active(pod) or conditions.is_true(pod.status.conditions, "DisruptionTarget")
 
 

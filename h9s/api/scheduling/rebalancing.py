@@ -22,7 +22,7 @@ PROGRESS = "h9s.io/rebalanced"
 
 
 def ordered_to_move(pod: core_pb2.Pod) -> core_pb2.Pod:
-    """Return a copy of the pod with the order."""
+    """Return a copy of the pod that is marked to move."""
     changed = copy.deepcopy(pod)
     changed.metadata.annotations[MOVE] = pod.metadata.uid
     for name in (MOVE_STARTED, MOVE_FAILED):
@@ -36,7 +36,8 @@ def has_order(pod: core_pb2.Pod) -> bool:
 
 
 def is_moving(pod: core_pb2.Pod) -> bool:
-    """Return whether the next move has to wait for this pod: it has the order, and has not stopped yet."""
+    """Return whether the next move has to wait for this pod, which was told to move and has not stopped
+    yet."""
     return has_order(pod) and not (
         pods.is_terminal(pod) or pods.is_deleted_for_good(pod) or pods.is_on_lost_node(pod)
     )

@@ -48,7 +48,7 @@ def account_name(stack: str) -> str:
 
 
 def binding_name(namespace: str, stack: str) -> str:
-    """Return the name of the ClusterRoleBinding of that account."""
+    """Return the name of the ClusterRoleBinding of a stack's ServiceAccount."""
     return f"{ROLE}:{namespace}:{stack}"
 
 
@@ -57,12 +57,12 @@ def _stem(stack: str) -> str:
 
 
 def to_text(message: Stored) -> str:
-    """Return the JSON, which is the same for equal messages."""
+    """Return a message as JSON, which is the same for equal messages."""
     return json.dumps(json_format.MessageToDict(message), sort_keys=True)
 
 
 def from_text(cls: type[Stored], text: str | bytes) -> Stored:
-    """Return the message, or an empty one if it is damaged or too long."""
+    """Return the message in a JSON text, or an empty one if the text is damaged or too long."""
     try:
         return json_format.Parse(text, cls(), ignore_unknown_fields=True) if len(text) <= MAX_BYTES else cls()
     except (json_format.ParseError, ValueError, TypeError, RecursionError):

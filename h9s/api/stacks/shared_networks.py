@@ -41,7 +41,7 @@ def lacks_list(namespace: ObjectMeta) -> bool:
 
 
 def listed_networks(namespace: ObjectMeta) -> list[str]:
-    """Return the entries of the list as they are written."""
+    """Return the entries of the namespace's list of networks, as they are written."""
     return namespace.annotations.get(SHARED_NETWORKS, "").replace(",", " ").split()
 
 

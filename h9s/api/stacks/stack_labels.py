@@ -129,5 +129,5 @@ def aliases(service: services_pb2.Service) -> list[str]:
 
 
 def is_proxy(workload: meta_pb2.ObjectMeta) -> bool:
-    """Return whether it is a Traefik that reads the cluster's docker.sock."""
+    """Return whether the workload is a Traefik that reads the cluster's docker.sock."""
     return workload.labels.get(ROUTING_LABEL) == PROXY

@@ -18,7 +18,7 @@ def digest(value: object) -> str:
 
 
 def object_name(name: str) -> str:
-    """Return a name that every kind accepts: `my_db` is `my-db`."""
+    """Return a form of the name that every kind accepts: `my_db` becomes `my-db`."""
     plain = re.sub(r"[^a-z0-9-]", "-", name.lower()).strip("-")
     plain = plain if plain[:1].isalpha() else f"x{plain}"
     return plain if len(plain) <= _MAX_NAME else f"{plain[: _MAX_NAME - 9]}-{digest(name)}"

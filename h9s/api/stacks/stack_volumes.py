@@ -58,7 +58,8 @@ _NO_DATA = re.compile(r"/(?:dev|proc|sys|(?:var/)?run(?!/media(?:/|$))|etc/local
 
 
 def may_hold_data(host_path: str) -> bool:
-    """False for the paths of a machine that people mount without `:ro`, although nothing is kept there."""
+    """Return whether a host path may hold data. People mount some paths without `:ro`, although nothing is
+    kept there."""
     return bool(host_path) and not _NO_DATA.match(host_path)
 
 
@@ -75,7 +76,7 @@ def folder_in_claim(container: str, path: str) -> str:
 
 
 def path_in_container(folder: str) -> str:
-    """Return the reverse of `folder_in_claim`."""
+    """Return the container's path for a folder in the claim. This reverses `folder_in_claim`."""
     return "/" + unquote(posixpath.basename(folder))
 
 
@@ -94,5 +95,6 @@ def volume_of_claim(spec: core_pb2.PodSpec, claim: str) -> str:
 
 
 def mount_paths(container: core_pb2.Container) -> set[str]:
-    """Return where the container has volumes. As in Docker, only one at the same path replaces a VOLUME."""
+    """Return the paths at which the container has volumes. As in Docker, only a volume at the same path
+    replaces a VOLUME."""
     return {posixpath.normpath(posixpath.join("/", each.mount_path)) for each in container.volume_mounts}

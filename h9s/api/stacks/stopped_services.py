@@ -18,8 +18,8 @@ STOPPED = "h9s.io/stopped"
 
 
 def is_stopped(obj: ApiObject) -> bool:
-    """Return whether it was stopped, and nobody has started it in another way since, such as by scaling
-    it."""
+    """Return whether the object was stopped, and nobody has started it in another way since, such as by
+    scaling it."""
     if isinstance(obj, DaemonSet):
         return STOPPED in obj.spec.template.spec.node_selector
     if isinstance(obj, Deployment | StatefulSet):
@@ -28,7 +28,7 @@ def is_stopped(obj: ApiObject) -> bool:
 
 
 def stopped(workload: M) -> M:
-    """Return a copy that runs no pods."""
+    """Return a copy of the workload that runs no pods."""
     result = copy.deepcopy(workload)
     if is_stopped(workload):
         return result
@@ -44,7 +44,8 @@ def stopped(workload: M) -> M:
 
 
 def started(obj: M) -> M:
-    """Return the object as it was before it was stopped. Without a valid number, it gets one replica."""
+    """Return the object as it was before it was stopped. If it has no valid record of its replicas, it gets
+    one."""
     if not is_stopped(obj):
         return obj
     result = copy.deepcopy(obj)

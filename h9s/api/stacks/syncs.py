@@ -41,7 +41,10 @@ class Remote(NamedTuple):
 
 
 def remote_of(url: str) -> Remote:
-    """Raises InvalidError, whose message does not repeat the URL: it may have a password."""
+    """Return the server in a repository's URL.
+
+    Raises InvalidError, whose message does not repeat the URL, because that may have a password.
+    """
     is_ssh = not url.startswith("https:")
     for pattern in _URLS if len(url) <= 1000 else ():
         if found := re.fullmatch(pattern, url, re.ASCII):
@@ -55,18 +58,18 @@ def remote_of(url: str) -> Remote:
 
 
 def account_of(sync: Sync) -> tuple[str, str]:
-    """Return the namespace and the name of its service account."""
+    """Return the namespace and the name of the Sync's service account."""
     namespace, _, name = sync.spec.service_account.partition(":")
     return namespace, name
 
 
 def own_name(sync: Sync) -> str:
-    """Return the name of its Secret, and of the account and binding that `sync add` creates."""
+    """Return the name of the Sync's Secret, and of the account and binding that `sync add` creates."""
     return f"sync-{sync.metadata.name}"
 
 
 def is_paused(sync: Sync) -> bool:
-    """Return whether a person or a restore has paused it."""
+    """Return whether a person or a restore has paused the Sync."""
     return sync.spec.paused or sync.spec.awaits_volumes
 
 
@@ -76,7 +79,7 @@ def open_request(sync: Sync) -> SyncRequest:
 
 
 def is_retried(folder: SyncFolder) -> bool:
-    """Return whether it has failed, and is tried again without a request."""
+    """Return whether the folder has failed, and is tried again without a request."""
     return folder.state == FAILED and not folder.awaits_request
 
 
@@ -86,27 +89,27 @@ def short(commit: str) -> str:
 
 
 def origin(sync: Sync, commit: str) -> str:
-    """Return `home@3f9c2d1a7b`."""
+    """Return the Sync's name with a short commit id, such as `home@3f9c2d1a7b`."""
     return f"{sync.metadata.name}@{short(commit)}"
 
 
 def stack_entry(namespace: str, name: str) -> SyncObject:
-    """Return what stands for a whole stack in a status."""
+    """Return the entry that stands for a whole stack in a status."""
     return SyncObject(group="h9s.io", kind="Stack", namespace=namespace, name=name)
 
 
 def is_stack(entry: SyncObject) -> bool:
-    """Return whether `stack_entry` has made it."""
+    """Return whether the entry stands for a whole stack."""
     return (entry.group, entry.kind) == ("h9s.io", "Stack")
 
 
 def identity(entry: SyncObject) -> tuple[str, str, str, str]:
-    """Return what tells it from all others."""
+    """Return the values that tell an entry from all others."""
     return entry.group, entry.kind, entry.namespace, entry.name
 
 
 def title(entry: SyncObject, *, with_namespace: bool = False) -> str:
-    """Return `deployment/web`, or `deployment/web in namespace shop`."""
+    """Return what messages call an entry: `deployment/web`, or `deployment/web in namespace shop`."""
     place = f" in namespace {entry.namespace}" if with_namespace and entry.namespace else ""
     return f"{entry.kind.lower()}/{entry.name}{place}"
 

@@ -60,7 +60,7 @@ _SYSTEM_TREES = re.compile(
 
 
 def plain(path: str) -> str:
-    """Return the one spelling of an absolute path."""
+    """Return an absolute path in its normalized spelling."""
     return posixpath.normpath("/" + path.lstrip("/"))
 
 
@@ -75,7 +75,7 @@ def overlaps(one: str, other: str) -> bool:
 
 
 def is_system_path(path: str) -> bool:
-    """Return whether each machine has its own by nature, so that a container that mounts it may run on
+    """Return whether every machine has this path by nature, so that a container that mounts it may run on
     any."""
     return bool(_SYSTEM_ROOTS.fullmatch(path) or _SYSTEM_TREES.match(path) or path.endswith(_ENGINES))
 
@@ -103,12 +103,13 @@ def data_paths(spec: PodSpec) -> dict[str, bool]:
 
 
 def mounts(spec: PodSpec, folder: str) -> bool:
-    """Return whether the pod has the folder of its machine, or a part of it."""
+    """Return whether the pod mounts this folder of its machine, or a part of it."""
     return bool(folder) and any(is_inside(path, folder) for path in data_paths(spec))
 
 
 def claim_name(folder: str) -> str:
-    """`/srv/notes` has the claim `host-srv-notes`. No two paths have the same."""
+    """Return the name of a folder's claim, such as `host-srv-notes` for `/srv/notes`. No two paths get the
+    same name."""
     name = _PREFIX + re.sub(r"[^a-z0-9]+", "-", folder.lower()).strip("-")
     if re.fullmatch(r"[a-z0-9/]+", folder) and len(name) <= _LONGEST_NAME:
         return name
@@ -137,7 +138,7 @@ def node_of(claim: PersistentVolumeClaim) -> str:
 
 
 def volume_name(claim: PersistentVolumeClaim) -> str:
-    """That of the volume which names the folder."""
+    """Return the name of the volume that names the claim's folder."""
     return _PREFIX + claim.metadata.uid
 
 
@@ -166,13 +167,13 @@ def is_tie(claim: PersistentVolumeClaim) -> bool:
 
 
 def services_apart(claim: PersistentVolumeClaim) -> dict[str, str]:
-    """`APART`: the node of each service."""
+    """Return the node of each service that the claim's annotation `APART` lists."""
     entries = (each.partition("=") for each in claim.metadata.annotations.get(APART, "").split(","))
     return {service: node for service, _, node in entries if service}
 
 
 def is_for(claim: PersistentVolumeClaim, labels: Mapping[str, str]) -> bool:
-    """Return whether it is the claim of a folder, and of the stack of a pod with these labels."""
+    """Return whether the claim stands for a folder, and belongs to the stack of a pod with these labels."""
     own = claim.metadata
     is_of_stack = SERVICE_LABEL in labels and own.labels.get(STACK_LABEL, "") == labels.get(STACK_LABEL)
     return is_of_stack and bool(folder_of(claim)) and not own.HasField("deletion_timestamp")

@@ -15,12 +15,12 @@ ALLOW_LAST_COPY = "h9s.io/allow-last-copy"
 
 
 def ready_names(nodes: Iterable[core_pb2.Node]) -> set[str]:
-    """Return the names of those that are ready."""
+    """Return the names of the nodes that are ready."""
     return {node.metadata.name for node in nodes if conditions.is_true(node.status.conditions, READY)}
 
 
 def has_data(record: ReplicatedVolume) -> bool:
-    """Return whether its copies may have data that somebody wants."""
+    """Return whether the volume's copies may have data that somebody wants."""
     return not record.spec.released and (record.status.formatted or record.status.restored)
 
 
@@ -50,5 +50,5 @@ def last_on(
 
 
 def claims_of(records: Iterable[ReplicatedVolume]) -> str:
-    """Their claims, for a message."""
+    """Return the claims of these volumes as text for a message."""
     return ", ".join(sorted(f"{each.spec.claim_namespace}/{each.spec.claim_name}" for each in records))

@@ -80,7 +80,7 @@ class Offer(NamedTuple):
 
     @property
     def refusal(self) -> str:
-        """Why it takes no new copy of any size; "" if it does."""
+        """The reason why the node takes no new copy of any size, or "" if it takes one."""
         return self.problem or self.fence_problem
 
     def obstacle(self, size_bytes: int) -> str:
@@ -99,7 +99,8 @@ class Offer(NamedTuple):
 
 
 def is_outdated(node: core_pb2.Node) -> bool:
-    """Return whether its howbelet lacks `NODE_FEATURE`. It may have gone back from one that left an offer."""
+    """Return whether the node's howbelet lacks `NODE_FEATURE`. It may have been downgraded from one that left
+    an offer."""
     return bool(node.status.node_info.kubelet_version) and NODE_FEATURE not in node.status.declared_features
 
 
@@ -139,18 +140,21 @@ def refusal(claim: volumes_pb2.PersistentVolumeClaim, *, size_bytes: int = 0) ->
 
 
 def grows_by_itself(claim: volumes_pb2.PersistentVolumeClaim) -> bool:
-    """Return a Compose file gives its volumes no size."""
+    """Return whether the claim's volume grows as it fills, because a Compose file gives its volumes no
+    size."""
     default = "true" if STACK_LABEL in claim.metadata.labels else "false"
     return claim.metadata.annotations.get(AUTO_GROW, default) == "true"
 
 
 def replace_after(storage_class: volumes_pb2.StorageClass) -> float:
-    """`REPLACE_AFTER` in seconds. Raises ValueError, but not for a class that was stored."""
+    """Return the class's `REPLACE_AFTER` in seconds. Raises ValueError, but not for a class that was
+    stored."""
     return parse_duration(storage_class.metadata.annotations.get(REPLACE_AFTER, "10m"))
 
 
 def resync_rate(storage_class: volumes_pb2.StorageClass) -> int:
-    """`RESYNC_RATE` in bytes a second; by default a third of a gigabit link. Raises InvalidError."""
+    """Return the class's `RESYNC_RATE` in bytes a second, by default a third of a gigabit link. Raises
+    InvalidError."""
     return byte_count(storage_class.metadata.annotations.get(RESYNC_RATE, "40Mi"))
 
 
@@ -165,7 +169,7 @@ def copy_on(record: ReplicatedVolume, node: str) -> VolumeCopy | None:
 
 
 def peer_of(record: ReplicatedVolume, node: str) -> VolumeCopy | None:
-    """Return the other copy than the one on this node."""
+    """Return the copy that is not on this node."""
     return next((each for each in record.status.copies if each.node_name != node), None)
 
 

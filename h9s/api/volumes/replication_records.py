@@ -53,14 +53,15 @@ DISK_LEASE_PREFIX = "h9s-disk-"
 
 
 def next_epoch(record: ReplicatedVolume) -> ReplicatedVolume:
-    """Return a copy to change, in the next epoch."""
+    """Return a copy of the record in the next epoch, for the caller to change."""
     changed = copy.deepcopy(record)
     changed.status.epoch += 1
     return changed
 
 
 def with_link(record: ReplicatedVolume, link: str) -> ReplicatedVolume:
-    """Return the peer opens the link. Only a primary that is proven and disconnected may close it."""
+    """Open or close the link. The peer opens it, and only a primary that is proven and disconnected may close
+    it."""
     changed = next_epoch(record)
     changed.status.link = link
     return _with_peer_met(changed) if link == OPEN else changed
@@ -73,7 +74,8 @@ def _with_peer_met(record: ReplicatedVolume) -> ReplicatedVolume:
 
 
 def created(record: ReplicatedVolume, node: str, public_key: str) -> ReplicatedVolume:
-    """The node has made its copy's files. The first copy is current: nothing was written yet."""
+    """Record that the node has made its copy's files. The first copy is current, because nothing was written
+    yet."""
     changed = next_epoch(record)
     own = _copy(changed, node)
     own.public_key = public_key
@@ -83,7 +85,7 @@ def created(record: ReplicatedVolume, node: str, public_key: str) -> ReplicatedV
 
 
 def proven(record: ReplicatedVolume, node: str, attachment: str) -> ReplicatedVolume:
-    """The primary has seen that the copy on this node has every confirmed write."""
+    """Record that the primary has seen that the copy on this node has every confirmed write."""
     changed = next_epoch(record)
     found = _copy(changed, node)
     found.state, found.attachment = CURRENT, attachment
@@ -93,7 +95,7 @@ def proven(record: ReplicatedVolume, node: str, attachment: str) -> ReplicatedVo
 
 
 def fenced(record: ReplicatedVolume, now: Timestamp) -> ReplicatedVolume:
-    """Return the primary goes on without its peer."""
+    """Record that the primary goes on without its peer."""
     changed = next_epoch(record)
     if (peer := peer_of(changed, record.status.primary)) is not None:
         _make_stale(changed, peer, now)
@@ -101,7 +103,7 @@ def fenced(record: ReplicatedVolume, now: Timestamp) -> ReplicatedVolume:
 
 
 def failed(record: ReplicatedVolume, node: str, why: str, now: Timestamp) -> ReplicatedVolume:
-    """The copy on this node is never used again, unless a person promotes it."""
+    """Record that the copy on this node is never used again, unless a person promotes it."""
     changed = next_epoch(record)
     found = _copy(changed, node)
     found.failure = why
@@ -110,7 +112,8 @@ def failed(record: ReplicatedVolume, node: str, why: str, now: Timestamp) -> Rep
 
 
 def rolled_back(record: ReplicatedVolume, node: str, now: Timestamp) -> ReplicatedVolume | None:
-    """The node's disk is older than it once was. None if that changes nothing, as for a last copy."""
+    """Record that the node's disk is older than it once was. Return None if that changes nothing, as for a
+    last copy."""
     changed = next_epoch(record)
     # A retired copy may be recalled.
     everything = (*changed.status.copies, *changed.status.retired)
@@ -125,14 +128,14 @@ def rolled_back(record: ReplicatedVolume, node: str, now: Timestamp) -> Replicat
 
 
 def handed_over(record: ReplicatedVolume) -> ReplicatedVolume:
-    """The primary has stopped writing, and leaves its place to the successor."""
+    """Record that the primary has stopped writing, and leaves its place to the successor."""
     changed = next_epoch(record)
     changed.status.primary, changed.status.successor = record.status.successor, ""
     return changed
 
 
 def taken_over(record: ReplicatedVolume, now: Timestamp) -> ReplicatedVolume:
-    """The successor has disconnected, and deposes the primary."""
+    """Record that the successor has disconnected, and deposes the primary."""
     changed = handed_over(record)
     _make_stale(changed, _copy(changed, record.status.primary), now)
     changed.status.link = CLOSED
@@ -140,7 +143,7 @@ def taken_over(record: ReplicatedVolume, now: Timestamp) -> ReplicatedVolume:
 
 
 def with_new_copy(record: ReplicatedVolume, node: str, copy_id: str, address: str) -> ReplicatedVolume:
-    """Return a first copy, or a second one while the link is closed."""
+    """Add a first copy, or a second one while the link is closed."""
     changed = with_link(record, CLOSED)
     changed.status.copies.add(node_name=node, id=copy_id, state=NEW, address=address)
     changed.status.primary = record.status.primary or node
@@ -149,7 +152,7 @@ def with_new_copy(record: ReplicatedVolume, node: str, copy_id: str, address: st
 
 
 def retired(record: ReplicatedVolume, node: str, now: Timestamp) -> ReplicatedVolume:
-    """Return the copy on this node makes room for another."""
+    """Retire the copy on this node, to make room for another."""
     changed = next_epoch(record)
     found = _copy(changed, node)
     _make_stale(changed, found, now)
@@ -167,22 +170,25 @@ def may_need_retired(record: ReplicatedVolume) -> bool:
 
 
 def recalled(record: ReplicatedVolume) -> ReplicatedVolume:
-    """Return the copy that was retired last is the peer again, so that the primary can prove itself."""
+    """Make the copy that was retired last the peer again, so that the primary can prove itself."""
     changed = next_epoch(record)
     changed.status.copies.append(changed.status.retired.pop())
     return changed
 
 
 def without_retired(record: ReplicatedVolume, gone: VolumeCopy) -> ReplicatedVolume:
-    """A retired copy does not exist any more."""
+    """Record that a retired copy does not exist any more."""
     changed = next_epoch(record)
     changed.status.retired.remove(gone)
     return changed
 
 
 def promoted_by_hand(record: ReplicatedVolume, node: str, now: Timestamp) -> ReplicatedVolume:
-    """Return a person gives up all writes that the copy on this node lacks. It may be a retired one. Raises
-    RefusedError if the node has no copy that ever had the data."""
+    """Record that a person gives up all writes that the copy on this node lacks. The copy may be a retired
+    one.
+
+    Raises RefusedError if the node has no copy that ever had the data.
+    """
     changed = _adopt(record, newest_memory(record)) if record.status.restored else next_epoch(record)
     status = changed.status
     everything = [copy.deepcopy(each) for each in (*status.copies, *status.retired)]
@@ -202,7 +208,8 @@ def promoted_by_hand(record: ReplicatedVolume, node: str, now: Timestamp) -> Rep
 
 
 def promote_all_command(node: str) -> str:
-    """Return how a person promotes the other copies of all volumes that wait for this node."""
+    """Return the command with which a person promotes the other copies of all volumes that wait for this
+    node."""
     return f"`howbectl volume promote --lost-node {node}`"
 
 
@@ -241,7 +248,7 @@ def _make_stale(record: ReplicatedVolume, found: VolumeCopy, now: Timestamp) -> 
 
 
 def from_backup(record: ReplicatedVolume) -> ReplicatedVolume:
-    """Return what a restore stores in place of the record. So does every other step that may lose commits."""
+    """Return what a restore, or any other step that may lose commits, stores in place of the record."""
     changed = copy.deepcopy(record)
     changed.status.restored = True
     changed.status.remembered.clear()
@@ -271,8 +278,10 @@ def newest_memory(record: ReplicatedVolume) -> RememberedStatus:
 
 
 def awaited_nodes(record: ReplicatedVolume) -> list[str]:
-    """Return the nodes that have yet to report, or that lack a copy which may have had the data. Then it may
-    have moved on to nodes that nobody knows of."""
+    """Return the nodes that have yet to report, or that lack a copy which may have had the data.
+
+    In that case, the data may have moved on to nodes that nobody knows of.
+    """
     newest, reports = newest_memory(record), record.status.remembered
     return [
         each.node_name
@@ -283,7 +292,7 @@ def awaited_nodes(record: ReplicatedVolume) -> list[str]:
 
 
 def recovered(record: ReplicatedVolume) -> ReplicatedVolume | None:
-    """Return the record as the copies remember it; None while any is awaited."""
+    """Return the record as the copies remember it, or None while any node is awaited."""
     newest = newest_memory(record)
     return None if awaited_nodes(record) or not newest.copies else _adopt(record, newest)
 

@@ -45,7 +45,8 @@ _OPTION = re.compile(
 
 
 class Share(NamedTuple):
-    """What a volume says. `source`: `//server/share/folder`. Without a `secret`, the pod is a guest."""
+    """The share that a volume names. `source` is `//server/share/folder`. Without a `secret`, the pod is a
+    guest."""
 
     source: str
     secret: str
@@ -66,19 +67,20 @@ def has_shares(spec: core_pb2.PodSpec) -> bool:
 
 
 def is_too_old(node: core_pb2.Node) -> bool:
-    """Return whether it has a howbelet that knows no shares."""
+    """Return whether the node has a howbelet that knows no shares."""
     return bool(node.status.node_info.kubelet_version) and NODE_FEATURE not in node.status.declared_features
 
 
 def source_problem(source: str) -> str:
-    """Return why this is not the address of a share; "" if it is."""
+    """Return why the text is not the address of a share, or "" if it is."""
     if len(source) > _MAX_LENGTH:
         return f"must have at most {_MAX_LENGTH} characters"
     return "" if _SOURCE.fullmatch(source) else "must be //SERVER/SHARE[/FOLDER], without a user or a port"
 
 
 def options_problem(options: dict[int, str]) -> str:
-    """Return why no share is mounted with these options, which are given by their positions; "" if one is."""
+    """Return why a share cannot be mounted with these options, or "" if it can. The answer names options by
+    their positions."""
     if len(",".join(options.values())) > _MAX_LENGTH:
         return f"the options must have at most {_MAX_LENGTH} characters"
     for number, option in options.items():

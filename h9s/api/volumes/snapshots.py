@@ -52,6 +52,8 @@ TRANSITIONS: dict[str, Transitions] = {
 
 
 class _Turn(NamedTuple):
+    """The node that acts in a phase, and the fields that it may write."""
+
     #: The field that names the node.
     node: str
     #: The fields of the status that it writes, besides the phase and the message.
@@ -98,23 +100,27 @@ def transitions_of(obj: Order) -> Transitions:
 
 
 def is_over(obj: Order) -> bool:
-    """Return whether its phase is final."""
+    """Return whether the snapshot or restore is in a final phase."""
     return obj.status.phase in (READY, SUCCEEDED, FAILED)
 
 
 def is_under_way(obj: Order) -> bool:
-    """Return whether it has started, and may still succeed."""
+    """Return whether the snapshot or restore has started, and may still succeed."""
     return not (obj.status.phase == PENDING or is_over(obj) or obj.metadata.HasField("deletion_timestamp"))
 
 
 def predates_cluster_restore(obj: Order, revision: int) -> bool:
-    """Return whether it is unfinished, and was last written before a backup of the cluster was restored. It
-    may have been carried out long ago, and must not be again. `revision`: the cluster's."""
+    """Return whether the object is unfinished, and was last written before a backup of the cluster was
+    restored.
+
+    It may have been carried out long ago, and must not be again. `revision` is the cluster's present
+    revision.
+    """
     return not is_over(obj) and revision - int(obj.metadata.resource_version or revision) >= REVISION_GAP
 
 
 def with_phase(obj: _AnyOrder, phase: str, message: str = "") -> _AnyOrder:
-    """Return a copy in this phase."""
+    """Return a copy of the snapshot or restore in this phase."""
     changed = copy.deepcopy(obj)
     changed.status.phase, changed.status.message = phase, message
     return changed
@@ -130,13 +136,16 @@ def advanced(obj: S, phase: str = "") -> S:
 
 
 def outlasts_nodes(restore: ClaimRestore) -> bool:
-    """Return whether it goes on if a node is lost. It has all its data and no pods, and other claims of the
-    same BackupRestore may have their new volumes already: to fail would leave them with data of two times."""
+    """Return whether the restore goes on if a node is lost.
+
+    It then has all its data and no pods, and other claims of the same BackupRestore may have their new
+    volumes already. To fail would leave them with data of two different times.
+    """
     return restore.status.phase == BINDING and restore.status.backup.stopped
 
 
 def acting_node(obj: Order) -> str:
-    """Return the node whose turn it is; "" if it is no node's, or if the order is being deleted."""
+    """Return the node whose turn it is, or "" if it is no node's turn or the object is being deleted."""
     turn = _NODE_TURNS.get(obj.status.phase)
     return attrgetter(turn.node)(obj) if turn and is_under_way(obj) else ""
 
@@ -155,7 +164,8 @@ def nodes_of(snapshot: ClaimSnapshot) -> list[str]:
 
 
 def snapshot_name_of(restore: ClaimRestore) -> str:
-    """Return the snapshot that is restored. A claim is copied by way of a snapshot that the restore owns."""
+    """Return the name of the snapshot that is restored. A claim is copied by way of a snapshot that the
+    restore owns."""
     return restore.spec.snapshot_name or f"copy-{restore.metadata.uid}"
 
 

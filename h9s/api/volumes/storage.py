@@ -44,7 +44,7 @@ ONE_POD_ONLY = "ReadWriteOncePod"
 
 
 def ephemeral_claim_name(pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> str:
-    """Return the claim that is made for an ephemeral volume of a pod."""
+    """Return the name of the claim that is made for an ephemeral volume of a pod."""
     return f"{pod.metadata.name}-{volume.name}"
 
 
@@ -64,13 +64,16 @@ def class_of(obj: volumes_pb2.PersistentVolumeClaim | volumes_pb2.PersistentVolu
 
 
 def moved_class(claim: volumes_pb2.PersistentVolumeClaim) -> str:
-    """`MOVED_TO_CLASS`, or "". It does not count in a copy of the claim's manifest, without that volume."""
+    """Return the class in the claim's `MOVED_TO_CLASS`, or "".
+
+    The annotation does not count in a copy of the claim's manifest, which lacks the restored volume.
+    """
     annotations, name = claim.metadata.annotations, claim.spec.volume_name
     return annotations.get(MOVED_TO_CLASS, "") if name and annotations.get(RESTORED_VOLUME) == name else ""
 
 
 def needed_bytes(claim: volumes_pb2.PersistentVolumeClaim) -> int:
-    """`NEEDED_BYTES`; 0 if it is missing or no size."""
+    """Return the claim's `NEEDED_BYTES`, or 0 if the annotation is missing or is not a size."""
     text = claim.metadata.annotations.get(NEEDED_BYTES, "")
     return int(text) if text.isdecimal() and len(text) < 20 else 0
 
@@ -82,7 +85,7 @@ def room_for(size_bytes: int, files: int) -> int:
 
 
 def declared_class(obj: volumes_pb2.PersistentVolumeClaim | volumes_pb2.PersistentVolume) -> str | None:
-    """As `class_of`, but before any move."""
+    """Return the storage class as `class_of` does, but without regard to a move to another class."""
     if obj.spec.HasField("storage_class_name"):
         return obj.spec.storage_class_name
     old = obj.metadata.annotations.get(_OLD_CLASS)
@@ -120,7 +123,7 @@ def default_class(classes: Iterable[volumes_pb2.StorageClass]) -> volumes_pb2.St
 def with_class(
     claim: volumes_pb2.PersistentVolumeClaim, storage_class: volumes_pb2.StorageClass
 ) -> volumes_pb2.PersistentVolumeClaim:
-    """Return the claim, of this class."""
+    """Return a copy of the claim that has this class."""
     changed = copy.deepcopy(claim)
     changed.spec.storage_class_name = storage_class.metadata.name
     return changed
@@ -164,14 +167,14 @@ def with_claim_ref(
 
 
 def nfs_export(source: volumes_pb2.NFSVolumeSource) -> str:
-    """`server:/path`, as mount(8) takes it."""
+    """Return an NFS source as mount(8) takes it: `server:/path`."""
     server = source.server.strip("[]")
     return f"[{server}]:{source.path}" if ":" in server else f"{server}:{source.path}"
 
 
 def mentions(message: Message, source: Literal["nfs", "csi"]) -> bool:
-    """Return whether it is a PersistentVolume with this source, or has a pod or pod template with such a
-    volume."""
+    """Return whether the object is a PersistentVolume with this source, or has a pod or pod template with
+    such a volume."""
     if isinstance(message, core_pb2.PodSpec):
         return any(volume.HasField(source) for volume in message.volumes)
     if isinstance(message, volumes_pb2.PersistentVolumeSpec):

@@ -13,7 +13,8 @@ from h9s.api.volumes import host_folders, storage
 
 
 def has_one_pod(workload: ApiObject) -> bool:
-    """Return whether it runs at most one pod at a time. Several pods are not tied to one machine's folder."""
+    """Return whether the workload runs at most one pod at a time. Several pods are not tied to one machine's
+    folder."""
     if isinstance(workload, Job):
         return workload.spec.parallelism <= 1
     return (
@@ -24,7 +25,11 @@ def has_one_pod(workload: ApiObject) -> bool:
 def untied_paths(
     workload: ApiObject, pod: Pod | PodTemplateSpec, claims: Iterable[PersistentVolumeClaim]
 ) -> list[str]:
-    """`pod`: the workload's template, or itself. `claims`: those of its namespace."""
+    """Return the host paths that the workload writes to, although nothing keeps its pods on one machine.
+
+    `pod` is the workload's template, or the workload itself if it is a pod. `claims` are those of its
+    namespace.
+    """
     if names_its_node(pod.spec):
         return []
     folders = [host_folders.folder_of(c) for c in claims if host_folders.is_for(c, pod.metadata.labels)]

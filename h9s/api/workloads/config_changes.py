@@ -22,7 +22,7 @@ _PLACE = "it takes effect only in the metadata of a Deployment, StatefulSet or D
 
 
 def follows_changes(workload: Workload) -> bool:
-    """Return whether it asks for these rollouts, and can have them."""
+    """Return whether the workload asks for rollouts on changes, and can have them."""
     return workload.metadata.annotations.get(ROLLOUT_ON_CHANGE) == "true" and (
         isinstance(workload, Deployment) or workload.spec.update_strategy.type != "OnDelete"
     )

@@ -26,7 +26,7 @@ _TMPFS_OPTION = re.compile(
 
 @dataclass(frozen=True)
 class Ulimit:
-    """-1: no limit."""
+    """A resource limit of a container's processes. -1 means no limit."""
 
     name: str
     soft: int
@@ -44,7 +44,7 @@ class Device:
 
 @dataclass(frozen=True)
 class Tmpfs:
-    """`options`: as for mount(8), on top of noexec, nosuid and nodev."""
+    """A tmpfs in a container. `options` are as for mount(8), on top of noexec, nosuid and nodev."""
 
     path: str
     options: str
@@ -61,7 +61,7 @@ class Extras:
 
 
 def ulimit(text: str) -> Ulimit:
-    """`nofile=1024:2048`, or `nofile=1024` for both limits."""
+    """Parse `nofile=1024:2048`, or `nofile=1024` for both limits."""
     name, _, values = text.partition("=")
     if name not in _LIMITS:
         raise ValueError(f"there is no limit {name!r}{suggestion(name, _LIMITS)}")
@@ -75,7 +75,7 @@ def ulimit(text: str) -> Ulimit:
 
 
 def device(text: str) -> Device:
-    """`SOURCE[:TARGET[:PERMISSIONS]]`, or `vendor.com/class=name`."""
+    """Parse `SOURCE[:TARGET[:PERMISSIONS]]`, or `vendor.com/class=name`."""
     if _CDI_NAME.fullmatch(text):
         return Device(text)
     source, target, permissions = [*text.split(":", 2), "", ""][:3]
@@ -87,7 +87,7 @@ def device(text: str) -> Device:
 
 
 def tmpfs(text: str) -> Tmpfs:
-    """`PATH[:OPTION,...]`."""
+    """Parse `PATH[:OPTION,...]`."""
     path, _, options = text.partition(":")
     if not path.startswith("/") or not path.isprintable() or not posixpath.normpath(path).strip("/"):
         raise ValueError(f"{path!r} is not an absolute path below /")
@@ -98,14 +98,15 @@ def tmpfs(text: str) -> Tmpfs:
 
 
 def host_name(text: str) -> str:
-    """Return a name for /etc/hosts."""
+    """Parse a name for /etc/hosts."""
     if not re.fullmatch(r"[\w.-]{1,253}", text, re.ASCII):
         raise ValueError(f"{text!r} is not a host name")
     return text
 
 
 def name_server(text: str) -> str:
-    """Return an IP address. The pod's machine asks it, so it must not lead to that machine's loopback."""
+    """Parse the IP address of a name server. The pod's machine asks it, so it must not lead to that machine's
+    loopback."""
     address = ipaddress.ip_address(text)
     address = getattr(address, "ipv4_mapped", None) or address
     if address.is_loopback or address.is_unspecified or address.is_multicast or "%" in text:

@@ -31,7 +31,7 @@ _WITH_TEMPLATE = (
 
 
 def template_of(obj: ApiObject) -> core_pb2.PodTemplateSpec | None:
-    """Return what its pods are made from, if it has any."""
+    """Return the template that the object's pods are made from, if it has one."""
     if isinstance(obj, _WITH_TEMPLATE):
         return obj.spec.template
     if isinstance(obj, batch_pb2.CronJob):
@@ -40,10 +40,10 @@ def template_of(obj: ApiObject) -> core_pb2.PodTemplateSpec | None:
 
 
 def template_hash(template: core_pb2.PodTemplateSpec, collision_count: int = 0) -> str:
-    """Ten characters, safe in DNS names and labels: equal templates and counts give equal hashes.
+    """Return a hash of ten characters that is safe in DNS names and labels.
 
-    A caller that finds its name taken by another template tries again with a higher
-    `collision_count`.
+    Equal templates and counts give equal hashes. A caller that finds its name taken by another template tries
+    again with a higher `collision_count`.
     """
     digest = hashlib.sha256(template.SerializeToString(deterministic=True))
     if collision_count:
@@ -64,8 +64,10 @@ TEMPLATE_HASH_LABEL = "pod-template-hash"
 
 
 def same_template(a: core_pb2.PodTemplateSpec, b: core_pb2.PodTemplateSpec) -> bool:
-    """Return whether pods of both are the same but for `pod-template-hash`. One that an older version stored
-    may lack defaults, so these are set first."""
+    """Return whether two templates are the same but for `pod-template-hash`.
+
+    One that an older version stored may lack defaults, so these are set first.
+    """
     return a == b or _comparable(_serialized(a)) == _comparable(_serialized(b))
 
 

@@ -44,7 +44,7 @@ OWN_RESOURCES_FEATURE = "PodLevelResources"
 
 
 class Resources(NamedTuple):
-    """Amounts of what nodes have to give."""
+    """Amounts of the resources that nodes provide."""
 
     cpu_millis: int = 0
     memory_bytes: int = 0
@@ -54,13 +54,12 @@ class Resources(NamedTuple):
         return Resources(self.cpu_millis + other.cpu_millis, self.memory_bytes + other.memory_bytes)
 
     def minus(self, other: Resources) -> Resources:
-        """Return the difference, field by field; may be negative."""
+        """Return the difference, field by field. It may be negative."""
         return Resources(self.cpu_millis - other.cpu_millis, self.memory_bytes - other.memory_bytes)
 
 
 def container_names(pod: core_pb2.Pod) -> list[str]:
-    """Return all that can be named: those that do the pod's work first, then init and ephemeral
-    containers."""
+    """Return the names of all containers: the main ones first, then init and ephemeral containers."""
     spec = pod.spec
     names = [container.name for container in (*spec.containers, *spec.init_containers)]
     return names + [container.name for container in spec.ephemeral_containers]
@@ -97,26 +96,28 @@ def container_statuses(status: core_pb2.PodStatus) -> list[core_pb2.ContainerSta
 
 
 def sidecar_names(pod: core_pb2.Pod) -> set[str]:
-    """Init containers that restart always, and so run beside the rest."""
+    """Return the names of the init containers that restart always, and so run beside the rest."""
     return {each.name for each in pod.spec.init_containers if each.restart_policy == "Always"}
 
 
 def is_ready(pod: core_pb2.Pod) -> bool:
-    """Return whether it serves: its condition Ready is True."""
+    """Return whether the pod's condition Ready is True."""
     return conditions.is_true(pod.status.conditions, "Ready")
 
 
 def is_on_lost_node(pod: core_pb2.Pod) -> bool:
-    """Return whether its node is not ready or has shut down. It neither starts nor ends until the node is
-    back."""
+    """Return whether the pod's node is not ready or has shut down. The pod neither starts nor ends until the
+    node is back."""
     ready = conditions.get(pod.status.conditions, "Ready")
     is_marked = ready is not None and ready.reason in ("NodeNotReady", components.NODE_SHUTDOWN)
     return is_marked or (pod.status.reason == NODE_LOST and not is_terminal(pod))
 
 
 def is_reached_unready(pod: core_pb2.Pod) -> bool:
-    """Return whether Services reach it even if it is not ready. Unlike with publishNotReadyAddresses, never
-    after a crash, or on a lost node."""
+    """Return whether Services reach the pod even if it is not ready.
+
+    Unlike with publishNotReadyAddresses, they never do after a crash, or on a lost node.
+    """
     return (
         pod.metadata.annotations.get(stack_labels.REACH_UNREADY) == "true"
         and any(each.state.HasField("running") for each in pod.status.container_statuses)
@@ -125,13 +126,14 @@ def is_reached_unready(pod: core_pb2.Pod) -> bool:
 
 
 def why_lost(pod: core_pb2.Pod) -> str:
-    """For a pod on a lost node: that, and once it is evicted, whether it is replaced."""
+    """Return the message for a pod on a lost node. Once the pod is evicted, it also says whether the pod is
+    replaced."""
     is_told = pod.status.reason == NODE_LOST
     return pod.status.message if is_told else f"node {pod.spec.node_name} is not ready"
 
 
 def is_available(pod: core_pb2.Pod, min_ready_seconds: int, now: float) -> bool:
-    """Return whether it has been ready for `min_ready_seconds` at `now` (seconds since 1970)."""
+    """Return whether the pod has been ready for `min_ready_seconds` at `now` (seconds since 1970)."""
     ready = conditions.get(pod.status.conditions, "Ready")
     if ready is None or ready.status != "True":
         return False
@@ -140,7 +142,7 @@ def is_available(pod: core_pb2.Pod, min_ready_seconds: int, now: float) -> bool:
 
 
 def is_critical(pod: core_pb2.Pod) -> bool:
-    """Return whether other pods need it, so that it ends after them when its machine shuts down."""
+    """Return whether other pods need this one, so that it ends after them when its machine shuts down."""
     spec = pod.spec
     # A pod from before classes acted has only the name.
     return (
@@ -149,10 +151,11 @@ def is_critical(pod: core_pb2.Pod) -> bool:
 
 
 def was_created_with_node(pod: core_pb2.Pod) -> bool:
-    """Return whether it must be treated as a pod whose creator has named its node.
+    """Return whether the pod must be treated as one whose creator has named its node.
 
     Where that is not known, the harmless answer counts. A pod without a controller stays, because nothing
-    would bring it back. One with a controller may be evicted, because it is replaced."""
+    would bring it back. One with a controller may be evicted, because it is replaced.
+    """
     if not pod.spec.node_name:
         return False
     known = known_as_created_with_node(pod)
@@ -162,10 +165,11 @@ def was_created_with_node(pod: core_pb2.Pod) -> bool:
 
 
 def known_as_created_with_node(pod: core_pb2.Pod) -> bool | None:
-    """Return whether it had its `nodeName` from the start; None if that can no longer be told.
+    """Return whether the pod had its `nodeName` from the start, or None if that can no longer be told.
 
-    Versions up to 0.4.0 did not record it. There, a binding and an edit both count as a generation, so only
-    a pod whose spec has never changed is certain to have come with its node."""
+    Versions up to 0.4.0 did not record it. There, a binding and an edit both count as a generation, so only a
+    pod whose spec has never changed is certain to have come with its node.
+    """
     if pod.HasField("created_with_node"):
         return pod.created_with_node
     if not pod.spec.node_name:
@@ -176,41 +180,44 @@ def known_as_created_with_node(pod: core_pb2.Pod) -> bool | None:
 
 
 def is_pinned(pod: core_pb2.Pod) -> bool:
-    """Return whether its controller has created it with its node."""
+    """Return whether the pod's controller has created it with its node."""
     return was_created_with_node(pod) and any(each.controller for each in pod.metadata.owner_references)
 
 
 def is_terminal(pod: core_pb2.Pod) -> bool:
-    """Return whether its containers have ended for good."""
+    """Return whether the pod's containers have ended for good."""
     return pod.status.phase in (SUCCEEDED, FAILED)
 
 
 def is_active(pod: core_pb2.Pod) -> bool:
-    """Return whether it counts as a replica: neither ended nor being deleted."""
+    """Return whether the pod counts as a replica, because it has not ended and is not being deleted."""
     return not is_terminal(pod) and not pod.metadata.HasField("deletion_timestamp")
 
 
 def is_deleted_for_good(pod: core_pb2.Pod) -> bool:
-    """Return whether nobody is to stop it any more: it only waits for finalizers."""
+    """Return whether the deleted pod needs no more stopping, and only waits for finalizers."""
     metadata = pod.metadata
     return metadata.HasField("deletion_timestamp") and metadata.deletion_grace_period_seconds == 0
 
 
 def has_own_resources(spec: core_pb2.PodSpec) -> bool:
-    """Return whether it has requests or limits as a whole, which go before those of its containers."""
+    """Return whether the pod has requests or limits as a whole, which go before those of its containers."""
     return spec.HasField("resources") and spec.resources.ByteSize() > 0
 
 
 def ignores_own_limits(node: core_pb2.Node) -> bool:
-    """Return whether its howbelet is too old for the limits of a pod as a whole."""
+    """Return whether the node's howbelet is too old for the limits of a pod as a whole."""
     status = node.status
     return bool(status.node_info.kubelet_version) and OWN_RESOURCES_FEATURE not in status.declared_features
 
 
 def cpu_and_memory_requests(pod: core_pb2.Pod) -> Resources:
-    """Return what it asks of a node: its own requests, or else its containers' together with its sidecars, or
-    what one of its init containers asks beside the sidecars started before it, whichever is more. A limit
-    stands in for a container's request that is not given. Raises InvalidError if a quantity is none."""
+    """Return the cpu and memory that the pod asks of a node.
+
+    These are its own requests, or else its containers' together with its sidecars, or what one of its init
+    containers asks beside the sidecars started before it, whichever is more. A limit stands in for a
+    container's request that is not given. Raises InvalidError if a quantity is invalid.
+    """
     together = _containers_cpu_and_memory(pod)
     if not pod.spec.HasField("resources"):
         return together
@@ -247,9 +254,12 @@ def _container_requests(container: core_pb2.Container) -> Resources:
 
 
 def qos_class(pod: core_pb2.Pod) -> str:
-    """Guaranteed: every container's requests are its limits, for cpu and memory, also in init containers.
-    BestEffort: none asks for anything. Burstable: the rest. If the pod has resources as a whole, only they
-    count. Raises InvalidError if a quantity is none."""
+    """Return the pod's quality of service.
+
+    It is Guaranteed if every container's requests are its limits, for cpu and memory, also in init
+    containers. It is BestEffort if no container asks for anything, and otherwise Burstable. If the pod has
+    resources as a whole, only they count. Raises InvalidError if a quantity is invalid.
+    """
     guaranteed, best_effort, spec = True, True, pod.spec
     for owner in (spec,) if has_own_resources(spec) else (*spec.containers, *spec.init_containers):
         wanted, limits = owner.resources.requests, owner.resources.limits
@@ -342,19 +352,19 @@ def file_field_value(pod: core_pb2.Pod, path: str) -> str:
 
 
 def _lines(entries: Mapping[str, str]) -> str:
-    """Return a line `key="value"` each, sorted; what would break a line is escaped."""
+    """Return a line `key="value"` for each entry, sorted. Characters that would break a line are escaped."""
     quoted = {key: json.dumps(value, ensure_ascii=False) for key, value in entries.items()}
     return "\n".join(f"{key}={value}" for key, value in sorted(quoted.items()))
 
 
 def resource_requests(pod: core_pb2.Pod) -> ResourceList:
     """Return the pod's own requests, and for other resources its containers'. Raises InvalidError if a
-    quantity is none."""
+    quantity is invalid."""
     return containers_requests(pod.spec) | parse_resource_list(pod.spec.resources.requests)
 
 
 def resource_limits(pod: core_pb2.Pod) -> ResourceList:
-    """Return the limits, in the same way."""
+    """Return the pod's own limits, and for other resources its containers'."""
     return containers_limits(pod.spec) | parse_resource_list(pod.spec.resources.limits)
 
 
@@ -365,7 +375,7 @@ def containers_requests(spec: core_pb2.PodSpec) -> ResourceList:
 
 
 def containers_limits(spec: core_pb2.PodSpec) -> ResourceList:
-    """Return the limits, added up in the same way."""
+    """Return the containers' limits, added up as `containers_requests` adds up requests."""
     return _total(spec, lambda container: container.resources.limits)
 
 
@@ -397,7 +407,7 @@ def _raise_to(target: ResourceList, least: ResourceList) -> None:
 
 
 class References(NamedTuple):
-    """The names of objects in a pod's namespace."""
+    """The names of the ConfigMaps and Secrets that a pod refers to in its namespace."""
 
     config_maps: set[str]
     secrets: set[str]
@@ -416,8 +426,10 @@ def references_in(
     *,
     optional: bool = True,
 ) -> References:
-    """Return those that the containers' variables and the volumes' files come from. `optional`: with those
-    that may be missing."""
+    """Return the ConfigMaps and Secrets that the containers' variables and the volumes' files come from.
+
+    Those that may be missing are included only with `optional`.
+    """
     pairs: list[tuple[Any, Any]] = []
     secrets = set()
     for container in containers:
@@ -441,7 +453,8 @@ def references_in(
 
 
 def as_container(ephemeral: core_pb2.EphemeralContainer) -> core_pb2.Container:
-    """Return a copy of an ephemeral container as a Container, which has all of its fields but the target."""
+    """Return a copy of an ephemeral container as a Container, which has all of its fields but
+    targetContainerName."""
     container = core_pb2.Container.FromString(ephemeral.SerializeToString())
     container.DiscardUnknownFields()
     return container

@@ -23,7 +23,7 @@ DEFERRED, INFEASIBLE = "Deferred", "Infeasible"
 
 
 def containers(pod: core_pb2.Pod) -> tuple[core_pb2.Container, ...]:
-    """Return those that have resources: all but the ephemeral ones."""
+    """Return the pod's containers that have resources, which are all but the ephemeral ones."""
     # Slicing a repeated field is quicker than iterating it, which ends with an exception.
     spec = pod.spec
     return (*spec.init_containers[:], *spec.containers[:])
@@ -41,7 +41,8 @@ def asked(pod: core_pb2.Pod) -> dict[str, ResourceRequirements]:
 
 
 def with_resources(pod: core_pb2.Pod, resources: Mapping[str, ResourceRequirements]) -> core_pb2.Pod:
-    """Return a copy whose containers have these resources, by name; the pod itself if they do."""
+    """Return a copy of the pod whose containers have these resources, by name, or the pod itself if they do
+    already."""
     if all(resources.get(each.name, each.resources) == each.resources for each in containers(pod)):
         return pod
     changed = copy.deepcopy(pod)
@@ -71,8 +72,11 @@ def written(live: core_pb2.Pod, sent: core_pb2.Pod) -> core_pb2.Pod:
 
 
 def at_its_largest(pod: core_pb2.Pod) -> core_pb2.Pod:
-    """Return the pod with the most of what is asked for, granted and in force: a resize frees nothing until
-    it is done. The pod itself if none is under way. Raises InvalidError if a quantity is none."""
+    """Return the pod with the most of what is asked for, granted and in force.
+
+    A resize frees nothing until it is done. If none is under way, the pod itself is returned. Raises
+    InvalidError if a quantity is invalid.
+    """
     wanted, largest = asked(pod), {}
     for status in statuses(pod):
         own = wanted.get(status.name)
@@ -87,7 +91,7 @@ def at_its_largest(pod: core_pb2.Pod) -> core_pb2.Pod:
 
 
 def on_its_node(pod: core_pb2.Pod) -> core_pb2.Pod:
-    """As `at_its_largest`, but without what the node can never grant."""
+    """Return the pod as `at_its_largest` does, but without what the node can never grant."""
     pending = conditions.get(pod.status.conditions[:], PENDING)
     if pending and (pending.reason, pending.observed_generation) == (INFEASIBLE, pod.metadata.generation):
         pod = with_resources(pod, {status.name: status.resources for status in statuses(pod)})

@@ -13,7 +13,7 @@ WRITER_LABEL = "writer.h9s.io/"
 
 
 def runs_once(pod: core_pb2.Pod) -> bool:
-    """Return whether it is a member of a StatefulSet, or a stack's only writer."""
+    """Return whether the pod is a member of a StatefulSet, or a stack's only writer."""
     return any(key == POD_NAME_LABEL or key.startswith(WRITER_LABEL) for key in pod.metadata.labels)
 
 
@@ -23,7 +23,8 @@ def has_writer_label(labels: Mapping[str, str]) -> bool:
 
 
 def is_kept_apart(pod: core_pb2.Pod, labels: Mapping[str, str]) -> bool:
-    """Return whether it is a stack's only writer, and a pod with these labels cannot start on its machine.
+    """Return whether the pod is a stack's only writer, and a pod with these labels cannot start on its
+    machine.
 
     A writer has an anti-affinity for each of its writer labels, which can change from version to version.
     """
