@@ -28,7 +28,7 @@ from benchmarks.report import Result, at_most, at_most_times, ratio
 from benchmarks.usage import usage_of
 from h9s.clock import SystemClock
 from h9s.errors import DiskFullError, RefusedError, UsageError
-from h9s.kubelet.eviction.policy import EvictionPolicy, Signal
+from h9s.kubelet.settings.eviction import EvictionPolicy, Signal
 from h9s.local_cluster.manager import LocalCluster
 from h9s.local_cluster.temporary import temporary_cluster
 from h9s.machine_parts.layout import BACKUPS

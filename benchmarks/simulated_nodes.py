@@ -27,7 +27,7 @@ from h9s.clock import SystemClock, system_random
 from h9s.concurrency.waiting import wait_until
 from h9s.config import ClientConfig
 from h9s.errors import NotFoundError
-from h9s.kubelet.node.heartbeats import Heartbeats
+from h9s.kubelet.nodes.heartbeats import Heartbeats
 from h9s.programs.daemon import freeze_startup_objects, raise_file_limit
 
 _CLOCK = SystemClock()

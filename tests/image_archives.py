@@ -11,7 +11,7 @@ from collections.abc import AsyncIterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from h9s.kubelet.runtime import RuntimeFailureError
+from h9s.kubelet.runtime.interface import RuntimeFailureError
 
 
 def sha256(content: bytes) -> str:

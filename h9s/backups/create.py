@@ -36,8 +36,8 @@ from h9s.backups.trial import give_up_repository
 from h9s.client.objects.updates import change_status
 from h9s.clock import now_timestamp
 from h9s.concurrency.bounded import gather_bounded
+from h9s.concurrency.threads import in_thread
 from h9s.errors import DamagedError, H9sError, RefusedError
-from h9s.kubelet.images.threads import in_thread
 from h9s.restic.failures import TARGET_FULL, is_targets_fault
 from h9s.restic.repository import Repository
 

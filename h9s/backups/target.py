@@ -36,7 +36,7 @@ from h9s.errors import (
     RefusedError,
     UnauthenticatedError,
 )
-from h9s.kubelet.peers import peer_channel
+from h9s.kubelet.rpc.peers import peer_channel
 from h9s.restic import guard
 from h9s.restic.credentials import CLUSTER, access_to
 from h9s.restic.repository import Repository

@@ -35,10 +35,11 @@ from h9s.kubelet.arguments import Arguments, click_options
 from h9s.kubelet.backups.service import BackupJobsServer
 from h9s.kubelet.eviction.gauges import Gauges
 from h9s.kubelet.howbelet import Howbelet
+from h9s.kubelet.kernel import linux_mounts
 from h9s.kubelet.network.network_syncer import clean_up
-from h9s.kubelet.node.join import config_path, join, read_token
-from h9s.kubelet.node.reset import remove_all_pods, remove_all_volumes
-from h9s.kubelet.node.restored_cluster import follow_restores
+from h9s.kubelet.nodes.join import config_path, join, read_token
+from h9s.kubelet.nodes.reset import remove_all_pods, remove_all_volumes
+from h9s.kubelet.nodes.restored_cluster import follow_restores
 from h9s.kubelet.replication.host import detach_all
 from h9s.kubelet.runtime_choice import ChosenRuntime, open_runtime
 from h9s.kubelet.saved_logs.folder import SAVED_LOGS, SavedLogFolder
@@ -47,12 +48,11 @@ from h9s.kubelet.server.images import ImagesServer
 from h9s.kubelet.server.scrape_port import open_scrape_port
 from h9s.kubelet.server.scrapes import ScrapeServer
 from h9s.kubelet.server.server import MetricsServer, PodsServer, serve, stop
-from h9s.kubelet.settings import HowbeletSettings
+from h9s.kubelet.settings.howbelet import HowbeletSettings
 from h9s.kubelet.stats.link_files import remove_all_links
 from h9s.kubelet.stats.reports import NodeReports
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
 from h9s.kubelet.volume_snapshots.transfer import SnapshotsServer
-from h9s.kubelet.volumes import linux_mounts
 from h9s.kubelet.volumes.nfs import NfsMounts
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from h9s.monitoring.metrics import serve_metrics

@@ -18,21 +18,21 @@ from h9s.api.stacks.stack_labels import SERVER_LABEL
 from h9s.client.daemons.configuration import default_data_dir
 from h9s.config import ClientConfig
 from h9s.errors import UsageError
-from h9s.kubelet.devices.patterns import parse_devices
-from h9s.kubelet.eviction.policy import (
+from h9s.kubelet.nodes.join import config_path
+from h9s.kubelet.nodes.labels_and_taints import parse_node_labels, parse_node_taints
+from h9s.kubelet.runtime_choice import RUNTIMES
+from h9s.kubelet.settings import images as image_settings
+from h9s.kubelet.settings.backoff import BackoffPolicy
+from h9s.kubelet.settings.components import parse_components
+from h9s.kubelet.settings.devices import parse_devices
+from h9s.kubelet.settings.eviction import (
     DEFAULT_TRANSITION_PERIOD,
     ENFORCEMENTS,
     EvictionPolicy,
     eviction_policy,
 )
-from h9s.kubelet.images import garbage_policy
-from h9s.kubelet.images.garbage_policy import ImageGcPolicy, image_gc_policy
-from h9s.kubelet.node.join import config_path
-from h9s.kubelet.node.labels_and_taints import parse_node_labels, parse_node_taints
-from h9s.kubelet.pods.backoff import BackoffPolicy
-from h9s.kubelet.runtime_choice import RUNTIMES
-from h9s.kubelet.settings import HowbeletSettings, WorkerSettings
-from h9s.kubelet.stats.components import parse_components
+from h9s.kubelet.settings.howbelet import HowbeletSettings, WorkerSettings
+from h9s.kubelet.settings.images import ImageGcPolicy, image_gc_policy
 from h9s.network.source_address import source_towards
 from h9s.syntax.addresses import is_ip
 
@@ -173,23 +173,23 @@ class Arguments:
     )
     image_gc_high_threshold: int = _option(
         type=int,
-        default=garbage_policy.DEFAULT_HIGH_PERCENT,
+        default=image_settings.DEFAULT_HIGH_PERCENT,
         show_default=True,
         help="The disk usage, in percent, at which unused images are removed. 100 means never.",
     )
     image_gc_low_threshold: int = _option(
         type=int,
-        default=garbage_policy.DEFAULT_LOW_PERCENT,
+        default=image_settings.DEFAULT_LOW_PERCENT,
         show_default=True,
         help="The disk usage, in percent, at which the removal of unused images stops.",
     )
     minimum_image_ttl_duration: str = _option(
-        default=garbage_policy.DEFAULT_MINIMUM_AGE,
+        default=image_settings.DEFAULT_MINIMUM_AGE,
         show_default=True,
         help="The minimum age of an unused image before it can be removed.",
     )
     image_gc_scope: str = _option(
-        type=click.Choice(("auto", *garbage_policy.SCOPES)),
+        type=click.Choice(("auto", *image_settings.SCOPES)),
         default="auto",
         envvar="H9S_IMAGE_GC_SCOPE",
         show_envvar=True,

@@ -29,45 +29,46 @@ from h9s.concurrency.time_limit import is_set_within, time_limit
 from h9s.errors import H9sError, NotFoundError
 from h9s.kubelet import metrics
 from h9s.kubelet.backups.transfers import NodeStorage
+from h9s.kubelet.containers import container_roles
 from h9s.kubelet.containers.cluster_dns import ClusterNamesWatch
 from h9s.kubelet.containers.resource_fields import Allocatable
-from h9s.kubelet.containers.run_options_generator import RunOptionsGenerator
 from h9s.kubelet.containers.service_lister import ServiceLister
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.devices.manager import DeviceManager
-from h9s.kubelet.docker_socket.sockets import DockerSockets
+from h9s.kubelet.docker_view.sockets import DockerSockets
 from h9s.kubelet.eviction.decisions import Reading
 from h9s.kubelet.eviction.manager import EvictionManager
-from h9s.kubelet.eviction.policy import MI, Signal
 from h9s.kubelet.images.garbage_collection import ImageGarbageCollector, ImageStore
 from h9s.kubelet.images.loaded_images import LoadedImages
 from h9s.kubelet.images.pinned import PinnedImages
 from h9s.kubelet.images.pins import ImagePins
 from h9s.kubelet.images.standby import StandbyImages
 from h9s.kubelet.images.store import ArchiveStore
+from h9s.kubelet.kernel import linux_mounts
+from h9s.kubelet.network.cluster_network import ClusterNetworkWatch
 from h9s.kubelet.network.network_file import NETWORK_FILE, NetworkFile
 from h9s.kubelet.network.network_syncer import NetworkSyncer
 from h9s.kubelet.network.path_probe import PathProbe
 from h9s.kubelet.network.pod_network import PodNetwork
-from h9s.kubelet.node.cluster_network import ClusterNetworkWatch
-from h9s.kubelet.node.engine_watch import EngineWatch
-from h9s.kubelet.node.node_status import NodeStatusManager, allocatable
-from h9s.kubelet.node.usage import UsageMeter
-from h9s.kubelet.node.usage_history import UsageHistory
-from h9s.kubelet.pods import container_roles
+from h9s.kubelet.nodes.engine_watch import EngineWatch
+from h9s.kubelet.nodes.node_status import NodeStatusManager, allocatable
+from h9s.kubelet.pod_workers.endpoint_withdrawal import ApiEndpointWithdrawals
+from h9s.kubelet.pod_workers.run_options_generator import RunOptionsGenerator
+from h9s.kubelet.pod_workers.worker_context import WorkerContext
+from h9s.kubelet.pod_workers.workers import PodWorkers
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
-from h9s.kubelet.pods.endpoint_withdrawal import ApiEndpointWithdrawals
-from h9s.kubelet.pods.observed import ObservedPod
-from h9s.kubelet.pods.worker_context import WorkerContext
-from h9s.kubelet.pods.workers import PodWorkers
 from h9s.kubelet.replication.host import ReplicationHost
 from h9s.kubelet.replication.manager import ReplicationManager
 from h9s.kubelet.replication.users import VolumeUsers
-from h9s.kubelet.runtime import Runtime, RuntimeFailureError, RuntimeInfo
+from h9s.kubelet.runtime.interface import Runtime, RuntimeFailureError, RuntimeInfo
+from h9s.kubelet.runtime.observed import ObservedPod
 from h9s.kubelet.saved_logs.folder import SAVED_LOGS, SavedLogFolder
 from h9s.kubelet.saved_logs.saver import LogSaver
-from h9s.kubelet.settings import HowbeletSettings
+from h9s.kubelet.settings.eviction import MI, Signal
+from h9s.kubelet.settings.howbelet import HowbeletSettings
 from h9s.kubelet.stats.log_links import LogLinks
+from h9s.kubelet.stats.usage import UsageMeter
+from h9s.kubelet.stats.usage_history import UsageHistory
 from h9s.kubelet.status.status_manager import StatusManager
 from h9s.kubelet.status.termination_messages import sweep as sweep_messages
 from h9s.kubelet.volume_snapshots.captures import Captures
@@ -75,7 +76,6 @@ from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from h9s.kubelet.volume_snapshots.jobs import Jobs
 from h9s.kubelet.volume_snapshots.manager import VolumeSnapshotManager
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
-from h9s.kubelet.volumes import linux_mounts
 from h9s.kubelet.volumes.local_path import LocalPathProvisioner
 from h9s.kubelet.volumes.nfs import NfsMounts
 from h9s.kubelet.volumes.tokens import ServiceAccountTokens

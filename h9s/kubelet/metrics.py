@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from prometheus_client import Counter, Gauge, Histogram
 
-from h9s.kubelet.stats.model import ProbeSeries
 from h9s.monitoring.metrics import LATENCY_BUCKETS, REGISTRY
 
 POD_START_SECONDS = Histogram(
@@ -55,5 +56,18 @@ EVICTIONS = Counter(
 HEARTBEAT_FAILURES = Counter(
     "h9s_kubelet_heartbeat_failures_total", "Number of heartbeats that no leader accepted.", registry=REGISTRY
 )
+
+
+class ProbeSeries(NamedTuple):
+    """The labels by which the runs of probes are counted."""
+
+    namespace: str
+    pod: str
+    pod_uid: str
+    container: str
+    probe_type: str
+    result: str
+
+
 #: For each pod's `ProbeManager`: how often its probes have run. These are served by a path of their own.
 PROBE_RESULTS: dict[object, dict[ProbeSeries, int]] = {}

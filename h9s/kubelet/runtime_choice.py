@@ -17,12 +17,12 @@ from h9s.kubelet.docker.client import ADDRESS_SCHEMES, DockerClient
 from h9s.kubelet.docker.engine import recall
 from h9s.kubelet.docker.labels import Owner
 from h9s.kubelet.docker.runtime import DockerRuntime
-from h9s.kubelet.eviction.cgroups import PodsCgroup
 from h9s.kubelet.images.garbage_collection import ImageStore
+from h9s.kubelet.kernel.cgroups import PodsCgroup
 from h9s.kubelet.network.availability import unavailable_reason
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.process.runtime import ProcessRuntime
-from h9s.kubelet.runtime import Runtime, RuntimeFailureError, RuntimeInfo, RuntimeUnavailableError
+from h9s.kubelet.runtime.interface import Runtime, RuntimeFailureError, RuntimeInfo, RuntimeUnavailableError
 
 logger = logging.getLogger(__name__)
 

@@ -21,7 +21,7 @@ from h9s.apiserver.data.data_dir import initialize
 from h9s.client.cluster.control_plane import members_file
 from h9s.concurrency.waiting import becomes_true
 from h9s.errors import UsageError
-from h9s.kubelet.volumes.linux_mounts import unmount_nfs
+from h9s.kubelet.kernel.linux_mounts import unmount_nfs
 from h9s.local_cluster.layout import HOST, REPLICA_IDS, Layout, node_names
 from h9s.local_cluster.machines import components
 from h9s.local_cluster.settings import Settings, load_settings

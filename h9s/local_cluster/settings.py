@@ -11,7 +11,7 @@ from h9s.errors import UsageError
 from h9s.files.durable import ORDINARY, replacing
 from h9s.ingress.acme.settings import AcmeSettings, given_settings
 from h9s.ingress.settings import IngressSettings
-from h9s.kubelet.devices.patterns import parse_devices
+from h9s.kubelet.settings.devices import parse_devices
 from h9s.local_cluster.layout import Layout
 from h9s.machine_parts import desktop
 from h9s.machine_parts.layout import DEFAULT_BASE_PORT

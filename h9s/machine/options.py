@@ -10,8 +10,8 @@ import click
 from h9s._pb import machine_pb2
 from h9s.ingress.acme.settings import acme_options
 from h9s.ingress.settings import class_option, request_options
-from h9s.kubelet.eviction.policy import ENFORCEMENTS
-from h9s.kubelet.images.garbage_policy import SCOPES
+from h9s.kubelet.settings.eviction import ENFORCEMENTS
+from h9s.kubelet.settings.images import SCOPES
 from h9s.machine_parts.settings import POD_NETWORKS, RUNTIMES
 from h9s.programs.command_line import combined
 

@@ -30,9 +30,9 @@ from h9s.errors import (
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.pause_image import IMAGE as PAUSE_IMAGE
 from h9s.kubelet.docker.slices import remove_drop_ins
-from h9s.kubelet.eviction.cgroups import remove_pods_cgroup
-from h9s.kubelet.runtime import RuntimeFailureError
-from h9s.kubelet.volumes.linux_mounts import unmount_nfs
+from h9s.kubelet.kernel.cgroups import remove_pods_cgroup
+from h9s.kubelet.kernel.linux_mounts import unmount_nfs
+from h9s.kubelet.runtime.interface import RuntimeFailureError
 from h9s.machine import clones, docker_settings, systemd, volume_copies
 from h9s.machine.checks.engine import engine_address
 from h9s.machine.checks.servers import client_configs, load_client_config

@@ -13,9 +13,9 @@ from h9s.api.volumes import replication
 from h9s.api.volumes.last_copies import can_do_without, claims_of, has_data, ready_names
 from h9s.client.client import Client
 from h9s.errors import H9sError, RefusedError
+from h9s.kubelet.kernel.linux_mounts import mounts_below
 from h9s.kubelet.replication import drbd
 from h9s.kubelet.replication.files import CopyFiles
-from h9s.kubelet.volumes.linux_mounts import mounts_below
 from h9s.machine_parts.layout import HOWBELET, Layout
 
 #: By the folders of the copies; None: the note cannot be read.

@@ -19,10 +19,10 @@ from h9s.errors import UsageError
 from h9s.files.yaml_files import read_yaml
 from h9s.ingress.acme.settings import AcmeSettings
 from h9s.ingress.settings import IngressSettings
-from h9s.kubelet.devices.patterns import parse_devices
-from h9s.kubelet.eviction.policy import eviction_policy
-from h9s.kubelet.images import garbage_policy
-from h9s.kubelet.node.labels_and_taints import parse_node_labels, parse_node_taints
+from h9s.kubelet.nodes.labels_and_taints import parse_node_labels, parse_node_taints
+from h9s.kubelet.settings import images as image_settings
+from h9s.kubelet.settings.devices import parse_devices
+from h9s.kubelet.settings.eviction import eviction_policy
 from h9s.machine_parts.layout import DEFAULT_BASE_PORT, Ports
 from h9s.syntax.addresses import is_ip
 
@@ -192,10 +192,10 @@ def _requests(found: machine_pb2.MachineConfiguration) -> IngressSettings:
 def _image_gc(found: machine_pb2.MachineConfiguration) -> dict[str, int | str]:
     """Raises UsageError. Checked last: one threshold may be in the file, and the other among the options."""
     given = {each.name: value for each, value in found.ListFields() if each.name in IMAGE_GC_FIELDS}
-    garbage_policy.image_gc_policy(
-        high=given.get("image_gc_high_threshold", garbage_policy.DEFAULT_HIGH_PERCENT),
-        low=given.get("image_gc_low_threshold", garbage_policy.DEFAULT_LOW_PERCENT),
-        minimum_age=found.minimum_image_ttl_duration or garbage_policy.DEFAULT_MINIMUM_AGE,
+    image_settings.image_gc_policy(
+        high=given.get("image_gc_high_threshold", image_settings.DEFAULT_HIGH_PERCENT),
+        low=given.get("image_gc_low_threshold", image_settings.DEFAULT_LOW_PERCENT),
+        minimum_age=found.minimum_image_ttl_duration or image_settings.DEFAULT_MINIMUM_AGE,
         scope=found.image_gc_scope or "all",
     )
     return given

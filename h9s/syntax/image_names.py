@@ -7,6 +7,8 @@ import re
 DEFAULT_REGISTRY = "docker.io"
 #: Of the image that each howbelet makes for its pods' sandboxes.
 SANDBOX_REPOSITORY = "h9s/pause"
+SANDBOX_TAG = "1"
+SANDBOX_IMAGE = f"{SANDBOX_REPOSITORY}:{SANDBOX_TAG}"
 #: Far more than any engine takes. The pattern needs over 100 bytes for each character.
 MAX_NAME_LENGTH = 4096
 _COMPONENT = r"[a-z0-9]+(?:(?:\.|__?|-+)[a-z0-9]+)*"

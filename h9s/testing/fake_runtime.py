@@ -1,8 +1,8 @@
 """A container runtime in memory: all operations finish at once.
 
 Tests and simulations also play the outside world: a container exits, is killed or removed, or the engine
-becomes unavailable. The fake implements `h9s.kubelet.runtime.Runtime`, and fails if a container runs twice
-at a time.
+becomes unavailable. The fake implements `h9s.kubelet.runtime.interface.Runtime`, and fails if a container
+runs twice at a time.
 """
 
 from __future__ import annotations
@@ -14,21 +14,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from h9s.clock import Clock
-from h9s.kubelet.containers.pull_credentials import Login
-from h9s.kubelet.pods.observed import (
-    CANNOT_RUN,
-    COMPLETED,
-    ERROR,
-    EXIT_KILLED,
-    ObservedContainer,
-    ObservedPod,
-    ObservedSandbox,
-    PodIdentity,
-    State,
-)
-from h9s.kubelet.runtime import (
+from h9s.kubelet.kernel.counters import Interface
+from h9s.kubelet.kernel.directories import DiskUse
+from h9s.kubelet.runtime.configs import ContainerConfig, Login, SandboxConfig, Size
+from h9s.kubelet.runtime.interface import (
     AttachOptions,
-    ContainerConfig,
     ContainerSample,
     CreateContainerError,
     ExecOptions,
@@ -41,11 +31,20 @@ from h9s.kubelet.runtime import (
     RuntimeFailureError,
     RuntimeInfo,
     RuntimeUnavailableError,
-    SandboxConfig,
-    Size,
     StartContainerError,
 )
-from h9s.kubelet.stats.model import ContainerStats, DiskUse, Interface
+from h9s.kubelet.runtime.observed import (
+    CANNOT_RUN,
+    COMPLETED,
+    ERROR,
+    EXIT_KILLED,
+    ObservedContainer,
+    ObservedPod,
+    ObservedSandbox,
+    PodIdentity,
+    State,
+)
+from h9s.kubelet.runtime.stats import ContainerStats
 
 _TERMINATED = 143
 

@@ -12,7 +12,7 @@ from typing import Any
 from h9s.kubelet.docker.image_store import DockerImageStore
 from h9s.kubelet.docker.images import Images
 from h9s.kubelet.images.garbage_policy import DiskUsage
-from h9s.kubelet.runtime import GoneError, RuntimeFailureError
+from h9s.kubelet.runtime.interface import GoneError, RuntimeFailureError
 
 REPOSITORY = "r.example/app"
 IMAGE = f"{REPOSITORY}:stable"

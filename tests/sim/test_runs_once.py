@@ -142,7 +142,7 @@ def test_the_taint_out_of_service_forces_nothing_on_a_node_that_is_ready() -> No
     [
         ("apiserver.commit.object_metadata.may_be_replaced", "cut off", "nothing"),
         ("apiserver.commit.object_metadata.may_be_replaced", "cut off", "evict"),
-        ("kubelet.pods.pod_worker.runs_once", "forced", "delete node"),
+        ("kubelet.pod_workers.pod_worker.runs_once", "forced", "delete node"),
     ],
 )
 def test_without_its_rule_a_member_runs_twice(rule: str, story: str, way: str, monkeypatch) -> None:

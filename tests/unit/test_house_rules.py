@@ -118,7 +118,7 @@ OWN_FILE_HANDLING = {
     "files/durable.py": "does it for all others",
     "files/rotating_writer.py": "rotates logs",
     "pki.py": "a key follows its certificate",
-    "kubelet/volumes/remove_tree.py": "moves folders by their descriptors",
+    "kubelet/kernel/remove_tree.py": "moves folders by their descriptors",
     "raft/log/storage.py": "the journal, which is appended to",
     "kubelet/process/shim.py": "runs alone in a bare interpreter",
     "kubelet/images/store.py": "an archive's name is known only when it is whole",

@@ -16,7 +16,10 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from h9s.api.kinds import kind_of
 from h9s.controllers.state_metrics.exporter import KINDS
-from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod, PodIdentity, State
+from h9s.kubelet.kernel.counters import FileSystem, Interface, Traffic
+from h9s.kubelet.metrics import ProbeSeries
+from h9s.kubelet.runtime.observed import ObservedContainer, ObservedPod, PodIdentity, State
+from h9s.kubelet.runtime.stats import ContainerStats, DeviceIo
 from h9s.kubelet.stats import model, prometheus
 from h9s.monitoring.exposition import Exposition
 from tools.reference.markdown import code, plain, table
@@ -108,22 +111,22 @@ def _fill(message: Message, status: str, depth: int) -> None:
 
 
 def _node_scrapes() -> dict[str, str]:
-    numbers: dict[str, Any] = {each.name: 1 for each in dataclasses.fields(model.ContainerStats)}
-    stats = model.ContainerStats(**{**numbers, "devices": (model.DeviceIo("sda", 1, 1, 1, 1),)})
+    numbers: dict[str, Any] = {each.name: 1 for each in dataclasses.fields(ContainerStats)}
+    stats = ContainerStats(**{**numbers, "devices": (DeviceIo("sda", 1, 1, 1, 1),)})
     container = ObservedContainer("id", "web", 0, State.RUNNING, started_at=1.0)
     pods = (ObservedPod(PodIdentity("uid", "shop", "web"), containers=(container,)),)
-    traffic = model.Traffic(1, 1, 1, 1)
+    traffic = Traffic(1, 1, 1, 1)
     node = model.NodeStats(
         *("n1", 1.0, 1.0, 1.0, 1, 1, 1),
-        interface=model.Interface("eth0", traffic, traffic),
+        interface=Interface("eth0", traffic, traffic),
         pods=pods,
         containers={"id": stats},
         pod_cpu_nanos={"uid": 1},
     )
-    volume = model.ClaimedVolume("data", "data", model.FileSystem(1, 1, 1, 1, 1, 1))
+    volume = model.ClaimedVolume("data", "data", FileSystem(1, 1, 1, 1, 1, 1))
     return {
         "metrics": prometheus.kubelet("n1", pods, {"uid": [volume]}),
         "metrics/cadvisor": prometheus.cadvisor(node),
-        "metrics/probes": prometheus.probes([{model.ProbeSeries(*model.ProbeSeries._fields): 1}]),
+        "metrics/probes": prometheus.probes([{ProbeSeries(*ProbeSeries._fields): 1}]),
         "metrics/resource": prometheus.resource(node),
     }

@@ -22,7 +22,7 @@ from h9s.api.kinds import M
 from h9s.api.objects import decode, parse_key
 from h9s.api.scheduling.rebalancing import MOVE
 from h9s.api.workloads.single_pods import runs_once
-from h9s.kubelet.pods.observed import PodIdentity
+from h9s.kubelet.runtime.observed import PodIdentity
 from h9s.store.model import RevisionRecord
 from h9s.syntax import quantity
 

@@ -13,8 +13,8 @@ from h9s._pb.placement_pb2 import Taint
 from h9s.client import Client
 from h9s.clock import Clock
 from h9s.kubelet.howbelet import Howbelet
-from h9s.kubelet.pods.observed import PodIdentity, State
-from h9s.kubelet.settings import HowbeletSettings, WorkerSettings
+from h9s.kubelet.runtime.observed import PodIdentity, State
+from h9s.kubelet.settings.howbelet import HowbeletSettings, WorkerSettings
 from h9s.testing.fake_runtime import FakeRuntime
 from h9s.testing.virtual_loop import InlineExecutor
 

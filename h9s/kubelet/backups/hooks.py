@@ -11,9 +11,9 @@ from typing import NamedTuple
 from h9s._pb import core_pb2, probes_pb2
 from h9s.api.backups import backups
 from h9s.errors import H9sError, RefusedError
-from h9s.kubelet.pods import container_roles
+from h9s.kubelet.containers import container_roles
 from h9s.kubelet.probes.handlers import ProbedContainer, run_command
-from h9s.kubelet.runtime import Runtime
+from h9s.kubelet.runtime.interface import Runtime
 from h9s.syntax.durations import parse_duration
 
 #: A dump takes its time. Velero's hooks have Velero's default.

@@ -20,17 +20,17 @@ from h9s.api.backups import backups
 from h9s.api.volumes import storage
 from h9s.api.workloads.pods import is_active
 from h9s.concurrency.tasks import cancel_and_wait
+from h9s.concurrency.threads import in_thread
 from h9s.errors import DiskFullError, RefusedError
 from h9s.kubelet.backups.hooks import between_hooks
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.images.loaded_images import LoadedImages
-from h9s.kubelet.images.threads import in_thread
+from h9s.kubelet.kernel.remove_tree import remove_tree
 from h9s.kubelet.volume_snapshots import archives
 from h9s.kubelet.volume_snapshots.captures import Captures, FreezeLimitError
 from h9s.kubelet.volume_snapshots.jobs import Jobs
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
 from h9s.kubelet.volumes.nfs import Export
-from h9s.kubelet.volumes.remove_tree import remove_tree
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from h9s.programs.runner import run_program
 from h9s.restic.repository import Repository

@@ -10,14 +10,20 @@ from h9s._pb import core_pb2
 from h9s.api.stacks import stack_labels
 from h9s.api.workloads import pods
 from h9s.errors import InvalidError
-from h9s.kubelet.containers import etc_files
+from h9s.kubelet.containers import container_roles, etc_files
 from h9s.kubelet.containers.annotated import extras_of
 from h9s.kubelet.containers.environment import expand
 from h9s.kubelet.containers.run_options import ContainerConfigError
 from h9s.kubelet.containers.security_context import non_root_problem, security_of, sysctls_of
-from h9s.kubelet.pods import container_roles
-from h9s.kubelet.pods.observed import PodIdentity
-from h9s.kubelet.runtime import ContainerConfig, ContainerDevices, Mount, PortMapping, SandboxConfig, Size
+from h9s.kubelet.runtime.configs import (
+    ContainerConfig,
+    ContainerDevices,
+    Mount,
+    PortMapping,
+    SandboxConfig,
+    Size,
+)
+from h9s.kubelet.runtime.observed import PodIdentity
 from h9s.syntax import quantity
 
 #: Kubernetes' default for terminationGracePeriodSeconds.

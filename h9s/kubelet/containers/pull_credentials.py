@@ -7,28 +7,16 @@ import binascii
 import fnmatch
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from h9s._pb import config_pb2
 from h9s.errors import InvalidError
+from h9s.kubelet.runtime.configs import Login
 
 CONFIG_TYPE, OLD_CONFIG_TYPE = "kubernetes.io/dockerconfigjson", "kubernetes.io/dockercfg"
 _KEYS = {CONFIG_TYPE: ".dockerconfigjson", OLD_CONFIG_TYPE: ".dockercfg"}
 #: The names of the default registry.
 _DEFAULT_REGISTRIES = ("docker.io", "index.docker.io", "registry-1.docker.io")
-
-
-@dataclass(frozen=True)
-class Login:
-    """A login for `registry`: a host, optionally with a port and the beginning of a path; each part of the
-    host may be a pattern. `settings`: in the Docker Engine's format."""
-
-    registry: str
-    settings: tuple[tuple[str, str], ...]
-
-    def __repr__(self) -> str:
-        return f"Login({self.registry!r})"
 
 
 def logins_of(secret: config_pb2.Secret) -> list[Login]:

@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 
 from h9s.api.details import Details, Fault
 from h9s.api.kinds import find_kind
-from h9s.kubelet.runtime import ContainerDevices, Mount, RuntimeFailureError
+from h9s.kubelet.runtime.configs import ContainerDevices, Mount
+from h9s.kubelet.runtime.interface import RuntimeFailureError
 
 
 class ContainerConfigError(RuntimeFailureError):

@@ -5,43 +5,14 @@ The container's settings override the pod's, as in Kubernetes. The runtime's def
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Literal
 
 from h9s._pb import core_pb2, security_pb2
 from h9s.api.stacks import stack_labels
 from h9s.kubelet.containers import annotated
+from h9s.kubelet.runtime.configs import Security
 
 _MAX_ID_DIGITS = 10
-
-
-@dataclass(frozen=True)
-class Security:
-    """The merged settings. Numbers are user and group ids; None: not specified."""
-
-    user: int | None = None
-    group: int | None = None
-    #: In place of the image's user: `user` or `user:group`, with names from the image.
-    named_user: str = ""
-    #: The container must not start as root, whatever its image says.
-    non_root: bool = False
-    supplemental_groups: tuple[int, ...] = ()
-    #: Further ones, with names from the image.
-    named_groups: tuple[str, ...] = ()
-    privileged: bool = False
-    read_only_root: bool = False
-    #: Without `CAP_`; `ALL` stands for all.
-    added_capabilities: tuple[str, ...] = ()
-    dropped_capabilities: tuple[str, ...] = ()
-    no_new_privileges: bool = False
-    #: RuntimeDefault, Unconfined, or the path of a profile on the node.
-    seccomp: str = "RuntimeDefault"
-    #: RuntimeDefault, Unconfined, or the name of a profile that the node has loaded.
-    apparmor: str = "RuntimeDefault"
-    #: user, role, type and level, by name; those that were given.
-    selinux: tuple[tuple[str, str], ...] = ()
-    #: /proc without the parts that are hidden by default.
-    unmasked_proc: bool = False
 
 
 def security_of(pod: core_pb2.Pod, container: core_pb2.Container) -> Security:

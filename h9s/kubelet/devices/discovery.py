@@ -10,7 +10,7 @@ import stat
 from collections.abc import Sequence
 
 from h9s.kubelet.devices.assignment import Device
-from h9s.kubelet.devices.patterns import DevicePattern
+from h9s.kubelet.settings.devices import DevicePattern
 from h9s.programs.runner import run_program
 
 _NVIDIA_SMI = "nvidia-smi"

@@ -16,7 +16,7 @@ from h9s.kubelet.containers.run_options import DeviceError
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.devices import assignment, discovery
 from h9s.kubelet.devices.assignment import Device
-from h9s.kubelet.runtime import ContainerDevices, DeviceFile
+from h9s.kubelet.runtime.configs import ContainerDevices, DeviceFile
 
 logger = logging.getLogger(__name__)
 

@@ -12,11 +12,11 @@ from contextlib import aclosing, asynccontextmanager
 from typing import Any
 
 from h9s.api.stacks.stack_volumes import END_OF_NAMES, LIST, PACK
+from h9s.concurrency.threads import steps_in_thread
 from h9s.kubelet.docker import pause_image
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.sandboxes import force_remove
-from h9s.kubelet.images.threads import steps_in_thread
-from h9s.kubelet.runtime import ExecOutput, RuntimeFailureError
+from h9s.kubelet.runtime.interface import ExecOutput, RuntimeFailureError
 from h9s.programs.runner import run_program
 
 logger = logging.getLogger(__name__)

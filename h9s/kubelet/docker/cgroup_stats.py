@@ -12,9 +12,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from h9s.kubelet.docker.cgroups import CgroupReader
-from h9s.kubelet.process import usage
-from h9s.kubelet.stats import kernel
-from h9s.kubelet.stats.model import ContainerStats, DeviceIo, Interface
+from h9s.kubelet.kernel import counters
+from h9s.kubelet.kernel.counters import Interface
+from h9s.kubelet.runtime import process_usage
+from h9s.kubelet.runtime.stats import ContainerStats, DeviceIo
 
 #: Version 1 writes "no limit" as the highest multiple of the page size.
 _NO_LIMIT = 1 << 62
@@ -44,7 +45,9 @@ def container_stats(
         elif folders:
             uncounted[container_id] = process_id
     # A Raspberry Pi comes without the memory controller, and eviction has to know the hog there too.
-    return found | usage.stats(uncounted, usage.processes(reader.proc)) if uncounted else found
+    return (
+        found | process_usage.stats(uncounted, process_usage.processes(reader.proc)) if uncounted else found
+    )
 
 
 def sandbox_interfaces(
@@ -54,7 +57,7 @@ def sandbox_interfaces(
     found = {}
     for sandbox_id, process_id in process_ids.items():
         try:
-            interfaces = kernel.interfaces(reader.proc / str(process_id))
+            interfaces = counters.interfaces(reader.proc / str(process_id))
         except OSError:
             continue
         # Checked afterwards: the pid may belong to another process by now.

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from h9s.kubelet.runtime import ContainerSample
+from h9s.kubelet.runtime.interface import ContainerSample
 
 
 @dataclass(frozen=True)

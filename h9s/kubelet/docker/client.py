@@ -26,7 +26,7 @@ from h9s.concurrency.tasks import abandon, shielded
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import UnavailableError
 from h9s.kubelet import metrics
-from h9s.kubelet.runtime import ExecOutput, GoneError, RuntimeFailureError, RuntimeUnavailableError
+from h9s.kubelet.runtime.interface import ExecOutput, GoneError, RuntimeFailureError, RuntimeUnavailableError
 
 #: How an engine's address may begin.
 ADDRESS_SCHEMES = ("unix://", "http+unix://", "tcp://", "http://")

@@ -21,7 +21,8 @@ from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.oom_events import OomEvents
 from h9s.kubelet.docker.request_coalescer import RequestCoalescer
 from h9s.kubelet.network.pod_network import PodNetwork, PodNetworkError
-from h9s.kubelet.pods.observed import (
+from h9s.kubelet.runtime.interface import GoneError
+from h9s.kubelet.runtime.observed import (
     HEALTHY,
     UNHEALTHY,
     ObservedContainer,
@@ -29,7 +30,6 @@ from h9s.kubelet.pods.observed import (
     ObservedSandbox,
     PodIdentity,
 )
-from h9s.kubelet.runtime import GoneError
 
 logger = logging.getLogger(__name__)
 

@@ -12,7 +12,8 @@ from h9s.kubelet.docker import cdi, engine_answers, sandboxes, selinux
 from h9s.kubelet.docker.cgroups import CgroupReader
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.container_cache import ContainerCache
-from h9s.kubelet.runtime import ContainerConfig, GoneError, RuntimeFailureError, RuntimeUnavailableError
+from h9s.kubelet.runtime.configs import ContainerConfig
+from h9s.kubelet.runtime.interface import GoneError, RuntimeFailureError, RuntimeUnavailableError
 
 #: What containerd 1 gave to containers. Since version 2 they inherit systemd's soft limit of 1,024.
 _OPEN_FILES = 1 << 20

@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any
 
 from h9s.kubelet.docker.client import DockerClient
-from h9s.kubelet.pods.observed import ObservedPod
-from h9s.kubelet.runtime import GoneError
-from h9s.kubelet.stats import directories
-from h9s.kubelet.stats.model import DiskUse
+from h9s.kubelet.kernel import directories
+from h9s.kubelet.kernel.directories import DiskUse
+from h9s.kubelet.runtime.interface import GoneError
+from h9s.kubelet.runtime.observed import ObservedPod
 
 _UPPER_DIRECTORY = re.compile(r"^\S+ \S+ \S+ / / .*[ ,]upperdir=([^,\n]+)", re.MULTILINE)
 

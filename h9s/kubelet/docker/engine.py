@@ -16,7 +16,7 @@ from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.container_cache import ContainerCache
 from h9s.kubelet.docker.processes import Process, find_processes
 from h9s.kubelet.docker.request_coalescer import RequestCoalescer
-from h9s.kubelet.runtime import RuntimeFailureError, RuntimeUnavailableError
+from h9s.kubelet.runtime.interface import RuntimeFailureError, RuntimeUnavailableError
 
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 

@@ -11,7 +11,8 @@ from typing import Any
 from h9s.api.details import Details, Fault
 from h9s.kubelet.docker import cdi, health, labels, legacy_sandboxes
 from h9s.kubelet.network.nftables_rules import EVERY_ADDRESS, HostPort
-from h9s.kubelet.pods.observed import (
+from h9s.kubelet.runtime.interface import GO_ARCHITECTURES, ContainerSample, RuntimeInfo, StartContainerError
+from h9s.kubelet.runtime.observed import (
     CANNOT_RUN,
     COMPLETED,
     ERROR,
@@ -21,13 +22,7 @@ from h9s.kubelet.pods.observed import (
     PodIdentity,
     State,
 )
-from h9s.kubelet.runtime import (
-    GO_ARCHITECTURES,
-    ContainerSample,
-    RuntimeInfo,
-    StartContainerError,
-)
-from h9s.kubelet.status.timestamps import parse_seconds
+from h9s.kubelet.runtime.timestamps import parse_seconds
 
 SNAP_PROBLEM = (
     "Docker from a snap cannot see the files that h9s mounts into containers, so no pod starts: save the "

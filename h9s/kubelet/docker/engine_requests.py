@@ -8,17 +8,17 @@ from ipaddress import IPv4Interface
 from typing import Any
 
 from h9s.api.workloads.container_extras import Extras
-from h9s.kubelet.containers.security_context import Security
 from h9s.kubelet.docker import health, labels
-from h9s.kubelet.oom_scores import container_score
-from h9s.kubelet.runtime import (
+from h9s.kubelet.kernel.oom_scores import container_score
+from h9s.kubelet.runtime.configs import (
     ContainerConfig,
     ContainerDevices,
-    LogOptions,
     Mount,
     SandboxConfig,
+    Security,
     Size,
 )
+from h9s.kubelet.runtime.interface import LogOptions
 
 #: The limits of one container's log, as in Kubernetes. The engine adds its own `log-opts` to these, and
 #: neither the howbelet nor log collectors follow a log into compressed files.

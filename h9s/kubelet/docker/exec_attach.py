@@ -13,9 +13,8 @@ from h9s.concurrency.tasks import abandon
 from h9s.concurrency.time_limit import time_limit
 from h9s.kubelet.docker.client import DockerClient, Response, says_not_running
 from h9s.kubelet.docker.health import is_engine_failure
-from h9s.kubelet.pods.observed import EXIT_KILLED
-from h9s.kubelet.process.kill_session import kill_session
-from h9s.kubelet.runtime import (
+from h9s.kubelet.kernel.kill_session import kill_session
+from h9s.kubelet.runtime.interface import (
     AttachOptions,
     ExecOptions,
     ExecOutput,
@@ -23,6 +22,7 @@ from h9s.kubelet.runtime import (
     RuntimeFailureError,
     RuntimeUnavailableError,
 )
+from h9s.kubelet.runtime.observed import EXIT_KILLED
 
 #: How often to check whether a program has ended although its stream is still open.
 POLL_SECONDS = 1.0

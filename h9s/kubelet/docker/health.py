@@ -8,7 +8,7 @@ from datetime import datetime
 from itertools import zip_longest
 from typing import Any
 
-from h9s.kubelet.pods.observed import HEALTHY, STARTING, UNHEALTHY
+from h9s.kubelet.runtime.observed import HEALTHY, STARTING, UNHEALTHY
 
 #: The verdict if the engine could not run the last checks.
 UNKNOWN = "unknown"

@@ -10,7 +10,7 @@ from h9s.api.images.loaded_images import DIGEST
 from h9s.concurrency.time_limit import time_limit
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.images import inspect_image, raise_if_failed
-from h9s.kubelet.runtime import GoneError, RuntimeFailureError, RuntimeUnavailableError
+from h9s.kubelet.runtime.interface import GoneError, RuntimeFailureError, RuntimeUnavailableError
 from h9s.syntax.image_names import parse_reference
 
 logger = logging.getLogger(__name__)

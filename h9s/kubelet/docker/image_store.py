@@ -12,7 +12,7 @@ from h9s.kubelet.docker import pause_image
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.images import Images
 from h9s.kubelet.images.garbage_policy import DiskUsage, StoredImage, usual_name
-from h9s.kubelet.runtime import GoneError, RuntimeFailureError
+from h9s.kubelet.runtime.interface import GoneError, RuntimeFailureError
 
 #: An engine with containerd's image store says so in its status, and does not tell where that is.
 _CONTAINERD_STORE = ["driver-type", "io.containerd.snapshotter.v1"]

@@ -26,10 +26,11 @@ from h9s.api.details import Fault
 from h9s.clock import Clock
 from h9s.concurrency.tasks import shielded
 from h9s.concurrency.time_limit import time_limit
-from h9s.kubelet.containers.pull_credentials import Login, matching
+from h9s.kubelet.containers.pull_credentials import matching
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.request_coalescer import RequestCoalescer
-from h9s.kubelet.runtime import (
+from h9s.kubelet.runtime.configs import Login
+from h9s.kubelet.runtime.interface import (
     GoneError,
     Image,
     ImagePullError,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from h9s.kubelet.pods.observed import PodIdentity
-from h9s.kubelet.runtime import ContainerConfig, SandboxConfig
+from h9s.kubelet.runtime.configs import ContainerConfig, SandboxConfig
+from h9s.kubelet.runtime.observed import PodIdentity
 
 CLUSTER = "h9s.cluster"
 NODE = "h9s.node"

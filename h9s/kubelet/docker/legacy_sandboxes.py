@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from h9s.kubelet.pods.observed import PodIdentity
+from h9s.kubelet.runtime.observed import PodIdentity
 
 #: The role of such a sandbox. Only its name says which pod it belongs to.
 ROLE = "spare-sandbox"

@@ -17,9 +17,9 @@ from typing import Any
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.container_cache import ContainerCache
 from h9s.kubelet.docker.engine_requests import log_query
-from h9s.kubelet.runtime import GoneError, LogOptions
-from h9s.kubelet.server import log_files
-from h9s.kubelet.status.timestamps import parse_seconds
+from h9s.kubelet.runtime import log_files
+from h9s.kubelet.runtime.interface import GoneError, LogOptions
+from h9s.kubelet.runtime.timestamps import parse_seconds
 
 _JSON_FILE = "json-file"
 

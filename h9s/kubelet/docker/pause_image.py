@@ -15,7 +15,7 @@ import tarfile
 from collections.abc import Mapping
 
 from h9s.errors import UnsupportedError
-from h9s.syntax.image_names import SANDBOX_REPOSITORY
+from h9s.syntax.image_names import SANDBOX_IMAGE, SANDBOX_REPOSITORY, SANDBOX_TAG
 
 _BASE_ADDRESS = 0x400000
 _HEADER_SIZE, _PROGRAM_HEADER_SIZE = 64, 56
@@ -63,8 +63,8 @@ def executable(architecture: str, code: Mapping[str, bytes]) -> bytes:
 
 
 REPOSITORY = SANDBOX_REPOSITORY
-TAG = "1"
-IMAGE = f"{REPOSITORY}:{TAG}"
+TAG = SANDBOX_TAG
+IMAGE = SANDBOX_IMAGE
 DIGEST_LABEL = "h9s.pause"
 
 #: The kernel's sigaction: SIG_IGN, no flags, no restorer, no mask.

@@ -18,7 +18,7 @@ from weakref import WeakValueDictionary
 
 from h9s.clock import Clock, SystemClock
 from h9s.kubelet.docker.client import DockerClient, says_not_running
-from h9s.kubelet.runtime import GoneError, RuntimeFailureError
+from h9s.kubelet.runtime.interface import GoneError, RuntimeFailureError
 
 _ROUNDS, _ROUND_SECONDS = 600, 0.05
 #: A command that was only created may be about to start, or may have been given up by a cancelled probe.

@@ -19,8 +19,8 @@ from pathlib import Path
 from h9s.kubelet.docker import slices
 from h9s.kubelet.docker.engine_requests import CPU_PERIOD_MICROSECONDS, cpu_quota, cpu_shares, memory_limit
 from h9s.kubelet.docker.labels import Owner
-from h9s.kubelet.eviction.cgroups import MOUNT, ONE_POD, PODS
-from h9s.kubelet.runtime import Size
+from h9s.kubelet.kernel.cgroups import MOUNT, ONE_POD, PODS
+from h9s.kubelet.runtime.configs import Size
 from h9s.programs.runner import Finished, run_program
 
 logger = logging.getLogger(__name__)

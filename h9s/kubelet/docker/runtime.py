@@ -15,8 +15,6 @@ from urllib.parse import urlsplit
 
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import time_limit
-from h9s.kubelet import oom_scores
-from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.docker import cgroup_stats, engine_answers, engine_requests, labels, legacy_sandboxes
 from h9s.kubelet.docker.archive_command import DockerArchive
 from h9s.kubelet.docker.cgroups import CgroupReader
@@ -35,13 +33,15 @@ from h9s.kubelet.docker.pausing import Pauses
 from h9s.kubelet.docker.pod_cgroups import PodCgroups
 from h9s.kubelet.docker.sandboxes import Sandboxes, force_remove
 from h9s.kubelet.docker.volume_filling import VolumeFiller
-from h9s.kubelet.eviction.cgroups import PodsCgroup
+from h9s.kubelet.kernel import oom_scores
+from h9s.kubelet.kernel.cgroups import PodsCgroup
+from h9s.kubelet.kernel.counters import Interface
+from h9s.kubelet.kernel.directories import DiskUse
 from h9s.kubelet.network import pod_connections
 from h9s.kubelet.network.pod_network import PodNetwork
-from h9s.kubelet.pods.observed import ObservedPod, ObservedSandbox
-from h9s.kubelet.runtime import (
+from h9s.kubelet.runtime.configs import ContainerConfig, Login, SandboxConfig, Size
+from h9s.kubelet.runtime.interface import (
     AttachOptions,
-    ContainerConfig,
     ContainerSample,
     CreateContainerError,
     ExecOptions,
@@ -53,10 +53,9 @@ from h9s.kubelet.runtime import (
     RuntimeFailureError,
     RuntimeInfo,
     RuntimeUnavailableError,
-    SandboxConfig,
-    Size,
 )
-from h9s.kubelet.stats.model import ContainerStats, DiskUse, Interface
+from h9s.kubelet.runtime.observed import ObservedPod, ObservedSandbox
+from h9s.kubelet.runtime.stats import ContainerStats
 from h9s.network.namespaces import namespace_of
 
 logger = logging.getLogger(__name__)

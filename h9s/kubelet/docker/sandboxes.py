@@ -13,11 +13,11 @@ from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.container_cache import ContainerCache
 from h9s.kubelet.docker.images import inspect_image
 from h9s.kubelet.network.pod_network import PodNetwork, PodNetworkError
-from h9s.kubelet.runtime import (
+from h9s.kubelet.runtime.configs import SandboxConfig
+from h9s.kubelet.runtime.interface import (
     GoneError,
     RuntimeFailureError,
     RuntimeUnavailableError,
-    SandboxConfig,
     SandboxError,
 )
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from h9s.kubelet.eviction.cgroups import ONE_POD, PODS
+from h9s.kubelet.kernel.cgroups import ONE_POD, PODS
 
 RUNTIME_UNITS = Path("/run/systemd/system")
 _FILE = "h9s-shutdown.conf"

@@ -14,7 +14,8 @@ from weakref import WeakValueDictionary
 from h9s.kubelet.docker import labels
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.sandboxes import force_remove
-from h9s.kubelet.runtime import ContainerConfig, Mount, RuntimeFailureError
+from h9s.kubelet.runtime.configs import ContainerConfig, Mount
+from h9s.kubelet.runtime.interface import RuntimeFailureError
 from h9s.programs.runner import run_program
 
 _SERVER_SECONDS = 5.0

@@ -9,8 +9,8 @@ from typing import NamedTuple
 from h9s._pb import core_pb2
 from h9s.api.cluster.components import DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE
 from h9s.api.workloads import pods
-from h9s.kubelet.eviction.policy import Signal
-from h9s.kubelet.stats.model import DiskUse
+from h9s.kubelet.kernel.directories import DiskUse
+from h9s.kubelet.settings.eviction import Signal
 from h9s.placement.pod_requirements import EPHEMERAL_STORAGE, requirements_of
 from h9s.syntax import quantity
 

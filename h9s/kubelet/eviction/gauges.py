@@ -6,12 +6,12 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from h9s.kubelet.eviction.cgroups import MOUNT, Cgroup, PodsCgroup, read_small
 from h9s.kubelet.eviction.decisions import Level, Reading
-from h9s.kubelet.eviction.policy import MI, EvictionPolicy, Signal
-from h9s.kubelet.runtime import RuntimeInfo
-from h9s.kubelet.stats import kernel
-from h9s.kubelet.stats.model import FileSystem
+from h9s.kubelet.kernel import counters
+from h9s.kubelet.kernel.cgroups import MOUNT, Cgroup, PodsCgroup, read_small
+from h9s.kubelet.kernel.counters import FileSystem
+from h9s.kubelet.runtime.interface import RuntimeInfo
+from h9s.kubelet.settings.eviction import MI, EvictionPolicy, Signal
 
 #: The kernel allows one thread for this much of the machine's memory; it does not know of a cgroup's limit.
 _BYTES_PER_PID = 128 * 1024
@@ -46,8 +46,8 @@ class Gauges:
         levels = {Signal.MEMORY: memory, Signal.PIDS: self._pids(memory.capacity)}
         if self._pods is not None:
             self._pods.enforce()
-        node = kernel.file_system(self._data_dir)
-        images = kernel.file_system(self._info.container_folder) if self._info.container_folder else None
+        node = counters.file_system(self._data_dir)
+        images = counters.file_system(self._info.container_folder) if self._info.container_folder else None
         levels.update(self._disk(node, Signal.NODE_BYTES, Signal.NODE_INODES))
         levels.update(self._disk(images, Signal.IMAGE_BYTES, Signal.IMAGE_INODES))
         folder = self._info.container_folder

@@ -25,11 +25,11 @@ from h9s.kubelet.context import NodeContext
 from h9s.kubelet.eviction import decisions
 from h9s.kubelet.eviction.decisions import SIGNALS, Reading, Use
 from h9s.kubelet.eviction.pod_meter import PodMeter
-from h9s.kubelet.eviction.policy import RESOURCE_SIGNALS, Signal
+from h9s.kubelet.pod_workers.pod_worker import PodWorker
 from h9s.kubelet.pods.actions import Waiting
-from h9s.kubelet.pods.backoff import BackoffPolicy
-from h9s.kubelet.pods.pod_worker import PodWorker
 from h9s.kubelet.pods.sync_state import Eviction
+from h9s.kubelet.settings.backoff import BackoffPolicy
+from h9s.kubelet.settings.eviction import RESOURCE_SIGNALS, Signal
 from h9s.kubelet.volumes.empty_dirs import EmptyDirs
 from h9s.placement import taints
 from h9s.placement.pod_requirements import requirements_of

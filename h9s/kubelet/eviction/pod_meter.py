@@ -7,9 +7,9 @@ from collections.abc import Sequence
 
 from h9s._pb import core_pb2
 from h9s.kubelet.eviction.decisions import PodDisk
-from h9s.kubelet.eviction.policy import Signal
-from h9s.kubelet.pods.observed import ObservedPod
-from h9s.kubelet.runtime import Runtime
+from h9s.kubelet.runtime.interface import Runtime
+from h9s.kubelet.runtime.observed import ObservedPod
+from h9s.kubelet.settings.eviction import Signal
 from h9s.kubelet.volumes.empty_dirs import EmptyDirs
 
 

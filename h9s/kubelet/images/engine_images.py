@@ -14,11 +14,11 @@ from pathlib import Path
 from typing import Any
 
 from h9s.api.images.loaded_images import fallback_tag
+from h9s.concurrency.threads import in_thread, steps_in_thread
 from h9s.errors import InvalidError
 from h9s.files.checkpoint import json_checkpoint
 from h9s.kubelet.images.archive import engine_archive, read_images
-from h9s.kubelet.images.threads import in_thread, steps_in_thread
-from h9s.kubelet.runtime import ImageLoader
+from h9s.kubelet.runtime.interface import ImageLoader
 
 
 @dataclass(frozen=True)

@@ -17,7 +17,7 @@ from h9s.client.client import Client
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import DamagedError, H9sError, OverloadedError, UnavailableError
 from h9s.kubelet.images.store import ArchiveStore, PartialArchive
-from h9s.kubelet.peers import peer_channel
+from h9s.kubelet.rpc.peers import peer_channel
 
 logger = logging.getLogger(__name__)
 

@@ -14,7 +14,6 @@ from h9s.clock import Clock
 from h9s.files.checkpoint import json_checkpoint
 from h9s.kubelet.images.garbage_policy import (
     DiskUsage,
-    ImageGcPolicy,
     ImageRecord,
     StoredImage,
     removable,
@@ -22,7 +21,8 @@ from h9s.kubelet.images.garbage_policy import (
     usual_name,
 )
 from h9s.kubelet.images.pinned import ImagePuller
-from h9s.kubelet.runtime import RuntimeFailureError, RuntimeUnavailableError
+from h9s.kubelet.runtime.interface import RuntimeFailureError, RuntimeUnavailableError
+from h9s.kubelet.settings.images import ImageGcPolicy
 
 logger = logging.getLogger(__name__)
 

@@ -21,15 +21,20 @@ from h9s.api.images.loaded_images import FAILED, FETCHING, KEPT, LOADED, LOADING
 from h9s.api.kinds import is_unknown_kind
 from h9s.client.client import Client
 from h9s.client.informer import Informer
+from h9s.concurrency.threads import in_thread
 from h9s.concurrency.time_limit import is_set_within
 from h9s.errors import DamagedError, H9sError, InvalidError
 from h9s.kubelet.images import fetch
 from h9s.kubelet.images.engine_images import EngineImages
 from h9s.kubelet.images.reports import Reports
 from h9s.kubelet.images.store import ArchiveStore, disk_error
-from h9s.kubelet.images.threads import in_thread
-from h9s.kubelet.pods.backoff import BackoffPolicy
-from h9s.kubelet.runtime import ImageLoader, ImagePullError, RuntimeFailureError, RuntimeUnavailableError
+from h9s.kubelet.runtime.interface import (
+    ImageLoader,
+    ImagePullError,
+    RuntimeFailureError,
+    RuntimeUnavailableError,
+)
+from h9s.kubelet.settings.backoff import BackoffPolicy
 from h9s.syntax.image_names import short_name
 
 logger = logging.getLogger(__name__)

@@ -10,10 +10,10 @@ from h9s._pb.core_pb2 import Container
 from h9s._pb.image_pins_pb2 import PinnedImage
 from h9s.api.details import Details, Fault
 from h9s.api.images.image_pins import NEVER
-from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.images.garbage_policy import usual_name
 from h9s.kubelet.images.loaded_images import LoadedImages
-from h9s.kubelet.runtime import Image, ImagePullError
+from h9s.kubelet.runtime.configs import Login
+from h9s.kubelet.runtime.interface import Image, ImagePullError
 from h9s.syntax.image_names import parse_reference
 
 

@@ -31,11 +31,11 @@ from h9s.client.objects.updates import read_merge_write
 from h9s.client.retry import is_retriable
 from h9s.concurrency.time_limit import is_set_within, time_limit
 from h9s.errors import H9sError
-from h9s.kubelet.containers.pull_credentials import Login
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.images.pinned import PinnedImages, digest_of
-from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod
-from h9s.kubelet.runtime import Image, ImagePullError, RuntimeFailureError
+from h9s.kubelet.runtime.configs import Login
+from h9s.kubelet.runtime.interface import Image, ImagePullError, RuntimeFailureError
+from h9s.kubelet.runtime.observed import ObservedContainer, ObservedPod
 
 logger = logging.getLogger(__name__)
 

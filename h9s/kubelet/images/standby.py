@@ -17,9 +17,10 @@ from h9s.api.objects import Key
 from h9s.client.caches.object_watches import ObjectWatches
 from h9s.concurrency.time_limit import is_set_within
 from h9s.errors import H9sError, InvalidError, RefusedError
-from h9s.kubelet.containers.pull_credentials import Login, logins_of
+from h9s.kubelet.containers.pull_credentials import logins_of
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.images.pinned import PinnedImages
+from h9s.kubelet.runtime.configs import Login
 
 logger = logging.getLogger(__name__)
 

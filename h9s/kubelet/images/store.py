@@ -18,9 +18,9 @@ from typing import IO
 
 from h9s.api.images.loaded_images import CHUNK_BYTES, DIGEST, size_text
 from h9s.clock import Clock
+from h9s.concurrency.threads import in_thread
 from h9s.errors import DiskFullError, H9sError, InternalError, InvalidError
 from h9s.files.durable import sync_paths
-from h9s.kubelet.images.threads import in_thread
 
 #: How long an upload waits for its LoadedImage, whose Commit may have to outlast a failover.
 UPLOAD_GRACE_SECONDS = 120.0

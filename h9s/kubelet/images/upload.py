@@ -7,11 +7,11 @@ from contextlib import AsyncExitStack, aclosing
 
 from h9s._pb import images_pb2
 from h9s.api.images import loaded_images
+from h9s.concurrency.threads import in_thread, steps_in_thread
 from h9s.errors import InvalidError
 from h9s.kubelet.images.archive import ArchivedImage, read_images, verify_layers
 from h9s.kubelet.images.formats import HEAD_BYTES, compression_of, decompressed
 from h9s.kubelet.images.store import ArchiveStore
-from h9s.kubelet.images.threads import in_thread, steps_in_thread
 from h9s.syntax.image_names import short_name
 
 #: All names of an archive are written in one transaction.

@@ -7,7 +7,7 @@ import socket
 import struct
 
 from h9s.api.network.cluster_network import NODE_FEATURES, VXLAN, WIREGUARD
-from h9s.kubelet.volumes.linux_mounts import CAP_NET_ADMIN, CAP_SYS_ADMIN, has_capability
+from h9s.kubelet.kernel.linux_mounts import CAP_NET_ADMIN, CAP_SYS_ADMIN, has_capability
 from h9s.network import wireguard
 from h9s.network.nftables import Nftables, NftablesError
 

@@ -25,6 +25,7 @@ from h9s.clock import SystemClock
 from h9s.concurrency.time_limit import is_set_within
 from h9s.errors import ConflictError, H9sError, NotFoundError
 from h9s.kubelet.network import addresses
+from h9s.kubelet.network.cluster_network import ClusterNetworkWatch
 from h9s.kubelet.network.network_file import NETWORK_FILE, NetworkFile
 from h9s.kubelet.network.peer_routes import (
     OVERLAY_PORT,
@@ -37,7 +38,6 @@ from h9s.kubelet.network.peer_routes import (
 )
 from h9s.kubelet.network.pod_network import PodNetwork
 from h9s.kubelet.network.tunnel_keys import TunnelKeys
-from h9s.kubelet.node.cluster_network import ClusterNetworkWatch
 from h9s.network.source_address import source_towards
 
 logger = logging.getLogger(__name__)

@@ -30,7 +30,7 @@ from h9s.kubelet.network.host_network import (
 from h9s.kubelet.network.host_ports import HostPorts
 from h9s.kubelet.network.nftables_rules import HostPort
 from h9s.kubelet.network.peer_routes import NodeRange, Peer
-from h9s.kubelet.runtime import RuntimeFailureError
+from h9s.kubelet.runtime.interface import RuntimeFailureError
 from h9s.network import namespaces
 from h9s.network.links import LinkError
 from h9s.network.netlink_watch import NetlinkWatch

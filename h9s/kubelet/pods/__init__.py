@@ -1,1 +1,4 @@
-"""The pod lifecycle: one worker per pod, pure decisions, and the actions that carry them out."""
+"""The pods of this node, what is remembered about each, and the pure decisions about what to do next.
+
+`pod_workers` carries out the decisions.
+"""

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from h9s.kubelet.pods.observed import ObservedContainer, ObservedSandbox
+from h9s.kubelet.runtime.observed import ObservedContainer, ObservedSandbox
 
 #: Beside a failed check, this is the only reason to stop a container that is a fault.
 SANDBOX_DIED = "its sandbox died, and its network with it"

@@ -16,8 +16,8 @@ from h9s._pb import core_pb2, meta_pb2
 from h9s.api.workloads import resize
 from h9s.files.checkpoint import Checkpoint
 from h9s.kubelet.pods import sizes
-from h9s.kubelet.pods.observed import ObservedContainer
 from h9s.kubelet.pods.sizes import PodSizes
+from h9s.kubelet.runtime.observed import ObservedContainer
 
 logger = logging.getLogger(__name__)
 

@@ -14,8 +14,9 @@ from h9s.api.details import CHECK_NAMES, Check
 from h9s.api.objects import controller_of
 from h9s.api.stacks import stack_labels
 from h9s.api.workloads import pods, resize
+from h9s.kubelet.containers import container_roles
 from h9s.kubelet.containers.container_config import grace_seconds, spec_hash
-from h9s.kubelet.pods import container_roles, node_shutdown
+from h9s.kubelet.pods import node_shutdown, readiness
 from h9s.kubelet.pods.actions import (
     SANDBOX_DIED,
     Action,
@@ -28,12 +29,11 @@ from h9s.kubelet.pods.actions import (
     Waiting,
     merge,
 )
-from h9s.kubelet.pods.backoff import BackoffPolicy, retry_at
-from h9s.kubelet.pods.observed import CANNOT_RUN, ObservedContainer, ObservedPod, ObservedSandbox, State
 from h9s.kubelet.pods.restart_policy import deadline, is_finished, is_outdated, may_restart, restart_policy
 from h9s.kubelet.pods.stopping import hook_address, stop, stop_all, teardown
 from h9s.kubelet.pods.sync_state import EVICTED, PodSyncState
-from h9s.kubelet.status import readiness
+from h9s.kubelet.runtime.observed import CANNOT_RUN, ObservedContainer, ObservedPod, ObservedSandbox, State
+from h9s.kubelet.settings.backoff import BackoffPolicy, retry_at
 
 #: The grace period of containers whose sandbox has died: without a network they serve nobody.
 _ORPHANED_GRACE_SECONDS = 0.5

@@ -11,9 +11,9 @@ from h9s.api.cluster.components import NODE_SHUTDOWN
 from h9s.api.objects import controller_of
 from h9s.api.workloads import pods
 from h9s.kubelet.containers.container_config import grace_seconds
-from h9s.kubelet.pods.observed import ObservedPod
 from h9s.kubelet.pods.restart_policy import is_finished
 from h9s.kubelet.pods.sync_state import PodSyncState
+from h9s.kubelet.runtime.observed import ObservedPod
 
 #: The status reason of pods that ran; that of new ones is NODE_SHUTDOWN.
 TERMINATED = "Terminated"

@@ -11,9 +11,9 @@ from h9s.api.workloads import pods, resize
 from h9s.api.workloads.pods import Resources
 from h9s.kubelet.containers.container_config import spec_hash
 from h9s.kubelet.pods.actions import Waiting
-from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod, State
 from h9s.kubelet.pods.restart_policy import is_outdated, restart_policy
 from h9s.kubelet.pods.sizes import PodSizes, RunSize
+from h9s.kubelet.runtime.observed import ObservedContainer, ObservedPod, State
 from h9s.syntax import quantity
 
 

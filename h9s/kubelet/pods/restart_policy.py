@@ -14,10 +14,10 @@ from h9s._pb import core_pb2
 from h9s.api.stacks import stack_labels
 from h9s.api.workloads import pods
 from h9s.clock import seconds_of
+from h9s.kubelet.containers import container_roles
 from h9s.kubelet.containers.container_config import spec_hash
-from h9s.kubelet.pods import container_roles
-from h9s.kubelet.pods.observed import ObservedContainer, State
 from h9s.kubelet.pods.sync_state import PodSyncState
+from h9s.kubelet.runtime.observed import ObservedContainer, State
 
 #: The status reason of a pod that has exceeded `activeDeadlineSeconds`.
 DEADLINE_EXCEEDED = "DeadlineExceeded"

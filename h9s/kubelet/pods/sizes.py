@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from h9s._pb import core_pb2
 from h9s._pb.core_pb2 import ResourceRequirements
 from h9s.api.workloads import resize
-from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod
+from h9s.kubelet.runtime.observed import ObservedContainer, ObservedPod
 
 
 class RunSize(NamedTuple):

@@ -7,7 +7,7 @@ repeated until it ends. Sidecars end after the containers that started after the
 from __future__ import annotations
 
 from h9s._pb import core_pb2
-from h9s.kubelet.pods import container_roles
+from h9s.kubelet.containers import container_roles
 from h9s.kubelet.pods.actions import (
     Action,
     KillContainer,
@@ -18,8 +18,8 @@ from h9s.kubelet.pods.actions import (
     TerminateContainer,
     merge,
 )
-from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod
 from h9s.kubelet.pods.sync_state import HookKind, HookState, PodSyncState
+from h9s.kubelet.runtime.observed import ObservedContainer, ObservedPod
 
 #: The interval between repeated SIGKILLs.
 _KILL_AGAIN_SECONDS = 2.0

@@ -16,8 +16,8 @@ from h9s.api.stacks import stack_labels
 from h9s.api.workloads import pods
 from h9s.clock import seconds_of
 from h9s.kubelet.pods.actions import Waiting
-from h9s.kubelet.pods.backoff import Backoff, BackoffPolicy, advance
-from h9s.kubelet.pods.observed import (
+from h9s.kubelet.pods.sizes import PodSizes
+from h9s.kubelet.runtime.observed import (
     ERROR,
     EXIT_KILLED,
     STATUS_UNKNOWN,
@@ -25,7 +25,7 @@ from h9s.kubelet.pods.observed import (
     ObservedPod,
     State,
 )
-from h9s.kubelet.pods.sizes import PodSizes
+from h9s.kubelet.settings.backoff import Backoff, BackoffPolicy, advance
 
 
 class ProbeResult(enum.Enum):

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from h9s._pb import core_pb2, probes_pb2
-from h9s.kubelet.pods import container_roles
-from h9s.kubelet.pods.observed import ObservedPod
+from h9s.kubelet.containers import container_roles
+from h9s.kubelet.pods import readiness
 from h9s.kubelet.pods.sync_state import ContainerHealth, PodSyncState, ProbeResult
 from h9s.kubelet.probes.handlers import ProbedContainer
 from h9s.kubelet.probes.thresholds import ProbeKind
-from h9s.kubelet.status import readiness
+from h9s.kubelet.runtime.observed import ObservedPod
 
 
 class ProbeKey(NamedTuple):

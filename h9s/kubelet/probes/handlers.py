@@ -14,7 +14,7 @@ from grpc_health.v1 import health_pb2
 from h9s._pb import core_pb2, meta_pb2, probes_pb2
 from h9s.concurrency.time_limit import time_limit
 from h9s.kubelet.probes.http import HttpAnswer, HttpRequest, ProbeError, connection_error, get
-from h9s.kubelet.runtime import (
+from h9s.kubelet.runtime.interface import (
     ExecOptions,
     ExecSession,
     GoneError,

@@ -15,8 +15,8 @@ from h9s._pb import core_pb2, probes_pb2
 from h9s.api.details import Check, Details
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import time_limit
-from h9s.kubelet.metrics import PROBE_RESULTS
-from h9s.kubelet.pods.observed import ObservedPod
+from h9s.kubelet.context import PodEventRecorder
+from h9s.kubelet.metrics import PROBE_RESULTS, ProbeSeries
 from h9s.kubelet.pods.sync_state import ContainerHealth, HookKind, HookState, ProbeResult
 from h9s.kubelet.probes.desired_probes import DesiredProbe, ProbeKey, health_from_status
 from h9s.kubelet.probes.handlers import ProbedContainer, ProbeTimeoutError, run_hook, run_probe
@@ -29,9 +29,8 @@ from h9s.kubelet.probes.thresholds import (
     next_delay_seconds,
     record_answer,
 )
-from h9s.kubelet.runtime import GoneError, Runtime, RuntimeFailureError, RuntimeUnavailableError
-from h9s.kubelet.settings import PodEventRecorder
-from h9s.kubelet.stats.model import ProbeSeries
+from h9s.kubelet.runtime.interface import GoneError, Runtime, RuntimeFailureError, RuntimeUnavailableError
+from h9s.kubelet.runtime.observed import ObservedPod
 
 #: Between two attempts to run a hook while the runtime is unavailable.
 _HOOK_RETRY_SECONDS = 1.0

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from h9s.kubelet.runtime import SandboxError
+from h9s.kubelet.runtime.interface import SandboxError
 
 _MAX_TRIES = 1000
 

@@ -15,13 +15,19 @@ from pathlib import Path
 from subprocess import DEVNULL, PIPE
 
 from h9s.concurrency.tasks import cancel_and_wait
-from h9s.kubelet.oom_scores import OWN_FILE
-from h9s.kubelet.pods.observed import EXIT_KILLED
+from h9s.kubelet.kernel.kill_session import kill_session
+from h9s.kubelet.kernel.oom_scores import OWN_FILE
 from h9s.kubelet.process.images import PYTHON
-from h9s.kubelet.process.kill_session import kill_session
 from h9s.kubelet.process.logs import read_log
 from h9s.kubelet.process.records import read_json
-from h9s.kubelet.runtime import AttachOptions, ExecOptions, ExecOutput, LogOptions, RuntimeFailureError
+from h9s.kubelet.runtime.interface import (
+    AttachOptions,
+    ExecOptions,
+    ExecOutput,
+    LogOptions,
+    RuntimeFailureError,
+)
+from h9s.kubelet.runtime.observed import EXIT_KILLED
 from h9s.programs.runner import start_program
 
 _PIECE = 64 * 1024

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from h9s.api.details import Fault
 from h9s.api.stacks.stack_volumes import END_OF_NAMES, LIST, PACK
-from h9s.kubelet.runtime import ImagePullError
+from h9s.kubelet.runtime.interface import ImagePullError
 from h9s.syntax.image_names import SANDBOX_REPOSITORY
 
 #: An interpreter as light as it gets: no site packages, no environment, no user paths.

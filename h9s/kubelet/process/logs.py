@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import AsyncGenerator
 from pathlib import Path
 
-from h9s.kubelet.runtime import LogOptions
-from h9s.kubelet.server import log_files
-from h9s.kubelet.status.timestamps import parse_seconds
+from h9s.kubelet.runtime import log_files
+from h9s.kubelet.runtime.interface import LogOptions
+from h9s.kubelet.runtime.timestamps import parse_seconds
 
 
 class LineFormatter:

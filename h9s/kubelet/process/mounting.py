@@ -12,7 +12,8 @@ from typing import Any
 
 from h9s.kubelet.containers import etc_files
 from h9s.kubelet.process import images, mount_namespace
-from h9s.kubelet.runtime import ContainerConfig, CreateContainerError, Mount
+from h9s.kubelet.runtime.configs import ContainerConfig, Mount
+from h9s.kubelet.runtime.interface import CreateContainerError
 
 
 def wanted_mounts(config: ContainerConfig, *, may_mount: bool) -> list[Mount]:

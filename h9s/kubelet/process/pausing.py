@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from h9s.kubelet.process.kill_session import session_members
+from h9s.kubelet.kernel.kill_session import session_members
 from h9s.kubelet.process.records import is_alive, read_json
 
 #: Resumes the containers whose directories follow.

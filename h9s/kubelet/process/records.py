@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 
 from h9s.clock import Clock
 from h9s.files.durable import replacing
-from h9s.kubelet.pods.observed import ERROR, EXIT_KILLED, ObservedContainer, PodIdentity, State
+from h9s.kubelet.runtime.observed import ERROR, EXIT_KILLED, ObservedContainer, PodIdentity, State
 
 
 class ContainerId(NamedTuple):

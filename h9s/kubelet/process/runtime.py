@@ -20,12 +20,13 @@ from typing import Any
 from h9s.api.details import Fault
 from h9s.clock import Clock
 from h9s.errors import UnsupportedError
-from h9s.kubelet import metrics, oom_scores
-from h9s.kubelet.containers.pull_credentials import Login
-from h9s.kubelet.containers.security_context import Security
+from h9s.kubelet import metrics
+from h9s.kubelet.kernel import directories, linux_mounts, oom_scores
+from h9s.kubelet.kernel.counters import Interface
+from h9s.kubelet.kernel.directories import DiskUse
+from h9s.kubelet.kernel.remove_tree import remove_tree
 from h9s.kubelet.network import pod_connections
-from h9s.kubelet.pods.observed import CANNOT_RUN, ObservedContainer, ObservedPod, ObservedSandbox
-from h9s.kubelet.process import images, mounting, pausing, records, usage
+from h9s.kubelet.process import images, mounting, pausing, records
 from h9s.kubelet.process.addresses import Addresses
 from h9s.kubelet.process.exec_attach import ProcessAttach, ProcessExec
 from h9s.kubelet.process.logs import read_log
@@ -39,10 +40,11 @@ from h9s.kubelet.process.records import (
     write_json,
 )
 from h9s.kubelet.process.watcher import ProcessWatcher
-from h9s.kubelet.runtime import (
+from h9s.kubelet.runtime import process_usage
+from h9s.kubelet.runtime.configs import ContainerConfig, Login, SandboxConfig, Security, Size
+from h9s.kubelet.runtime.interface import (
     GO_ARCHITECTURES,
     AttachOptions,
-    ContainerConfig,
     ContainerSample,
     CreateContainerError,
     ExecOptions,
@@ -54,15 +56,11 @@ from h9s.kubelet.runtime import (
     LogOptions,
     RuntimeFailureError,
     RuntimeInfo,
-    SandboxConfig,
     SandboxError,
-    Size,
     StartContainerError,
 )
-from h9s.kubelet.stats import directories
-from h9s.kubelet.stats.model import ContainerStats, DiskUse, Interface
-from h9s.kubelet.volumes import linux_mounts
-from h9s.kubelet.volumes.remove_tree import remove_tree
+from h9s.kubelet.runtime.observed import CANNOT_RUN, ObservedContainer, ObservedPod, ObservedSandbox
+from h9s.kubelet.runtime.stats import ContainerStats
 from h9s.programs.runner import start_program
 
 _SHIM = Path(__file__).resolve().parent / "shim.py"
@@ -306,7 +304,7 @@ class ProcessRuntime:
             started = read_json(pod.container(parsed.name, parsed.attempt) / "start.json")
             if started is not None and records.is_alive(started):
                 mains[container_id] = int(started["pid"])
-        return await asyncio.to_thread(lambda: usage.stats(mains, usage.processes()))
+        return await asyncio.to_thread(lambda: process_usage.stats(mains, process_usage.processes()))
 
     async def disk_use(self, pod: ObservedPod) -> dict[str, DiskUse]:
         """Return the logs, and the working directory. What programs write elsewhere stays after them."""

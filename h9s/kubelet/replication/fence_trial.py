@@ -16,11 +16,11 @@ import shutil
 from pathlib import Path
 
 from h9s.api.volumes import replication
+from h9s.kubelet.kernel import linux_mounts
 from h9s.kubelet.replication import drbd, fencing, metadata, stack
 from h9s.kubelet.replication.drbd import StepError, run
 from h9s.kubelet.replication.files import MIB
 from h9s.kubelet.replication.kernel_modules import read_if_present
-from h9s.kubelet.volumes import linux_mounts
 
 logger = logging.getLogger(__name__)
 

@@ -16,13 +16,13 @@ from h9s.api.volumes.replication import Offer
 from h9s.clock import system_random
 from h9s.concurrency.time_limit import is_set_within
 from h9s.kubelet.context import NodeContext
-from h9s.kubelet.eviction.policy import Signal
 from h9s.kubelet.replication import drbd, fence_trial, fencing, firewall, stack, support
 from h9s.kubelet.replication.files import MIB, CopyFiles
 from h9s.kubelet.replication.initialization import Initializer
 from h9s.kubelet.replication.observed import Device, Step
 from h9s.kubelet.replication.rollbacks import RollbackCounter
 from h9s.kubelet.replication.steps import JOB, LocalCopy
+from h9s.kubelet.settings.eviction import Signal
 from h9s.network.managed_table import ManagedTable
 from h9s.network.nftables import Nftables, NftablesError
 from h9s.network.table_replacement import removal

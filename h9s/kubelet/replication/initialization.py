@@ -25,8 +25,8 @@ from pathlib import Path
 from typing import NoReturn
 
 from h9s.clock import Clock
+from h9s.concurrency.threads import in_thread
 from h9s.files.durable import sync_paths
-from h9s.kubelet.images.threads import in_thread
 from h9s.kubelet.replication.files import MIB
 
 logger = logging.getLogger(__name__)

@@ -23,13 +23,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from h9s.concurrency.threads import in_thread
 from h9s.files.durable import replace_file
-from h9s.kubelet.images.threads import in_thread
+from h9s.kubelet.kernel import linux_mounts
 from h9s.kubelet.replication import drbd, files, initialization
 from h9s.kubelet.replication.drbd import StepError, run
 from h9s.kubelet.replication.files import DATA, MIB, SNAPSHOT, CopyFiles
 from h9s.kubelet.replication.observed import STAND_ALONE, Attachment, Device
-from h9s.kubelet.volumes import linux_mounts
 
 logger = logging.getLogger(__name__)
 

@@ -7,8 +7,8 @@ import shutil
 from pathlib import Path
 
 from h9s.errors import H9sError
+from h9s.kubelet.kernel import linux_mounts
 from h9s.kubelet.replication import drbd, kernel_modules
-from h9s.kubelet.volumes import linux_mounts
 from h9s.programs.runner import run_to_end
 
 #: Programs, and their packages in Debian and Ubuntu.

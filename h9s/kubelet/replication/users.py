@@ -8,10 +8,10 @@ from contextlib import suppress
 from h9s._pb import core_pb2
 from h9s.concurrency.time_limit import time_limit
 from h9s.kubelet.context import NodeContext
+from h9s.kubelet.pod_workers.pod_worker import PodWorker
 from h9s.kubelet.pods.claim_holds import ClaimKey, Hold
-from h9s.kubelet.pods.observed import ObservedPod, PodIdentity
-from h9s.kubelet.pods.pod_worker import PodWorker
-from h9s.kubelet.runtime import GoneError, RuntimeUnavailableError
+from h9s.kubelet.runtime.interface import GoneError, RuntimeUnavailableError
+from h9s.kubelet.runtime.observed import ObservedPod, PodIdentity
 from h9s.kubelet.status.outage_status import last_seen
 
 #: How long to wait for the engine's list of a pod's containers.

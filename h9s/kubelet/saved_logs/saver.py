@@ -24,10 +24,10 @@ from h9s.api.workloads import pods, saved_logs
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import NotFoundError, RefusedError
-from h9s.kubelet.pods.observed import EXIT_KILLED, ObservedContainer, State
-from h9s.kubelet.runtime import LogOptions, Runtime, RuntimeFailureError, end_of_log
+from h9s.kubelet.runtime.interface import LogOptions, Runtime, RuntimeFailureError, end_of_log
+from h9s.kubelet.runtime.observed import EXIT_KILLED, ObservedContainer, State
+from h9s.kubelet.runtime.timestamps import parse_seconds
 from h9s.kubelet.saved_logs.folder import SavedLogFolder, short_hash
-from h9s.kubelet.status.timestamps import parse_seconds
 
 logger = logging.getLogger(__name__)
 

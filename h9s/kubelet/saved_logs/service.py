@@ -12,8 +12,8 @@ from h9s._pb.saved_logs_pb2 import (
     ReadSavedLogResponse,
 )
 from h9s.errors import H9sError
+from h9s.kubelet.rpc.calls import Context, abort, require_apiserver
 from h9s.kubelet.saved_logs.saver import LogSaver
-from h9s.kubelet.server.calls import Context, abort, require_apiserver
 
 
 class SavedLogsServer(saved_logs_pb2_grpc.SavedLogsServicer):

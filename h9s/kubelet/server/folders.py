@@ -15,8 +15,8 @@ from h9s._pb import host_folders_pb2_grpc
 from h9s._pb.host_folders_pb2 import HostFolder, LookAtFoldersRequest, NodeFolders
 from h9s.api.volumes import host_folders
 from h9s.errors import H9sError
-from h9s.kubelet.server.calls import Context, abort, require_apiserver
-from h9s.kubelet.volumes import linux_mounts
+from h9s.kubelet.kernel import linux_mounts
+from h9s.kubelet.rpc.calls import Context, abort, require_apiserver
 
 #: As the kernel names them. autofs stands for one that is not mounted yet. Other file systems of FUSE, such
 #: as mergerfs and NTFS, are local.

@@ -9,12 +9,12 @@ from contextlib import aclosing
 import grpc.aio
 
 from h9s._pb import images_pb2, images_pb2_grpc
+from h9s.concurrency.threads import steps_in_thread
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import H9sError, InvalidError, NotFoundError, OverloadedError
 from h9s.kubelet.images.store import ArchiveStore, disk_error
-from h9s.kubelet.images.threads import steps_in_thread
 from h9s.kubelet.images.upload import receive
-from h9s.kubelet.server.calls import Context, abort, calling_node, require_apiserver
+from h9s.kubelet.rpc.calls import Context, abort, calling_node, require_apiserver
 
 logger = logging.getLogger(__name__)
 

@@ -34,11 +34,9 @@ from h9s.errors import (
     UnavailableError,
     UsageError,
 )
-from h9s.kubelet.node.usage import UsageMeter
-from h9s.kubelet.node.usage_history import UsageHistory
 from h9s.kubelet.pods.desired_pods import DesiredPods
-from h9s.kubelet.pods.observed import ObservedContainer, State
-from h9s.kubelet.runtime import (
+from h9s.kubelet.rpc.calls import Context, OwnGeneration, abort, require_apiserver
+from h9s.kubelet.runtime.interface import (
     AttachOptions,
     ExecOptions,
     ExecSession,
@@ -46,11 +44,13 @@ from h9s.kubelet.runtime import (
     LogOptions,
     Runtime,
 )
+from h9s.kubelet.runtime.observed import ObservedContainer, State
 from h9s.kubelet.saved_logs.saver import LogSaver
-from h9s.kubelet.server.calls import Context, OwnGeneration, abort, require_apiserver
 from h9s.kubelet.server.folders import FoldersServer
 from h9s.kubelet.server.streaming import drain_requests, relay, relay_exec, whole_input
 from h9s.kubelet.stats.reports import NodeReports
+from h9s.kubelet.stats.usage import UsageMeter
+from h9s.kubelet.stats.usage_history import UsageHistory
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from h9s.kubelet.volume_snapshots.pushes import Pushes
 from h9s.monitoring.metrics import REGISTRY

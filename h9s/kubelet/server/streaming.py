@@ -19,7 +19,7 @@ from h9s._pb import api_pb2
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import RefusedError
-from h9s.kubelet.runtime import ExecOutput, ExecSession
+from h9s.kubelet.runtime.interface import ExecOutput, ExecSession
 
 #: How long to read from a caller before its error is sent.
 _DRAIN_SECONDS = 0.5

@@ -1,4 +1,4 @@
-"""What collectors expect of a kubelet: links to logs, and usage in cAdvisor's and Kubernetes' formats.
+"""Measures the usage of the node and its pods, and serves what collectors expect of a kubelet.
 
-Usage is measured only on request. A value that cannot be measured is None, and is left out of the answers.
+That is links to logs, and usage in the formats of cAdvisor and Kubernetes.
 """

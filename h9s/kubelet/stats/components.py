@@ -6,44 +6,20 @@ import asyncio
 import gzip
 import logging
 import re
-from collections.abc import Iterable, Mapping, Sequence
-from typing import NamedTuple
+from collections.abc import Mapping, Sequence
 
 from h9s.client.http.exchange import get, status_line
 from h9s.concurrency.time_limit import time_limit
-from h9s.config import is_address
-from h9s.errors import RefusedError, UnavailableError, UsageError
+from h9s.errors import RefusedError, UnavailableError
+from h9s.kubelet.settings.components import Component
 from h9s.monitoring.exposition import Exposition, label_text
 
 logger = logging.getLogger(__name__)
 
 _CONTROLLER_MANAGER = "controller-manager"
-_SPEC = re.compile(r"(?P<job>[\w.-]+)(?:/(?P<name>[\w.-]+))?=(?P<address>.+)", re.ASCII)
 _SAMPLE = re.compile(r"(?P<name>[^{ ]+)(?:\{(?P<labels>.*)\})? (?P<value>[^{}]+)")
 #: How long a component may take, in seconds: for its own metrics, and for the states of all objects.
 _TIMEOUT, _STATES_TIMEOUT = 2.0, 25.0
-
-
-class Component(NamedTuple):
-    """A process that serves metrics at "host:port". `name` tells those of one job apart."""
-
-    job: str
-    name: str
-    address: str
-
-
-def parse_components(texts: Iterable[str]) -> tuple[Component, ...]:
-    """From JOB[/NAME]=HOST:PORT. Raises UsageError."""
-    found: dict[tuple[str, str], Component] = {}
-    for text in texts:
-        match = _SPEC.fullmatch(text)
-        if match is None or not is_address(match["address"]):
-            raise UsageError(f"--component-metrics: {text!r} is not of the form JOB[/NAME]=HOST:PORT")
-        job, name = match["job"], match["name"] or match["job"]
-        if (job, name) in found:
-            raise UsageError(f"--component-metrics: {job}/{name} is named twice")
-        found[job, name] = Component(job, name, match["address"])
-    return tuple(found.values())
 
 
 async def all_metrics(node_name: str, own: str, components: Sequence[Component]) -> str:

@@ -16,7 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from h9s.files.checkpoint import json_checkpoint
-from h9s.kubelet.pods.observed import ObservedContainer, PodIdentity
+from h9s.kubelet.runtime.observed import ObservedContainer, PodIdentity
 
 _NAME_MAX = 255
 _ID = re.compile(r"[0-9a-f]{64}")

@@ -8,8 +8,8 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import NoReturn
 
-from h9s.kubelet.pods.observed import ObservedPod, State
-from h9s.kubelet.runtime import Runtime, RuntimeFailureError
+from h9s.kubelet.runtime.interface import Runtime, RuntimeFailureError
+from h9s.kubelet.runtime.observed import ObservedPod, State
 from h9s.kubelet.stats.link_files import LinkFiles, links_of
 
 logger = logging.getLogger(__name__)

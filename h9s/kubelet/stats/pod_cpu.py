@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from h9s.kubelet.pods.observed import ObservedPod
-from h9s.kubelet.stats.model import ContainerStats
+from h9s.kubelet.runtime.observed import ObservedPod
+from h9s.kubelet.runtime.stats import ContainerStats
 
 
 class PodCpuCounters:

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from h9s.kubelet.docker.pause_image import IMAGE as PAUSE_IMAGE
-from h9s.kubelet.pods.observed import OOM_KILLED, ObservedContainer, ObservedPod, PodIdentity
-from h9s.kubelet.stats.model import ClaimedVolume, ContainerStats, Interface, NodeStats, ProbeSeries
+from h9s.kubelet.kernel.counters import Interface
+from h9s.kubelet.metrics import ProbeSeries
+from h9s.kubelet.runtime.observed import OOM_KILLED, ObservedContainer, ObservedPod, PodIdentity
+from h9s.kubelet.runtime.stats import ContainerStats
+from h9s.kubelet.stats.model import ClaimedVolume, NodeStats
 from h9s.monitoring.exposition import Exposition, Samples
+from h9s.syntax.image_names import SANDBOX_IMAGE
 
 _CPU = "The CPU time that it has used."
 _WORKING_SET = "Its memory without caches that can be dropped."
@@ -41,7 +44,7 @@ def cadvisor(node: NodeStats) -> str:
             if container.reason == OOM_KILLED:
                 _of(out, pod.identity, container.name, container.id, container.image).add(*_OOM_EVENTS, 1)
         if pod.sandbox is not None:
-            samples = _of(out, pod.identity, "POD", pod.sandbox.id, PAUSE_IMAGE)
+            samples = _of(out, pod.identity, "POD", pod.sandbox.id, SANDBOX_IMAGE)
             _add_interfaces(samples, node.pod_interfaces.get(pod.identity.uid, ()))
     return out.text()
 

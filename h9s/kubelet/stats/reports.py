@@ -11,15 +11,16 @@ from prometheus_client import generate_latest
 
 from h9s.errors import NotFoundError, UnavailableError
 from h9s.kubelet.context import NodeContext
+from h9s.kubelet.kernel import counters
 from h9s.kubelet.metrics import PROBE_RESULTS
-from h9s.kubelet.node.usage import HostCounters, UsageMeter
-from h9s.kubelet.pods.observed import ObservedPod
 from h9s.kubelet.replication.files import CopyFiles
-from h9s.kubelet.runtime import RuntimeInfo
-from h9s.kubelet.stats import components, kernel, prometheus
+from h9s.kubelet.runtime.interface import RuntimeInfo
+from h9s.kubelet.runtime.observed import ObservedPod
+from h9s.kubelet.stats import components, prometheus
 from h9s.kubelet.stats.model import ClaimedVolume, NodeStats
 from h9s.kubelet.stats.pod_cpu import PodCpuCounters
 from h9s.kubelet.stats.summary import summary
+from h9s.kubelet.stats.usage import HostCounters, UsageMeter
 from h9s.kubelet.stats.volumes import VolumeMeter
 from h9s.monitoring.metrics import REGISTRY
 
@@ -101,13 +102,13 @@ class NodeReports:
             lambda: NodeStats(
                 name=self._node_name,
                 at=self._context.clock.wall(),
-                booted_at=kernel.booted_at(self._host.proc),
+                booted_at=counters.booted_at(self._host.proc),
                 cpu_cores=self._info.cpu_millis / 1000,
                 memory_capacity_bytes=self._info.memory_bytes,
                 cpu_nanos=self._host.cpu_nanos(),
                 working_set_bytes=self._host.memory_bytes(),
-                interface=kernel.default_interface(self._host.proc / "self"),
-                file_system=kernel.file_system(self._context.data_dir),
+                interface=counters.default_interface(self._host.proc / "self"),
+                file_system=counters.file_system(self._context.data_dir),
                 pods=pods,
                 containers=containers,
                 pod_cpu_nanos=pod_cpu_nanos,

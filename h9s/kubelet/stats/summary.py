@@ -6,10 +6,12 @@ import datetime
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from h9s.kubelet.node.usage import CpuRates
-from h9s.kubelet.pods.observed import ObservedPod
-from h9s.kubelet.stats.model import ClaimedVolume, ContainerStats, FileSystem, Interface, NodeStats
+from h9s.kubelet.kernel.counters import FileSystem, Interface
+from h9s.kubelet.runtime.observed import ObservedPod
+from h9s.kubelet.runtime.stats import ContainerStats
+from h9s.kubelet.stats.model import ClaimedVolume, NodeStats
 from h9s.kubelet.stats.prometheus import measured
+from h9s.kubelet.stats.usage import CpuRates
 
 _Document = dict[str, Any]
 

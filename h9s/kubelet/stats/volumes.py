@@ -11,8 +11,8 @@ from h9s.api.volumes.replication import is_replicated
 from h9s.api.workloads.pods import container_statuses
 from h9s.client.client import Client
 from h9s.errors import H9sError
+from h9s.kubelet.kernel import counters
 from h9s.kubelet.replication.files import CopyFiles
-from h9s.kubelet.stats import kernel
 from h9s.kubelet.stats.model import ClaimedVolume
 from h9s.kubelet.volumes.claims import claim_name
 
@@ -53,7 +53,7 @@ class VolumeMeter:
             for volume in pod.spec.volumes:
                 claim = claim_name(pod, volume)
                 path = await self._path(pod, claim) if claim else ""
-                if path and (file_system := await asyncio.to_thread(kernel.file_system, path)) is not None:
+                if path and (file_system := await asyncio.to_thread(counters.file_system, path)) is not None:
                     found.setdefault(pod.metadata.uid, []).append(
                         ClaimedVolume(volume.name, claim, file_system)
                     )

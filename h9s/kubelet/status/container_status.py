@@ -6,13 +6,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from h9s._pb import core_pb2
-from h9s.kubelet.pods import container_roles
+from h9s.kubelet.containers import container_roles
+from h9s.kubelet.pods import readiness
 from h9s.kubelet.pods.actions import Waiting
 from h9s.kubelet.pods.next_actions import creating
-from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod, State
 from h9s.kubelet.pods.sync_state import PodSyncState
-from h9s.kubelet.status import readiness
-from h9s.kubelet.status.timestamps import timestamp
+from h9s.kubelet.runtime.observed import ObservedContainer, ObservedPod, State
+from h9s.kubelet.runtime.timestamps import timestamp
 
 
 @dataclass(frozen=True)

@@ -14,13 +14,13 @@ from h9s.api import conditions
 from h9s.api.cluster.components import RUNTIME_UNAVAILABLE
 from h9s.api.stacks import stack_labels
 from h9s.api.workloads import pods
-from h9s.kubelet.pods import container_roles
-from h9s.kubelet.pods.observed import STARTING, ObservedPod, ObservedSandbox, State
+from h9s.kubelet.containers import container_roles
+from h9s.kubelet.pods import readiness
 from h9s.kubelet.pods.sync_state import PodSyncState, ProbeResult, as_reported
-from h9s.kubelet.status import readiness
+from h9s.kubelet.runtime.observed import STARTING, ObservedPod, ObservedSandbox, State
+from h9s.kubelet.runtime.timestamps import timestamp
 from h9s.kubelet.status.container_status import has_run, has_succeeded
 from h9s.kubelet.status.pod_status import readiness_conditions
-from h9s.kubelet.status.timestamps import timestamp
 
 _GONE = "its processes have exited, and the node's container runtime is not responding"
 _STUCK = "the pod does not work, and the node's container runtime is not responding"

@@ -9,13 +9,14 @@ from h9s.api import conditions
 from h9s.api.cluster.components import NODE_SHUTDOWN
 from h9s.api.stacks import docker_view, stack_labels
 from h9s.api.workloads import pods, resize
-from h9s.kubelet.pods import container_roles, node_shutdown
+from h9s.kubelet.containers import container_roles
+from h9s.kubelet.pods import node_shutdown
 from h9s.kubelet.pods.actions import Waiting
-from h9s.kubelet.pods.observed import ObservedPod
 from h9s.kubelet.pods.restart_policy import DEADLINE_EXCEEDED, is_finished, is_past_deadline
 from h9s.kubelet.pods.sync_state import EVICTED, PodSyncState
+from h9s.kubelet.runtime.observed import ObservedPod
+from h9s.kubelet.runtime.timestamps import timestamp
 from h9s.kubelet.status.container_status import StatusSource, has_run, has_succeeded
-from h9s.kubelet.status.timestamps import timestamp
 
 #: Each is there only while it is true.
 _OCCASIONAL_CONDITIONS = (resize.PENDING, resize.IN_PROGRESS, docker_view.IMAGE_CONDITION)

@@ -23,7 +23,7 @@ from h9s.errors import AdmissionError, ConflictError, H9sError, InvalidError, No
 from h9s.kubelet import metrics
 from h9s.kubelet.containers.container_config import identity
 from h9s.kubelet.pods.node_shutdown import DISRUPTION_TARGET
-from h9s.kubelet.pods.observed import PodIdentity
+from h9s.kubelet.runtime.observed import PodIdentity
 from h9s.kubelet.status.pod_status import OWN_CONDITIONS
 
 logger = logging.getLogger(__name__)

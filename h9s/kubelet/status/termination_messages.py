@@ -12,10 +12,11 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from h9s._pb import core_pb2
+from h9s.kubelet.containers import container_roles
 from h9s.kubelet.containers.start_errors import discreet_reason
-from h9s.kubelet.pods import container_roles
-from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod, State
-from h9s.kubelet.runtime import Mount, Runtime, end_of_log
+from h9s.kubelet.runtime.configs import Mount
+from h9s.kubelet.runtime.interface import Runtime, end_of_log
+from h9s.kubelet.runtime.observed import ObservedContainer, ObservedPod, State
 
 logger = logging.getLogger(__name__)
 

@@ -19,8 +19,8 @@ from pathlib import Path
 from subprocess import DEVNULL, PIPE
 
 from h9s.concurrency.tasks import cancel_and_wait
+from h9s.concurrency.threads import in_thread
 from h9s.errors import DiskFullError, RefusedError, UnsupportedError
-from h9s.kubelet.images.threads import in_thread
 from h9s.kubelet.volume_snapshots.staging import LONGEST_PATH_BYTES
 from h9s.programs.runner import running
 

@@ -22,11 +22,11 @@ from weakref import WeakValueDictionary
 
 from h9s._pb.volumes_pb2 import PersistentVolume
 from h9s.api.volumes import replication
+from h9s.concurrency.threads import in_thread
 from h9s.concurrency.time_limit import is_set_within, time_limit
 from h9s.errors import DiskFullError, RefusedError
 from h9s.kubelet.context import NodeContext
-from h9s.kubelet.eviction.policy import Signal
-from h9s.kubelet.images.threads import in_thread
+from h9s.kubelet.settings.eviction import Signal
 from h9s.kubelet.volume_snapshots import archives, staging
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from h9s.kubelet.volume_snapshots.claim_users import FreezeLimitError as FreezeLimitError

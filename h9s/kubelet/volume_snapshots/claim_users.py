@@ -30,10 +30,10 @@ from h9s.concurrency.tasks import shielded
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import RefusedError
 from h9s.kubelet.context import NodeContext
+from h9s.kubelet.pod_workers.pod_worker import PodWorker
 from h9s.kubelet.pods.claim_holds import ClaimKey, Hold
-from h9s.kubelet.pods.pod_worker import PodWorker
 from h9s.kubelet.pods.restart_policy import restart_policy
-from h9s.kubelet.runtime import GoneError, RuntimeFailureError
+from h9s.kubelet.runtime.interface import GoneError, RuntimeFailureError
 from h9s.kubelet.volume_snapshots import thaw_guard
 
 logger = logging.getLogger(__name__)

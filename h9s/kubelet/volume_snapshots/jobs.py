@@ -21,18 +21,19 @@ from h9s.api.volumes import host_folders, replication, snapshots, storage
 from h9s.api.volumes.snapshots import Order
 from h9s.client.caches.object_watches import ObjectReader
 from h9s.client.retry import is_retriable
+from h9s.concurrency.threads import in_thread
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import ConflictError, DiskFullError, H9sError, NotFoundError, RefusedError
 from h9s.kubelet.context import NodeContext
-from h9s.kubelet.images.threads import in_thread
+from h9s.kubelet.kernel import linux_mounts
+from h9s.kubelet.kernel.remove_tree import remove_tree
 from h9s.kubelet.volume_snapshots import archives, transfer
 from h9s.kubelet.volume_snapshots.captures import Captures
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from h9s.kubelet.volume_snapshots.deliveries import Deliveries
 from h9s.kubelet.volume_snapshots.pushes import Pushes
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
-from h9s.kubelet.volumes import linux_mounts, local_path
-from h9s.kubelet.volumes.remove_tree import remove_tree
+from h9s.kubelet.volumes import local_path
 from h9s.syntax.quantity import format_bytes
 
 logger = logging.getLogger(__name__)

@@ -14,9 +14,9 @@ from h9s.api.volumes import snapshots
 from h9s.client.client import Client
 from h9s.client.informer import Informer, follow_new_kind
 from h9s.errors import H9sError, NotFoundError
+from h9s.kubelet.kernel.remove_tree import remove_tree
 from h9s.kubelet.volume_snapshots.jobs import Jobs, job_of
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
-from h9s.kubelet.volumes.remove_tree import remove_tree
 
 logger = logging.getLogger(__name__)
 

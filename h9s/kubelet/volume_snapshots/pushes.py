@@ -15,14 +15,14 @@ from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.stacks.stack_volumes import TOP
 from h9s.api.volumes import replication, storage
 from h9s.client.client import Client
+from h9s.concurrency.threads import in_thread
 from h9s.errors import DiskFullError, RefusedError
-from h9s.kubelet.images.threads import in_thread
+from h9s.kubelet.kernel import linux_mounts
+from h9s.kubelet.kernel.remove_tree import remove_tree
 from h9s.kubelet.pods.claim_holds import ClaimKey
 from h9s.kubelet.volume_snapshots import archives
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
-from h9s.kubelet.volumes import linux_mounts
-from h9s.kubelet.volumes.remove_tree import remove_tree
 
 logger = logging.getLogger(__name__)
 

@@ -21,7 +21,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from h9s.files.durable import ORDINARY, replacing, sync_paths
-from h9s.kubelet.volumes.remove_tree import remove_tree
+from h9s.kubelet.kernel.remove_tree import remove_tree
 
 #: From linux/fcntl.h and linux/fs.h.
 _AT_FDCWD, _RENAME_EXCHANGE = -100, 2

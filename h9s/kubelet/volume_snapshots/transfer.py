@@ -11,11 +11,11 @@ from h9s._pb import core_pb2, snapshots_pb2_grpc
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot, FetchSnapshotRequest, FetchSnapshotResponse
 from h9s.api.volumes import snapshots
 from h9s.client.client import Client
+from h9s.concurrency.threads import in_thread
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import DamagedError, ForbiddenError, H9sError, UnavailableError
-from h9s.kubelet.images.threads import in_thread
-from h9s.kubelet.peers import peer_channel
-from h9s.kubelet.server.calls import Context, abort, calling_node
+from h9s.kubelet.rpc.calls import Context, abort, calling_node
+from h9s.kubelet.rpc.peers import peer_channel
 from h9s.kubelet.volume_snapshots import archives
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
 

@@ -13,9 +13,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.kubelet.stats import directories, kernel
-from h9s.kubelet.stats.model import DiskUse
-from h9s.kubelet.volumes import linux_mounts
+from h9s.kubelet.kernel import counters, directories, linux_mounts
+from h9s.kubelet.kernel.directories import DiskUse
 from h9s.syntax import quantity
 
 #: A size follows the memory that is left in steps of this many bytes.
@@ -55,7 +54,7 @@ class EmptyDirs:
     def _resize(self, volumes: Iterable[tuple[core_pb2.Pod, volumes_pb2.Volume]]) -> None:
         for pod, volume in volumes:
             path = self.path(pod, volume)
-            if not os.path.ismount(path) or (found := kernel.file_system(path)) is None:
+            if not os.path.ismount(path) or (found := counters.file_system(path)) is None:
                 continue
             size = self.tmpfs_size(pod, volume, used=found.used_bytes)
             try:
@@ -68,7 +67,7 @@ class EmptyDirs:
 
     def memory_use(self, pod: core_pb2.Pod) -> int:
         """Return the bytes in the pod's tmpfs volumes."""
-        found = (kernel.file_system(path) for _, path, is_tmpfs in self._volumes(pod) if is_tmpfs)
+        found = (counters.file_system(path) for _, path, is_tmpfs in self._volumes(pod) if is_tmpfs)
         return sum(each.used_bytes for each in found if each is not None)
 
     def disk_use(self, pod: core_pb2.Pod) -> dict[str, DiskUse]:

@@ -19,7 +19,7 @@ from h9s.api.volumes import host_folders, storage
 from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.errors import ConflictError, H9sError, InvalidError, NotFoundError
-from h9s.kubelet.volumes.remove_tree import remove_tree
+from h9s.kubelet.kernel.remove_tree import remove_tree
 
 logger = logging.getLogger(__name__)
 

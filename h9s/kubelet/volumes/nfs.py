@@ -27,7 +27,7 @@ from typing import NamedTuple
 
 from h9s.concurrency.tasks import abandon
 from h9s.kubelet.containers.run_options import VolumeError
-from h9s.kubelet.volumes import linux_mounts
+from h9s.kubelet.kernel import linux_mounts
 from h9s.programs.runner import run_program
 
 logger = logging.getLogger(__name__)

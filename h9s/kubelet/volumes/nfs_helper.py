@@ -14,7 +14,8 @@ import sys
 from pathlib import Path
 
 from h9s.errors import H9sError
-from h9s.kubelet.volumes import linux_mounts, smb_mount
+from h9s.kubelet.kernel import linux_mounts
+from h9s.kubelet.volumes import smb_mount
 
 
 def check(volume: Path, sub_path: str, target: Path) -> bool:

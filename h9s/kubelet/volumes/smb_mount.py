@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from h9s.errors import H9sError
-from h9s.kubelet.volumes import linux_mounts
+from h9s.kubelet.kernel import linux_mounts
 
 #: Options that mount(2) takes as bits: the one that sets a bit, and the one that clears it.
 _FLAGS = {

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 from h9s.kubelet.containers.run_options import ContainerConfigError
-from h9s.kubelet.runtime import Mount
-from h9s.kubelet.volumes import linux_mounts
+from h9s.kubelet.kernel import linux_mounts
+from h9s.kubelet.runtime.configs import Mount
 
 
 def open_sub_path(volume: Path, sub_path: str, *, create: bool) -> int | None:

@@ -10,9 +10,9 @@ from pathlib import Path
 from h9s._pb import core_pb2
 from h9s.api.stacks import stack_labels, stack_volumes
 from h9s.api.workloads import pods
+from h9s.kubelet.containers import container_roles
 from h9s.kubelet.containers.run_options import VolumeError
-from h9s.kubelet.pods import container_roles
-from h9s.kubelet.runtime import RuntimeFailureError
+from h9s.kubelet.runtime.interface import RuntimeFailureError
 
 
 class NeedsClaimError(RuntimeFailureError):

@@ -28,15 +28,16 @@ from h9s.errors import InvalidError
 from h9s.kubelet.containers.environment import Referenced, expand, names_in
 from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.containers.run_options import ContainerConfigError, PodWarning, VolumeError
-from h9s.kubelet.runtime import Mount
-from h9s.kubelet.volumes import linux_mounts, payload, sub_paths, unnamed
+from h9s.kubelet.kernel import linux_mounts
+from h9s.kubelet.kernel.remove_tree import remove_tree
+from h9s.kubelet.runtime.configs import Mount
+from h9s.kubelet.volumes import payload, sub_paths, unnamed
 from h9s.kubelet.volumes.atomic_writer import write_payload
 from h9s.kubelet.volumes.claims import ReplicatedVolumes, claimed_path, require_open_folders
 from h9s.kubelet.volumes.empty_dirs import EmptyDirs
 from h9s.kubelet.volumes.fs_group import set_group_ownership
 from h9s.kubelet.volumes.host_paths import ensure_host_path
 from h9s.kubelet.volumes.nfs import Export, NfsMounts, Source, Use
-from h9s.kubelet.volumes.remove_tree import remove_tree
 from h9s.kubelet.volumes.smb import smb_export
 from h9s.kubelet.volumes.sub_paths import open_sub_path, pin, unpin
 

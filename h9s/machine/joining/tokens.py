@@ -6,7 +6,7 @@ import random
 
 from h9s.client.machines.join_tokens import JoinTokens
 from h9s.errors import UsageError
-from h9s.kubelet.node.join import find_token
+from h9s.kubelet.nodes.join import find_token
 from h9s.machine_parts.settings import MachineSettings
 
 __all__ = ["JoinTokens", "read_token", "read_tokens", "require_token", "with_random_ones"]

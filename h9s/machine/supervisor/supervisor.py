@@ -25,7 +25,7 @@ from pathlib import Path
 
 from h9s import __version__
 from h9s.clock import Clock
-from h9s.kubelet import oom_scores
+from h9s.kubelet.kernel import oom_scores
 from h9s.machine.supervisor.state import TITLE, ComponentState, SupervisorState
 from h9s.machine.supervisor.watchdog import WATCHDOG, Watchdog
 from h9s.machine_parts.forking import fork_components, name_process

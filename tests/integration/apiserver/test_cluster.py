@@ -30,7 +30,7 @@ from h9s.errors import (
     NotFoundError,
     UnauthenticatedError,
 )
-from h9s.kubelet.node.heartbeats import Heartbeats
+from h9s.kubelet.nodes.heartbeats import Heartbeats
 from tests.builders.nodes import node
 from tests.integration.apiserver.serving import CA, CLOCK, PATIENT, Serving, serving
 from tests.unit.apiserver.support import NODE_1

@@ -4,7 +4,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from h9s.kubelet.runtime import Runtime
+from h9s.kubelet.runtime.interface import Runtime
 from tests.integration.kubelet.drivers import Bench, Driver
 from tests.integration.kubelet.live import Live, living
 

@@ -14,10 +14,11 @@ from h9s.clock import SystemClock
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.labels import Owner
 from h9s.kubelet.docker.runtime import DockerRuntime
-from h9s.kubelet.node.reset import remove_all_pods
-from h9s.kubelet.pods.observed import ObservedContainer, PodIdentity
+from h9s.kubelet.nodes.reset import remove_all_pods
 from h9s.kubelet.process.runtime import ProcessRuntime
-from h9s.kubelet.runtime import ContainerConfig, ExecOptions, LogOptions, Runtime, SandboxConfig
+from h9s.kubelet.runtime.configs import ContainerConfig, SandboxConfig
+from h9s.kubelet.runtime.interface import ExecOptions, LogOptions, Runtime
+from h9s.kubelet.runtime.observed import ObservedContainer, PodIdentity
 from h9s.machine_parts.images.engine import ensure_images
 from h9s.machine_parts.images.recipes import HELLO, HELLO_IMAGE
 from tests.waiting import until

@@ -14,8 +14,8 @@ from pathlib import Path
 import docker
 
 from h9s.kubelet.docker.client import DockerClient
-from h9s.kubelet.runtime import RuntimeUnavailableError
-from h9s.kubelet.volumes import linux_mounts
+from h9s.kubelet.kernel import linux_mounts
+from h9s.kubelet.runtime.interface import RuntimeUnavailableError
 from tests.integration.kubelet.drivers import CLOCK, IMAGE, provide_images
 from tests.waiting import until
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from h9s._pb import core_pb2
+from h9s.kubelet.kernel import linux_mounts
 from h9s.kubelet.pods.desired_pods import PodCheckpoint
-from h9s.kubelet.volumes import linux_mounts
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a small disk")
 

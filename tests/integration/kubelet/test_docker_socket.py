@@ -12,10 +12,10 @@ import uvloop
 
 from cluster.images.published import own_name
 from h9s.clock import SystemClock
-from h9s.kubelet.docker_socket import socket_file
-from h9s.kubelet.docker_socket.api import DockerApi
-from h9s.kubelet.docker_socket.server import serve
-from h9s.kubelet.volumes import linux_mounts
+from h9s.kubelet.docker_view import socket_file
+from h9s.kubelet.docker_view.api import DockerApi
+from h9s.kubelet.docker_view.server import serve
+from h9s.kubelet.kernel import linux_mounts
 
 pytestmark = [pytest.mark.docker, pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")]
 

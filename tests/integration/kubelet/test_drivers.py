@@ -8,15 +8,15 @@ from contextlib import aclosing
 
 import pytest
 
-from h9s.kubelet.pods.observed import EXIT_KILLED, State
-from h9s.kubelet.runtime import (
+from h9s.kubelet.runtime.configs import SandboxConfig
+from h9s.kubelet.runtime.interface import (
     ExecOptions,
     GoneError,
     ImagePullError,
     RuntimeFailureError,
-    SandboxConfig,
     StartContainerError,
 )
+from h9s.kubelet.runtime.observed import EXIT_KILLED, State
 from tests.integration.kubelet.drivers import IMAGE, Bench, Driver, hearing
 from tests.waiting import TIMEOUT_SECONDS, until
 
@@ -367,5 +367,5 @@ async def test_a_best_effort_container_is_the_kernels_first_choice_and_h9s_prote
 ):
     container_id = await bench.run("sh", "-c", "cat /proc/self/oom_score_adj; exec sleep 1000")
     assert await until(lambda: bench.output(container_id)) == b"1000\n"
-    monkeypatch.setattr("h9s.kubelet.oom_scores.is_protected", lambda: True)
+    monkeypatch.setattr("h9s.kubelet.kernel.oom_scores.is_protected", lambda: True)
     assert await bench.exec(container_id, "cat", "/proc/self/oom_score_adj") == (b"1000\n", b"", 0)

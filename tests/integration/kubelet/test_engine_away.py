@@ -10,9 +10,9 @@ import pytest
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.labels import Owner
 from h9s.kubelet.docker.runtime import DockerRuntime
-from h9s.kubelet.node.reset import remove_all_pods
-from h9s.kubelet.pods.observed import State
-from h9s.kubelet.runtime import RuntimeUnavailableError
+from h9s.kubelet.nodes.reset import remove_all_pods
+from h9s.kubelet.runtime.interface import RuntimeUnavailableError
+from h9s.kubelet.runtime.observed import State
 from h9s.kubelet.runtime_choice import open_runtime
 from tests.integration.kubelet.drivers import CLOCK, Bench, Driver, hearing
 from tests.stream_server import StreamServer, held

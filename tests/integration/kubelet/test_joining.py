@@ -12,7 +12,7 @@ from h9s.client.retry import RetryPolicy
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.errors import H9sError, UnauthenticatedError, UsageError
-from h9s.kubelet.node.join import config_path, join
+from h9s.kubelet.nodes.join import config_path, join
 from tests.integration.apiserver.serving import CA, serving
 from tests.waiting import TIMEOUT_SECONDS
 

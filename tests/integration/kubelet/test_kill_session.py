@@ -2,7 +2,7 @@
 
 import subprocess
 
-from h9s.kubelet.process.kill_session import kill_session, session_members
+from h9s.kubelet.kernel.kill_session import kill_session, session_members
 
 
 def test_a_child_that_is_started_in_another_session_during_the_kill_is_killed_too():

@@ -4,7 +4,7 @@ import docker
 import pytest
 
 from h9s.kubelet.docker import labels, pause_image
-from h9s.kubelet.pods.observed import State
+from h9s.kubelet.runtime.observed import State
 from tests.integration.kubelet.drivers import IMAGE, Bench, Driver
 
 pytestmark = pytest.mark.docker

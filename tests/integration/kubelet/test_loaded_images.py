@@ -29,7 +29,7 @@ from h9s.errors import ForbiddenError, OverloadedError, RefusedError
 from h9s.kubelet.images import fetch
 from h9s.kubelet.images.loaded_images import LoadedImages
 from h9s.kubelet.images.store import RESERVE_BYTES, ArchiveStore
-from h9s.kubelet.runtime import ImagePullError
+from h9s.kubelet.runtime.interface import ImagePullError
 from h9s.kubelet.server import images as images_server
 from h9s.kubelet.server.server import serve
 from tests.image_archives import Image, MemoryEngine, docker_archive, sha256, tar

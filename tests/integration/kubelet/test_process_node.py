@@ -13,7 +13,7 @@ import pytest_asyncio
 from h9s._pb import api_pb2, core_pb2
 from h9s.kubelet.process import images, shim
 from h9s.kubelet.process.records import ContainerId, PodDirectory, read_json
-from h9s.kubelet.runtime import RuntimeFailureError
+from h9s.kubelet.runtime.interface import RuntimeFailureError
 from tests.integration.kubelet.drivers import Bench, Driver
 from tests.integration.kubelet.live import living, pod_on_n1
 from tests.integration.ports import free_ports

@@ -13,8 +13,8 @@ import pytest_asyncio
 
 from h9s._pb import core_pb2
 from h9s.kubelet.docker import labels
-from h9s.kubelet.pods.observed import PodIdentity
 from h9s.kubelet.process import records
+from h9s.kubelet.runtime.observed import PodIdentity
 from tests.integration.kubelet.drivers import IMAGE
 from tests.integration.kubelet.live import living, pod_on_n1
 from tests.waiting import TIMEOUT_SECONDS, until

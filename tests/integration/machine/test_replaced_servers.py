@@ -17,7 +17,7 @@ from h9s.client.connection.transport import STATUS, UntrustedServerError
 from h9s.client.daemons.configuration import load_checked
 from h9s.config import ClientConfig
 from h9s.errors import ForbiddenError, H9sError, RefusedError
-from h9s.kubelet.peers import peer_channel
+from h9s.kubelet.rpc.peers import peer_channel
 from h9s.machine.backups.restore import restore
 from h9s.machine.checks.servers import client_configs
 from h9s.machine.commands.status import ask_cluster

@@ -8,9 +8,9 @@ from h9s.clock import SystemClock
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.labels import Owner
 from h9s.kubelet.docker.runtime import DockerRuntime
-from h9s.kubelet.node.reset import remove_all_pods
-from h9s.kubelet.pods.observed import PodIdentity
-from h9s.kubelet.runtime import ContainerConfig, SandboxConfig, Size
+from h9s.kubelet.nodes.reset import remove_all_pods
+from h9s.kubelet.runtime.configs import ContainerConfig, SandboxConfig, Size
+from h9s.kubelet.runtime.observed import PodIdentity
 
 CLOCK, MOUNT, MIB = SystemClock(), Path("/sys/fs/cgroup"), 1 << 20
 POD = Size(250, 500, 64 * MIB)

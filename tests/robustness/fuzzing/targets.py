@@ -31,7 +31,7 @@ from h9s.gateway.encoding import protobuf
 from h9s.gateway.status import StatusError
 from h9s.gateway.streams import spdy_frames
 from h9s.gateway.streams.byte_streams import ProtocolError
-from h9s.kubelet.docker_socket.api import CallError, DockerApi
+from h9s.kubelet.docker_view.api import CallError, DockerApi
 from h9s.presentation import jsonpath
 from h9s.syntax import completion_indexes, cron_schedules, durations, image_names, quantity
 from tests.robustness.fuzzing.choices import Choices

@@ -14,7 +14,7 @@ from h9s.compose import convert
 from h9s.kubelet.containers.container_config import container_config
 from h9s.kubelet.docker.engine_requests import container_body
 from h9s.kubelet.docker.labels import Owner
-from h9s.kubelet.runtime import Mount
+from h9s.kubelet.runtime.configs import Mount
 from h9s.stacks.members import Stack
 from tests.unit.compose.projects import Converted, read
 

@@ -13,8 +13,9 @@ from h9s.kubelet.docker import labels, pause_image
 from h9s.kubelet.docker.runtime import DockerRuntime
 from h9s.kubelet.network.nftables_rules import HostPort
 from h9s.kubelet.network.pod_network import PodNetworkError
-from h9s.kubelet.pods.observed import PodIdentity
-from h9s.kubelet.runtime import ContainerConfig, GoneError, RuntimeFailureError
+from h9s.kubelet.runtime.configs import ContainerConfig
+from h9s.kubelet.runtime.interface import GoneError, RuntimeFailureError
+from h9s.kubelet.runtime.observed import PodIdentity
 
 OWNER = labels.Owner("c1", "n1")
 POD = PodIdentity("uid-1", "default", "web")

@@ -20,7 +20,7 @@ from h9s.kubelet.docker.processes import Process, find_processes
 from h9s.kubelet.probes import manager
 from h9s.kubelet.probes.handlers import ProbedContainer, ProbeTimeoutError, run_probe
 from h9s.kubelet.replication.users import VolumeUsers
-from h9s.kubelet.runtime import RuntimeUnavailableError
+from h9s.kubelet.runtime.interface import RuntimeUnavailableError
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node
 from tests.unit.kubelet.world import assigned_pod

@@ -11,8 +11,8 @@ from google.protobuf.message import Message
 
 from h9s._pb import api_pb2, core_pb2, placement_pb2
 from h9s.errors import AdmissionError, InvalidError, UnsupportedError
-from h9s.kubelet.runtime import Image
-from h9s.kubelet.status.timestamps import timestamp
+from h9s.kubelet.runtime.interface import Image
+from h9s.kubelet.runtime.timestamps import timestamp
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import SETTINGS, Node

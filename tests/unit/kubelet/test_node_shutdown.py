@@ -7,8 +7,8 @@ import asyncio
 from h9s._pb import core_pb2
 from h9s.api import conditions
 from h9s.api.workloads.pods import is_ready
+from h9s.kubelet.kernel import linux_mounts
 from h9s.kubelet.replication.manager import ReplicationManager
-from h9s.kubelet.volumes import linux_mounts
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node
 from tests.unit.kubelet.world import assigned_pod

@@ -2,7 +2,7 @@ import pytest
 
 from h9s._pb import core_pb2
 from h9s.api import conditions
-from h9s.kubelet.pods.observed import State
+from h9s.kubelet.runtime.observed import State
 from tests.unit.kubelet.world import NodeWithPod, assigned_pod, two_containers
 
 

@@ -9,7 +9,8 @@ from h9s.api import conditions
 from h9s.api.workloads import resize
 from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
-from h9s.kubelet.runtime import ContainerSample, RuntimeFailureError, Size
+from h9s.kubelet.runtime.configs import Size
+from h9s.kubelet.runtime.interface import ContainerSample, RuntimeFailureError
 from tests.unit.kubelet.world import NodeWithPod, assigned_pod
 
 RESTARTS_FOR_MEMORY = [{"resource_name": "memory", "restart_policy": "RestartContainer"}]

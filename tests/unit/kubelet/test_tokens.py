@@ -17,11 +17,12 @@ from h9s._pb import access_pb2, core_pb2, volumes_pb2
 from h9s.api.access import token_volume
 from h9s.client.caches.object_watches import ObjectWatches
 from h9s.errors import ForbiddenError, H9sError, UnsupportedError
-from h9s.kubelet.containers import run_options_generator
 from h9s.kubelet.containers.environment import Referenced, TokenSpec
 from h9s.kubelet.containers.resource_fields import Allocatable
-from h9s.kubelet.runtime import Mount
-from h9s.kubelet.volumes import linux_mounts, sub_paths, volume_manager
+from h9s.kubelet.kernel import linux_mounts
+from h9s.kubelet.pod_workers import run_options_generator
+from h9s.kubelet.runtime.configs import Mount
+from h9s.kubelet.volumes import sub_paths, volume_manager
 from h9s.kubelet.volumes.payload import File, payload
 from h9s.kubelet.volumes.tokens import ServiceAccountTokens
 from h9s.testing.fake_api import FakeApi

@@ -14,8 +14,8 @@ from h9s._pb import core_pb2, services_pb2
 from h9s.clock import LoopClock
 from h9s.kubelet.eviction.decisions import Reading
 from h9s.kubelet.howbelet import Howbelet
-from h9s.kubelet.settings import HowbeletSettings, WorkerSettings
-from h9s.kubelet.status.timestamps import timestamp
+from h9s.kubelet.runtime.timestamps import timestamp
+from h9s.kubelet.settings.howbelet import HowbeletSettings, WorkerSettings
 from h9s.testing.fake_api import FakeApi
 from h9s.testing.fake_runtime import FakeRuntime
 from h9s.testing.virtual_loop import InlineExecutor

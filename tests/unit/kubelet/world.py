@@ -15,19 +15,19 @@ from h9s.api.details import NO_DETAILS, Details
 from h9s.api.workloads.pods import container_statuses
 from h9s.errors import UnsupportedError
 from h9s.kubelet.containers.environment import TokenSpec
-from h9s.kubelet.containers.run_options_generator import RunOptionsGenerator
+from h9s.kubelet.pod_workers.pod_worker import PodWorker, SyncResult
+from h9s.kubelet.pod_workers.run_options_generator import RunOptionsGenerator
+from h9s.kubelet.pod_workers.worker_context import WorkerContext
 from h9s.kubelet.pods.claim_holds import ClaimKey, Hold
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
-from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod
-from h9s.kubelet.pods.pod_worker import PodWorker, SyncResult
 from h9s.kubelet.pods.sync_state import HookKind, HookState, ProbeResult
-from h9s.kubelet.pods.worker_context import WorkerContext
 from h9s.kubelet.probes.desired_probes import DesiredProbe, ProbeKey
 from h9s.kubelet.probes.handlers import ProbedContainer
 from h9s.kubelet.probes.manager import ProbeManager
-from h9s.kubelet.settings import WorkerSettings
+from h9s.kubelet.runtime.observed import ObservedContainer, ObservedPod
+from h9s.kubelet.runtime.timestamps import timestamp
+from h9s.kubelet.settings.howbelet import WorkerSettings
 from h9s.kubelet.status.termination_messages import TerminationMessages
-from h9s.kubelet.status.timestamps import timestamp
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from h9s.testing.fake_runtime import FakeRuntime
 from tests.builders.pods import container, pod

@@ -12,7 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from h9s.errors import UsageError
-from h9s.kubelet.runtime import RuntimeFailureError
+from h9s.kubelet.runtime.interface import RuntimeFailureError
 from h9s.machine.commands import image
 from h9s.machine.image.packages import add_packages, installed_packages
 from h9s.machine.image.root import ImageRoot

@@ -16,11 +16,11 @@ from h9s._pb import core_pb2, network_pb2
 from h9s.api.nodes.node_addresses import SOURCE_ADDRESSES, WIREGUARD_KEY
 from h9s.client import Client
 from h9s.client.informer import Informer
+from h9s.kubelet.network.cluster_network import ClusterNetworkWatch
 from h9s.kubelet.network.network_file import NetworkFile
 from h9s.kubelet.network.network_syncer import NetworkSyncer
 from h9s.kubelet.network.peer_routes import NodeRange, Peer
 from h9s.kubelet.network.tunnel_keys import TunnelKeys, public_key
-from h9s.kubelet.node.cluster_network import ClusterNetworkWatch
 from tests.builders.nodes import node
 from tests.integration.apiserver.serving import serving
 from tests.waiting import TIMEOUT_SECONDS, until

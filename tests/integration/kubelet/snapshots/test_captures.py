@@ -20,7 +20,8 @@ from h9s.api.volumes import replication
 from h9s.clock import SystemClock
 from h9s.errors import DiskFullError
 from h9s.kubelet.replication.manager import ReplicationManager
-from h9s.kubelet.runtime import Mount, Runtime, RuntimeFailureError
+from h9s.kubelet.runtime.configs import Mount
+from h9s.kubelet.runtime.interface import Runtime, RuntimeFailureError
 from h9s.kubelet.volume_snapshots import claim_users, thaw_guard
 from h9s.kubelet.volume_snapshots.captures import FreezeLimitError
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers

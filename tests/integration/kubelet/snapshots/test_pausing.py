@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from h9s.kubelet.pods.observed import State
-from h9s.kubelet.runtime import ExecOptions, Mount, Runtime
+from h9s.kubelet.runtime.configs import Mount
+from h9s.kubelet.runtime.interface import ExecOptions, Runtime
+from h9s.kubelet.runtime.observed import State
 from tests.integration.kubelet.drivers import CLOCK, Bench, Driver
 from tests.waiting import expiring, until
 

@@ -17,7 +17,7 @@ from h9s.api.volumes import snapshots
 from h9s.api.workloads import pods
 from h9s.client.objects.undo import ObjectToUndo, undo
 from h9s.errors import ForbiddenError, RefusedError
-from h9s.kubelet.runtime import RuntimeUnavailableError
+from h9s.kubelet.runtime.interface import RuntimeUnavailableError
 from h9s.kubelet.volume_snapshots import transfer
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
 from tests.integration.kubelet.snapshots.two_nodes import POD, Claim, Gate, TwoNodes, small_disk

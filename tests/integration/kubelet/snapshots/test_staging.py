@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from h9s.clock import SystemClock
+from h9s.kubelet.kernel import linux_mounts
 from h9s.kubelet.volume_snapshots import staging
-from h9s.kubelet.volumes import linux_mounts
 from tests.integration.kubelet.snapshots.odd_files import ACL, fill, listing
 from tests.waiting import block_until
 

@@ -21,11 +21,11 @@ from h9s.api.workloads import pods
 from h9s.client.batching import BatchingClient
 from h9s.clock import SystemClock
 from h9s.kubelet.howbelet import Howbelet
+from h9s.kubelet.kernel import linux_mounts
 from h9s.kubelet.server.server import MetricsServer, PodsServer, serve, stop
-from h9s.kubelet.settings import HowbeletSettings, WorkerSettings
+from h9s.kubelet.settings.howbelet import HowbeletSettings, WorkerSettings
 from h9s.kubelet.volume_snapshots import archives, transfer
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
-from h9s.kubelet.volumes import linux_mounts
 from h9s.testing.fake_runtime import FakeRuntime
 from tests.integration.apiserver.serving import CA
 from tests.integration.controllers.control_plane import ControlPlane, control_plane

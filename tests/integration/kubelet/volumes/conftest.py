@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import pytest_asyncio
 
-from h9s.kubelet.volumes import linux_mounts
+from h9s.kubelet.kernel import linux_mounts
 from tests.integration.kubelet.conftest import BOTH
 from tests.integration.kubelet.live import living
 from tests.integration.kubelet.nfs_server import NfsServer

@@ -8,7 +8,7 @@ import stat
 import pytest
 
 from h9s.api.workloads import pods
-from h9s.kubelet.volumes import linux_mounts
+from h9s.kubelet.kernel import linux_mounts
 from tests.integration.kubelet.drivers import IMAGE
 from tests.integration.kubelet.volumes.steps import (
     CONTAINER,

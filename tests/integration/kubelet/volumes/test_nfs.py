@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.kubelet.volumes import linux_mounts
+from h9s.kubelet.kernel import linux_mounts
 from tests.integration.kubelet.volumes.steps import (
     CONTAINER,
     create,

@@ -10,9 +10,11 @@ import pytest
 from cluster.slowness import scaled
 from h9s.kubelet.containers.run_options import VolumeError
 from h9s.kubelet.docker import volume_filling
+from h9s.kubelet.kernel import linux_mounts
 from h9s.kubelet.process import mount_namespace
-from h9s.kubelet.runtime import Mount, RuntimeFailureError
-from h9s.kubelet.volumes import linux_mounts, nfs_helper, sub_paths
+from h9s.kubelet.runtime.configs import Mount
+from h9s.kubelet.runtime.interface import RuntimeFailureError
+from h9s.kubelet.volumes import nfs_helper, sub_paths
 from h9s.kubelet.volumes.nfs import Export, NfsMounts, Use
 from h9s.local_cluster.layout import Layout
 from h9s.local_cluster.manager import wipe

@@ -10,7 +10,7 @@ import pytest
 from h9s._pb import config_pb2, core_pb2, meta_pb2
 from h9s.api.access.token_volume import PATH
 from h9s.api.workloads import pods
-from h9s.kubelet.volumes import linux_mounts
+from h9s.kubelet.kernel import linux_mounts
 from tests.integration.apiserver.serving import CA
 from tests.integration.kubelet.drivers import IMAGE
 from tests.integration.kubelet.live import Live, pod_on_n1

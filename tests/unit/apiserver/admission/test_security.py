@@ -13,7 +13,8 @@ from h9s.apiserver.auth.user_info import SYSTEM
 from h9s.client import operations
 from h9s.errors import ForbiddenError, InvalidError
 from h9s.gateway.responses import add_warnings
-from h9s.kubelet.containers.security_context import Security, non_root_problem
+from h9s.kubelet.containers.security_context import non_root_problem
+from h9s.kubelet.runtime.configs import Security
 from h9s.machine.checks.editors import Access, editor_findings
 from tests.builders.metadata import meta, namespace
 from tests.builders.pods import pod

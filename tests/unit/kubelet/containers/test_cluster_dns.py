@@ -7,7 +7,7 @@ import pytest
 from h9s._pb import core_pb2, network_pb2
 from h9s.kubelet.containers.cluster_dns import ClusterNamesWatch, answers
 from h9s.kubelet.containers.etc_files import ClusterNames
-from h9s.kubelet.containers.run_options_generator import RunOptionsGenerator
+from h9s.kubelet.pod_workers.run_options_generator import RunOptionsGenerator
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from h9s.testing.virtual_loop import VirtualTimeLoop
 from tests.unit.kubelet.world import FakeObjects, FakeRecorder, FakeServices, NoTokens, assigned_pod

@@ -4,7 +4,7 @@ from h9s._pb import core_pb2
 from h9s.kubelet.containers.container_config import container_config, grace_seconds, sandbox_config, spec_hash
 from h9s.kubelet.containers.run_options import ContainerConfigError
 from h9s.kubelet.docker.engine_requests import user_of
-from h9s.kubelet.runtime import Mount, PortMapping
+from h9s.kubelet.runtime.configs import Mount, PortMapping
 from tests.unit.kubelet.world import assigned_pod
 
 

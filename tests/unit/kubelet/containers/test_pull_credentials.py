@@ -5,7 +5,8 @@ import pytest
 
 from h9s._pb import config_pb2, meta_pb2
 from h9s.errors import InvalidError
-from h9s.kubelet.containers.pull_credentials import CONFIG_TYPE, OLD_CONFIG_TYPE, Login, logins_of, matching
+from h9s.kubelet.containers.pull_credentials import CONFIG_TYPE, OLD_CONFIG_TYPE, logins_of, matching
+from h9s.kubelet.runtime.configs import Login
 
 
 def secret(content, type=CONFIG_TYPE, key=".dockerconfigjson"):  # noqa: A002

@@ -8,11 +8,11 @@ from h9s._pb import core_pb2
 from h9s.api.manifests.codec import from_dict
 from h9s.kubelet.containers.container_config import container_config, sandbox_config
 from h9s.kubelet.containers.run_options import ContainerConfigError
-from h9s.kubelet.containers.security_context import Security, non_root_problem, security_of
+from h9s.kubelet.containers.security_context import non_root_problem, security_of
 from h9s.kubelet.docker import labels
 from h9s.kubelet.docker.engine_requests import container_body, sandbox_body
-from h9s.kubelet.pods.observed import ObservedPod, ObservedSandbox, PodIdentity
-from h9s.kubelet.runtime import ContainerConfig
+from h9s.kubelet.runtime.configs import ContainerConfig, Security
+from h9s.kubelet.runtime.observed import ObservedPod, ObservedSandbox, PodIdentity
 
 OWNER = labels.Owner("c", "n")
 

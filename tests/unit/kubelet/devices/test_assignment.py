@@ -10,7 +10,7 @@ from h9s._pb import core_pb2
 from h9s.api.workloads import pods
 from h9s.errors import UsageError
 from h9s.kubelet.devices.assignment import Device, assign, extended_capacity, positions, variable_name
-from h9s.kubelet.devices.patterns import parse_devices
+from h9s.kubelet.settings.devices import parse_devices
 
 A, B, C = (Device(name, name) for name in "abc")
 COUNTS = st.integers(0, 3)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from h9s.kubelet.devices import discovery
 from h9s.kubelet.devices.assignment import Device
-from h9s.kubelet.devices.patterns import parse_devices
+from h9s.kubelet.settings.devices import parse_devices
 
 
 def test_links_count_once_and_only_if_they_lead_to_a_device(tmp_path):

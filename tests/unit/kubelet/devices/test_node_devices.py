@@ -11,9 +11,9 @@ import pytest
 from h9s._pb import core_pb2
 from h9s.kubelet.devices import discovery
 from h9s.kubelet.devices.assignment import Device
-from h9s.kubelet.devices.patterns import parse_devices
 from h9s.kubelet.docker.engine_requests import container_body
 from h9s.kubelet.docker.labels import Owner
+from h9s.kubelet.settings.devices import parse_devices
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node
 from tests.unit.kubelet.world import assigned_pod

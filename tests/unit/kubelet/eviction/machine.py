@@ -7,9 +7,9 @@ from typing import Any
 
 from h9s._pb import core_pb2
 from h9s.kubelet.eviction.decisions import Level, Reading
-from h9s.kubelet.eviction.policy import GI, MI, Signal
-from h9s.kubelet.runtime import ContainerSample
-from h9s.kubelet.stats.model import DiskUse
+from h9s.kubelet.kernel.directories import DiskUse
+from h9s.kubelet.runtime.interface import ContainerSample
+from h9s.kubelet.settings.eviction import GI, MI, Signal
 from tests.unit.client.virtual import until
 from tests.unit.kubelet.virtual_node import Node
 from tests.unit.kubelet.world import assigned_pod

@@ -6,8 +6,8 @@ from typing import Any
 
 from h9s._pb import core_pb2
 from h9s.kubelet.eviction.decisions import Level, PodDisk, Reading, Use, exceeded_limit, pause, victim
-from h9s.kubelet.eviction.policy import MI, Signal
-from h9s.kubelet.stats.model import DiskUse
+from h9s.kubelet.kernel.directories import DiskUse
+from h9s.kubelet.settings.eviction import MI, Signal
 from tests.unit.kubelet.world import assigned_pod, two_containers
 
 #: 60Mi are to be freed.

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from h9s.kubelet import oom_scores
-from h9s.kubelet.eviction.cgroups import PodsCgroup
 from h9s.kubelet.eviction.gauges import Gauges
-from h9s.kubelet.eviction.policy import GI, MI, EvictionPolicy, Signal
+from h9s.kubelet.kernel import oom_scores
+from h9s.kubelet.kernel.cgroups import PodsCgroup
+from h9s.kubelet.kernel.directories import disk_use
 from h9s.kubelet.process.runtime import machine_info
-from h9s.kubelet.stats.directories import disk_use
+from h9s.kubelet.settings.eviction import GI, MI, EvictionPolicy, Signal
 
 
 class Machine:

@@ -6,8 +6,8 @@ import asyncio
 from typing import Any
 
 from h9s.api import conditions
-from h9s.kubelet.eviction.policy import GI, MI
-from h9s.kubelet.stats.model import DiskUse
+from h9s.kubelet.kernel.directories import DiskUse
+from h9s.kubelet.settings.eviction import GI, MI
 from h9s.kubelet.volume_snapshots.captures import Captures
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.eviction.machine import Machine

@@ -14,8 +14,9 @@ from h9s.kubelet.arguments import Arguments
 from h9s.kubelet.docker.image_store import DockerImageStore
 from h9s.kubelet.docker.images import Images
 from h9s.kubelet.images.garbage_collection import ImageGarbageCollector
-from h9s.kubelet.images.garbage_policy import DiskUsage, ImageGcPolicy
-from h9s.kubelet.runtime import GoneError, RuntimeFailureError
+from h9s.kubelet.images.garbage_policy import DiskUsage
+from h9s.kubelet.runtime.interface import GoneError, RuntimeFailureError
+from h9s.kubelet.settings.images import ImageGcPolicy
 from tests.unit.client.virtual import virtual
 
 

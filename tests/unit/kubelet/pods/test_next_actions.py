@@ -6,7 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from h9s._pb import core_pb2
-from h9s.kubelet.pods.observed import State
+from h9s.kubelet.runtime.observed import State
 from tests.unit.kubelet.world import NodeWithPod, assigned_pod
 
 EVENTS = st.sampled_from(

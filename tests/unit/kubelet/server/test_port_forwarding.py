@@ -11,8 +11,8 @@ import pytest
 from h9s._pb import api_pb2
 from h9s.clock import SystemClock
 from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
-from h9s.kubelet.pods.observed import PodIdentity
-from h9s.kubelet.runtime import ContainerConfig, SandboxConfig
+from h9s.kubelet.runtime.configs import ContainerConfig, SandboxConfig
+from h9s.kubelet.runtime.observed import PodIdentity
 from h9s.kubelet.server.server import PodsServer
 from h9s.kubelet.server.streaming import relay
 from h9s.testing.fake_runtime import FakeRuntime

@@ -7,8 +7,9 @@ import os
 import pytest
 
 from h9s.kubelet.docker.cgroup_stats import container_stats, sandbox_interfaces
-from h9s.kubelet.stats import kernel
-from h9s.kubelet.stats.model import ContainerStats, DeviceIo, Interface, Traffic
+from h9s.kubelet.kernel import counters
+from h9s.kubelet.kernel.counters import Interface, Traffic
+from h9s.kubelet.runtime.stats import ContainerStats, DeviceIo
 from tests.unit.kubelet.cgroup_files import ID, version_1, version_2, write
 
 V1 = f"docker/{ID}"
@@ -111,9 +112,9 @@ def test_the_machines_interface_is_that_of_the_default_route(tmp_path):
     head = "Iface Destination Gateway Flags RefCnt Use Metric Mask\n"
     near = "eth0 0000000A 00000000 0001 0 0 0 00FFFFFF\n"
     write(tmp_path, {"net/dev": NET_DEV, "net/route": head + near})
-    assert kernel.default_interface(tmp_path) is None
+    assert counters.default_interface(tmp_path) is None
     write(tmp_path, {"net/route": head + near + "eth0 00000000 0100000A 0003 0 0 0 00000000\n"})
-    assert kernel.default_interface(tmp_path) == ETH0
+    assert counters.default_interface(tmp_path) == ETH0
 
 
 def test_without_the_memory_controller_the_processes_tell(tmp_path):

@@ -10,8 +10,9 @@ from contextlib import asynccontextmanager
 import pytest
 
 from h9s.errors import RefusedError, UsageError
+from h9s.kubelet.settings.components import Component, parse_components
 from h9s.kubelet.stats import components
-from h9s.kubelet.stats.components import Component, all_metrics, merged, object_states, parse_components
+from h9s.kubelet.stats.components import all_metrics, merged, object_states
 from tests.scrapes import Scrape
 
 TEXT = """\

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from h9s.kubelet.node.usage import CpuRates
-from h9s.kubelet.pods.observed import (
+from h9s.kubelet.kernel.counters import FileSystem, Interface, Traffic
+from h9s.kubelet.runtime.observed import (
     OOM_KILLED,
     ObservedContainer,
     ObservedPod,
@@ -13,18 +13,12 @@ from h9s.kubelet.pods.observed import (
     PodIdentity,
     State,
 )
+from h9s.kubelet.runtime.stats import ContainerStats, DeviceIo
 from h9s.kubelet.stats import prometheus
-from h9s.kubelet.stats.model import (
-    ClaimedVolume,
-    ContainerStats,
-    DeviceIo,
-    FileSystem,
-    Interface,
-    NodeStats,
-    Traffic,
-)
+from h9s.kubelet.stats.model import ClaimedVolume, NodeStats
 from h9s.kubelet.stats.pod_cpu import PodCpuCounters
 from h9s.kubelet.stats.summary import summary
+from h9s.kubelet.stats.usage import CpuRates
 from tests.scrapes import Scrape
 
 APP = ObservedContainer("a1", "app", 1, State.RUNNING, image="shop:1", started_at=60.0)

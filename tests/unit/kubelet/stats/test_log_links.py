@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from h9s.kubelet.pods.observed import ObservedContainer, ObservedPod, PodIdentity, State
+from h9s.kubelet.runtime.observed import ObservedContainer, ObservedPod, PodIdentity, State
 from h9s.kubelet.stats.link_files import LinkFiles, links_of, remove_all_links
 from h9s.kubelet.stats.log_links import LogLinks
 from tests.waiting import until

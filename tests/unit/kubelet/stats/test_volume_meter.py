@@ -9,7 +9,8 @@ from unittest.mock import AsyncMock
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.errors import NotFoundError
-from h9s.kubelet.stats import kernel, volumes
+from h9s.kubelet.kernel import counters
+from h9s.kubelet.stats import volumes
 from h9s.kubelet.stats.volumes import VolumeMeter
 
 
@@ -50,7 +51,7 @@ async def test_a_file_system_that_hangs_fails_no_scrape_and_takes_one_thread(tmp
         asked.append(path)
         answers.wait()
 
-    monkeypatch.setattr(kernel, "file_system", hang)
+    monkeypatch.setattr(counters, "file_system", hang)
     monkeypatch.setattr(volumes, "_TIMEOUT", 0.01)
     pod, client = pod_and_client(tmp_path)
     meter, before = VolumeMeter(client), asyncio.all_tasks()

@@ -9,8 +9,8 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from h9s._pb import config_pb2, core_pb2, meta_pb2, volumes_pb2
-from h9s.kubelet.containers.run_options_generator import RunOptionsGenerator
-from h9s.kubelet.runtime import RuntimeFailureError
+from h9s.kubelet.pod_workers.run_options_generator import RunOptionsGenerator
+from h9s.kubelet.runtime.interface import RuntimeFailureError
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from tests.unit.kubelet.world import FakeObjects, FakeRecorder, FakeServices, NoTokens, assigned_pod
 

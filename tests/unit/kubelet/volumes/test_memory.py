@@ -6,7 +6,7 @@ import threading
 from pathlib import Path
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.kubelet.volumes import linux_mounts
+from h9s.kubelet.kernel import linux_mounts
 from h9s.kubelet.volumes.payload import File
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from tests.unit.kubelet.world import assigned_pod

@@ -1,0 +1,96 @@
+"""Keeps the view of one socket current, and on disk."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from pathlib import Path
+from typing import NoReturn
+
+from h9s._pb.core_pb2 import Pod
+from h9s._pb.docker_view_pb2 import DockerView, ReadDockerViewRequest
+from h9s.concurrency.periods import sleep_until_next
+from h9s.concurrency.time_limit import time_limit
+from h9s.errors import H9sError, RefusedError
+from h9s.files.checkpoint import Checkpoint
+from h9s.kubelet.context import NodeContext
+from h9s.kubelet.docker_view.api import DockerApi
+
+logger = logging.getLogger(__name__)
+
+#: Each question checks the pod's rights, and finds another apiserver if one is lost. An answer without news
+#: has only digests.
+_POLL_SECONDS = 1.0
+#: How long the clients of a socket wait for an apiserver before they get the view on disk.
+_CONFIRM_SECONDS = 2.0
+
+
+class ViewFollower:
+    """While no apiserver answers, `api` keeps the last view, also that of an earlier process."""
+
+    def __init__(self, context: NodeContext, pod: Pod, file: Path) -> None:
+        self._context, self._pod = context, pod
+        self._checkpoint = Checkpoint(
+            file, DockerView.FromString, DockerView.SerializeToString, sync="content"
+        )
+        self._view = DockerView()
+        self.api = DockerApi(context.clock)
+
+    async def restore(self) -> bool:
+        """Show the view on disk. Returns whether there is one."""
+        stored = await asyncio.to_thread(self._checkpoint.load)
+        self._view = stored or DockerView()
+        if self._view.parts:
+            self.api.show(self._view)
+        return bool(self._view.parts)
+
+    async def confirm(self) -> None:
+        """Ask once before the socket answers, because the pod may have lost its right while no howbelet
+        asked. If no apiserver answers in time, the view on disk stays."""
+        try:
+            async with time_limit(_CONFIRM_SECONDS):
+                await self.update()
+        except (TimeoutError, H9sError) as error:
+            # `run` asks again at once, and reports the failure.
+            logger.debug("the view of pod %s is not confirmed: %r", self._pod.metadata.name, error)
+
+    async def update(self) -> None:
+        """Ask once. Raises H9sError."""
+        known = {each.digest: each for each in self._view.parts}
+        metadata = self._pod.metadata
+        request = ReadDockerViewRequest(
+            node_name=self._context.settings.node_name,
+            namespace=metadata.namespace,
+            pod=metadata.name,
+            known=known,
+        )
+        try:
+            answer = await self._context.client.docker_view(request)
+        except RefusedError as error:
+            self.api.forbid(error.message)
+            self._view = DockerView()
+            # Unlike saving an empty view, this also works on a full disk.
+            await asyncio.to_thread(self._checkpoint.path.unlink, missing_ok=True)
+            raise
+        if [each.digest for each in answer.parts] != list(known):
+            view = DockerView(parts=[known.get(each.digest, each) for each in answer.parts])
+            self.api.show(view)
+            self._view = view
+            await asyncio.to_thread(self._checkpoint.try_save, view, "the view of a docker.sock")
+
+    async def run(self) -> NoReturn:
+        """Update the view until cancelled."""
+        failure: type[H9sError] | None = None
+        while True:
+            try:
+                await self.update()
+                failure = None
+            except H9sError as error:
+                if type(error) is not failure and isinstance(error, RefusedError):
+                    self._context.recorder.record(self._pod, "Warning", "DockerSocketRefused", error.message)
+                elif type(error) is not failure:
+                    logger.warning(
+                        "the docker.sock of pod %s is not updated: %s", self._pod.metadata.name, error.message
+                    )
+                failure = type(error)
+            await sleep_until_next(_POLL_SECONDS)

@@ -1,1 +1,0 @@
-"""The node: joining the cluster, its Node object, heartbeats, resource usage."""

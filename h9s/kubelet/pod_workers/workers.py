@@ -1,0 +1,105 @@
+"""The workers of a node's pods: makes one for each pod that is woken, and ends all when the machine does."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Collection, Iterable
+from contextlib import aclosing
+from typing import NoReturn
+
+from h9s.api.workloads import pods
+from h9s.concurrency.time_limit import time_limit
+from h9s.kubelet.context import NodeContext
+from h9s.kubelet.pod_workers.pod_worker import PodWorker
+from h9s.kubelet.pod_workers.worker_context import WorkerContext
+from h9s.kubelet.probes.manager import ProbeManager
+from h9s.kubelet.status.termination_messages import TerminationMessages
+
+logger = logging.getLogger(__name__)
+
+#: When the machine shuts down: how long killing containers after their grace period may take.
+_KILL_SECONDS = 2.0
+
+
+class PodWorkers:
+    """A worker stays until nothing is left of its pod."""
+
+    def __init__(self, context: NodeContext) -> None:
+        self._context = context
+        self.message_folder = context.data_dir / "messages"
+        self.by_uid: dict[str, PodWorker] = {}
+        self._group: asyncio.TaskGroup | None = None
+        self._is_shutting_down = False
+
+    def start(self, group: asyncio.TaskGroup, shared: WorkerContext) -> None:
+        """From now on workers run, as tasks of this group."""
+        self._group, self._shared = group, shared
+
+    def wake(self, uid: str) -> None:
+        """Wake the pod's worker; make one if it has none. Does nothing before `start`."""
+        if self._group is None:
+            return
+        worker = self.by_uid.get(uid)
+        if worker is None:
+            worker = self.by_uid[uid] = self._new_worker(uid)
+            self._group.create_task(self._work(worker), name=f"pod {uid}")
+        worker.wake()
+
+    def wake_all(self, uids: Iterable[str]) -> None:
+        """`wake` each of them."""
+        for uid in sorted(uids):
+            self.wake(uid)
+
+    async def follow_runtime(self) -> NoReturn:
+        """Wake a pod's worker when the runtime reports a change."""
+        async with aclosing(self._context.runtime.events()) as events:
+            async for uid in events:
+                if uid:
+                    self.wake(uid)
+                else:
+                    self.wake_all(self.by_uid.keys() | self._context.desired.uids())
+        raise AssertionError("a runtime's events do not end")
+
+    async def end_all(self) -> None:
+        """End all pods within the time that the settings allow: first the ordinary ones, then the critical
+        ones. Those that come later are refused."""
+        self.wake_all(self._context.desired.uids())
+        self._is_shutting_down = True
+        critical = [worker for worker in self.by_uid.values() if self._is_critical(worker.uid)]
+        ordinary = [worker for worker in self.by_uid.values() if worker not in critical]
+        total = self._context.settings.shutdown_grace_seconds
+        for_critical = min(self._context.settings.shutdown_grace_critical_seconds, total) if critical else 0.0
+        await self._end(ordinary, total - for_critical)
+        await self._end(critical, for_critical)
+
+    async def _end(self, workers: Collection[PodWorker], seconds: float) -> None:
+        """End these pods at the same time, within `seconds`."""
+        for worker in workers:
+            worker.shut_down(self._context.clock.wall() + seconds)
+        try:
+            async with time_limit(seconds + _KILL_SECONDS):
+                await asyncio.gather(*(worker.ended.wait() for worker in workers))
+        except TimeoutError:
+            left = [str(worker.observed.identity) for worker in workers if not worker.ended.is_set()]
+            logger.warning("pods that have not ended in time: %s", ", ".join(left))
+
+    def _is_critical(self, uid: str) -> bool:
+        pod = self._context.desired.get(uid)
+        return pod is not None and pods.is_critical(pod)
+
+    def _new_worker(self, uid: str) -> PodWorker:
+        context = self._context
+        probes = ProbeManager(
+            context.runtime, clock=context.clock, recorder=context.recorder, wake=lambda: self.wake(uid)
+        )
+        worker = PodWorker(
+            uid, self._shared, probes, TerminationMessages(uid, context.runtime, self.message_folder)
+        )
+        if self._is_shutting_down:
+            worker.shut_down(context.clock.wall())
+        return worker
+
+    async def _work(self, worker: PodWorker) -> None:
+        await worker.run()
+        del self.by_uid[worker.uid]

@@ -1,0 +1,176 @@
+"""What a runtime is given to create a sandbox or a container, and to pull an image. Only data."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from h9s.api.workloads.container_extras import Extras
+from h9s.kubelet.runtime.observed import PodIdentity
+
+
+@dataclass(frozen=True)
+class Login:
+    """A login for `registry`: a host, optionally with a port and the beginning of a path; each part of the
+    host may be a pattern. `settings`: in the Docker Engine's format."""
+
+    registry: str
+    settings: tuple[tuple[str, str], ...]
+
+    def __repr__(self) -> str:
+        return f"Login({self.registry!r})"
+
+
+@dataclass(frozen=True)
+class PortMapping:
+    """A host port that is forwarded to one of the pod's ports. Protocol is TCP or UDP."""
+
+    container_port: int
+    host_port: int
+    host_ip: str
+    protocol: str
+
+
+@dataclass(frozen=True)
+class Mount:
+    """A directory or file of the host, mounted into a container. Both paths are absolute; `host_path`
+    exists. `propagation`: private, rslave or rshared."""
+
+    host_path: str
+    container_path: str
+    read_only: bool = False
+    propagation: str = "private"
+    #: If it is empty, it first gets what the image has at `container_path`.
+    fill_from_image: bool = False
+    #: Given for a path that the howbelet must not look at, since its server may not answer.
+    is_directory: bool | None = None
+    #: The howbelet has made it for pods, so it may be relabelled. Never true for a hostPath or NFS.
+    is_ours: bool = False
+
+
+@dataclass(frozen=True)
+class DeviceFile:
+    """A device that a container may read and write. `group`: the container joins it; 0: none."""
+
+    host_path: str
+    container_path: str
+    group: int = 0
+
+
+@dataclass(frozen=True)
+class ContainerDevices:
+    """The devices of a container. `gpus`: the UUIDs of NVIDIA's GPUs."""
+
+    files: tuple[DeviceFile, ...] = ()
+    gpus: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class Security:
+    """The merged settings. Numbers are user and group ids; None: not specified."""
+
+    user: int | None = None
+    group: int | None = None
+    #: In place of the image's user: `user` or `user:group`, with names from the image.
+    named_user: str = ""
+    #: The container must not start as root, whatever its image says.
+    non_root: bool = False
+    supplemental_groups: tuple[int, ...] = ()
+    #: Further ones, with names from the image.
+    named_groups: tuple[str, ...] = ()
+    privileged: bool = False
+    read_only_root: bool = False
+    #: Without `CAP_`; `ALL` stands for all.
+    added_capabilities: tuple[str, ...] = ()
+    dropped_capabilities: tuple[str, ...] = ()
+    no_new_privileges: bool = False
+    #: RuntimeDefault, Unconfined, or the path of a profile on the node.
+    seccomp: str = "RuntimeDefault"
+    #: RuntimeDefault, Unconfined, or the name of a profile that the node has loaded.
+    apparmor: str = "RuntimeDefault"
+    #: user, role, type and level, by name; those that were given.
+    selinux: tuple[tuple[str, str], ...] = ()
+    #: /proc without the parts that are hidden by default.
+    unmasked_proc: bool = False
+
+
+@dataclass(frozen=True)
+class SandboxConfig:
+    """The configuration of a sandbox."""
+
+    pod: PodIdentity
+    attempt: int
+    hostname: str
+    ports: tuple[PortMapping, ...] = ()
+    #: The machine's own network, processes or IPC instead of the pod's own.
+    host_network: bool = False
+    host_pid: bool = False
+    host_ipc: bool = False
+    #: Kernel settings of the pod's namespaces.
+    sysctls: tuple[tuple[str, str], ...] = ()
+
+
+class Size(NamedTuple):
+    """What can change in a running container, or what a pod has as a whole. 0: no limit, no request."""
+
+    cpu_request_millis: int = 0
+    cpu_limit_millis: int = 0
+    memory_limit_bytes: int = 0
+
+
+@dataclass(frozen=True)
+class ContainerConfig:
+    """The configuration of a container; all references are resolved."""
+
+    pod: PodIdentity
+    name: str
+    attempt: int
+    sandbox_id: str
+    image: str
+    image_id: str
+    #: Empty: the image's ENTRYPOINT, and its CMD where `args` is empty too.
+    command: tuple[str, ...] = ()
+    args: tuple[str, ...] = ()
+    env: tuple[tuple[str, str], ...] = ()
+    working_dir: str = ""
+    mounts: tuple[Mount, ...] = ()
+    devices: ContainerDevices = ContainerDevices()
+    extras: Extras = field(default_factory=Extras)
+    #: 0: no limit, nothing asked for.
+    cpu_limit_millis: int = 0
+    cpu_request_millis: int = 0
+    memory_limit_bytes: int = 0
+    memory_request_bytes: int = 0
+    #: What it shares with the pod's other containers; None: the pod has no resources as a whole.
+    pod_size: Size | None = None
+    #: Guaranteed, Burstable or BestEffort.
+    qos_class: str = "BestEffort"
+    security: Security = field(default_factory=Security)
+    #: As the image has it; see `Image`.
+    image_user: str = ""
+    #: See `Image`.
+    by_id: bool = False
+    host_pid: bool = False
+    host_ipc: bool = False
+    #: Its processes and those of the pod's other containers see each other.
+    shared_processes: bool = False
+    #: The running container whose PID namespace it joins, if any.
+    target_id: str = ""
+    stdin: bool = False
+    #: Standard input ends with the first who writes to it.
+    stdin_once: bool = False
+    tty: bool = False
+    spec_hash: str = ""
+    grace_seconds: int = 30
+    #: As signal(7) names it; "": the image's, or SIGTERM.
+    stop_signal: str = ""
+    #: With these settings, the image's health check runs: see `stacks.HEALTH_CHECK`.
+    health_check: Mapping[str, int] | None = None
+    #: The pod's.
+    hostname: str = ""
+
+    @property
+    def size(self) -> Size:
+        """The part that a resize changes."""
+        return Size(self.cpu_request_millis, self.cpu_limit_millis, self.memory_limit_bytes)

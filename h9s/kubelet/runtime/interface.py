@@ -1,0 +1,421 @@
+"""The container runtime interface: what every driver implements, like Kubernetes' CRI.
+
+A driver executes single operations and reports what exists. It decides nothing: no restarts, no back-off,
+no clean-up of its own. Everything that it creates has labels by which a restarted howbelet finds it. It
+never reports anything of another howbelet on the same machine.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import AsyncGenerator, AsyncIterable, Collection, Sequence
+from contextlib import aclosing
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Protocol
+
+from h9s.api.details import Details
+from h9s.errors import H9sError
+from h9s.kubelet.kernel.counters import Interface
+from h9s.kubelet.kernel.directories import DiskUse
+from h9s.kubelet.runtime.configs import (
+    ContainerConfig,
+    Login,
+    SandboxConfig,
+    Size,
+)
+from h9s.kubelet.runtime.observed import ObservedPod
+from h9s.kubelet.runtime.stats import ContainerStats
+
+#: By the names that the kernel gives them.
+GO_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm"}
+
+
+class RuntimeFailureError(H9sError):
+    """The runtime could not execute an operation. `waiting_reason`: the reason in a waiting container's
+    status; `event_reason`: the reason of the pod's event."""
+
+    reason = "RuntimeFailure"
+    waiting_reason = "RuntimeFailure"
+    event_reason = "Failed"
+
+
+class RuntimeUnavailableError(RuntimeFailureError):
+    """The runtime does not answer; the state of its pods is unknown."""
+
+    reason = "RuntimeUnavailable"
+
+
+class GoneError(RuntimeFailureError):
+    """There is no sandbox or container of that id (any more)."""
+
+    reason = "Gone"
+
+
+class SandboxError(RuntimeFailureError):
+    """The pod's sandbox could not be created."""
+
+    waiting_reason = "ContainerCreating"
+
+
+class CreateContainerError(RuntimeFailureError):
+    """The runtime refused to create the container."""
+
+    waiting_reason = "CreateContainerError"
+
+
+class StartContainerError(RuntimeFailureError):
+    """The container was created but its program could not be started; it is observed as EXITED with the
+    reason ContainerCannotRun."""
+
+    waiting_reason = "RunContainerError"
+
+
+class ImagePullError(RuntimeFailureError):
+    """The image is not available. `waiting_reason` is ErrImagePull, ErrImageNeverPull or InvalidImageName."""
+
+    def __init__(self, waiting_reason: str, message: str, fault: str = "") -> None:
+        super().__init__(message)
+        self.details = Details(fault).written()
+        self.waiting_reason = waiting_reason
+
+
+@dataclass(frozen=True)
+class RuntimeInfo:
+    """What a node reports about the machine and the runtime."""
+
+    #: `docker://20.10.24`
+    version: str
+    cpu_millis: int
+    memory_bytes: int
+    kernel_version: str
+    os_image: str
+    operating_system: str
+    #: As Go names it: amd64, arm64.
+    architecture: str
+    #: What users should change in the runtime's settings; "" if nothing.
+    warning: str = ""
+    #: A directory on the disk of the images and containers; "" if that is not on this machine.
+    container_folder: str = ""
+    #: Why the runtime does not answer; "" if it does. The rest is then what an earlier howbelet has learned.
+    problem: str = ""
+
+
+@dataclass(frozen=True)
+class Image:
+    """A local image. `pulled`: it was just pulled. `warning`: what the user should know about it, "" if
+    nothing. `user`: the user of its programs, "" for root. `by_id`: its name may mean another image.
+    `volumes`: the paths of its VOLUMEs."""
+
+    id: str
+    user: str = ""
+    pulled: bool = False
+    warning: str = ""
+    by_id: bool = False
+    volumes: tuple[str, ...] = ()
+    #: Its names in registries: `repository@sha256:...`.
+    digests: tuple[str, ...] = ()
+    #: As with containerd's image store, where an image loses its digests with its tag.
+    id_is_digest: bool = False
+    #: A checksum of its layers and settings, which is the same in every engine.
+    content: str = ""
+    size_bytes: int = 0
+    #: When it was built, and when it last got a name here; seconds since 1970, 0 if unknown.
+    created_at: float = 0.0
+    tagged_at: float = 0.0
+
+
+@dataclass(frozen=True)
+class LogOptions:
+    """Selects a part of a container's log. `since`: seconds since 1970; `tail_lines` None: all."""
+
+    follow: bool = False
+    timestamps: bool = False
+    tail_lines: int | None = None
+    since: float | None = None
+
+
+@dataclass(frozen=True)
+class ContainerSample:
+    """The CPU time that a container has used since it started, and its current memory, without caches that
+    can be dropped."""
+
+    cpu_nanos: int
+    memory_bytes: int
+
+
+@dataclass(frozen=True)
+class ExecOptions:
+    """A command to run in a container. Columns and rows matter only with a terminal."""
+
+    command: Sequence[str]
+    stdin: bool = False
+    tty: bool = False
+    columns: int = 0
+    rows: int = 0
+    #: `command` is the arguments of `stack_volumes.ARCHIVE`. Not a probe's or hook's choice: it acts as root.
+    is_archive: bool = False
+
+
+@dataclass(frozen=True)
+class AttachOptions:
+    """How to attach to a container's own program. `logs`: first send the log; the program may have ended.
+    Columns and rows matter only with a terminal."""
+
+    stdin: bool = False
+    logs: bool = False
+    columns: int = 0
+    rows: int = 0
+
+
+@dataclass(frozen=True)
+class ExecOutput:
+    """A piece of output; with a terminal everything is stdout."""
+
+    data: bytes
+    is_stderr: bool = False
+
+
+class ExecSession(Protocol):
+    """A process started by `Runtime.exec`, or attached to by `Runtime.attach`. Must be closed."""
+
+    async def started(self) -> None:
+        """Wait until the program runs or has ended, as far as the runtime knows: `Runtime.exec` may return
+        before."""
+        ...
+
+    def output(self) -> AsyncGenerator[ExecOutput, None]:
+        """Return all output until the process ends; may be iterated once."""
+        ...
+
+    async def write(self, data: bytes) -> None:
+        """Write to its standard input; returns when it can take more. Does nothing once it has ended."""
+        ...
+
+    async def close_stdin(self) -> None:
+        """Close its standard input."""
+        ...
+
+    async def resize(self, columns: int, rows: int) -> None:
+        """Set the size of its terminal."""
+        ...
+
+    async def exit_code(self) -> int:
+        """Its exit code, after the end of `output`. Raises GoneError if its container ended before it
+        could start, and RuntimeUnavailableError if the runtime has lost the code."""
+        ...
+
+    async def kill(self) -> None:
+        """Kill it with all processes that it has started. Raises RuntimeFailureError if that is not
+        possible."""
+        ...
+
+    async def close(self) -> None:
+        """Close the session. What happens to a process that still runs depends on the runtime."""
+        ...
+
+
+class ImageLoader(Protocol):
+    """Changes the images of a runtime without a registry. Every method may raise RuntimeFailureError."""
+
+    async def find(self, image: str) -> str | None:
+        """Return the id of the image with this name or id; None if there is none."""
+        ...
+
+    async def load(self, archive: AsyncIterable[bytes]) -> str:
+        """Load an archive of `docker save` that has one image without a name. Returns its id."""
+        ...
+
+    async def tag(self, image_id: str, name: str) -> None:
+        """Give the image this name, which another one may have had."""
+        ...
+
+    async def untag(self, name: str) -> None:
+        """Remove a name, and its image unless that has another name or a running container."""
+        ...
+
+    async def remove_if_unused(self, image_id: str) -> None:
+        """Remove an image unless it has a name or a container."""
+        ...
+
+
+class Engine(Protocol):
+    """The daemon behind a runtime. Containers may outlast it, so only `ping` needs it. Every method may raise
+    RuntimeFailureError."""
+
+    async def ping(self, *, thorough: bool = False) -> None:
+        """Return when it answers, however many operations wait. `thorough`: with all that running a command
+        in a container needs, which costs more."""
+        ...
+
+    async def ended(self, container_ids: Collection[str]) -> set[str] | None:
+        """Return those of these containers that have no process any more; None if that cannot be seen."""
+        ...
+
+    async def stop(self, pod_uid: str, container_ids: Collection[str], *, kill: bool) -> bool:
+        """Send these and all other containers of the pod their stop signal, once, or SIGKILL. Returns whether
+        they had no process left, which proves something only if `ended` can see them."""
+        ...
+
+
+class Runtime(Protocol):
+    """A driver. Every method may raise RuntimeUnavailableError; those that take an id, GoneError.
+
+    An operation that was cancelled or timed out may have happened. Sandboxes and containers are named by
+    pod, name and attempt, so a repetition finds the existing one and never creates a second one.
+    """
+
+    #: `docker`, `process`: the scheme of container ids and of the version.
+    name: str
+    #: Whether containers have a file system of their own, in which anything may be mounted anywhere.
+    has_own_files: bool
+    #: Whether pods have ports of their own, or share the machine's.
+    has_own_network: bool
+    #: None if it has no images.
+    image_loader: ImageLoader | None
+
+    @property
+    def engine(self) -> Engine | None:
+        """None if it needs no daemon."""
+        ...
+
+    async def prepare(self) -> RuntimeInfo:
+        """Connect to the runtime and prepare it for the first pod. Returns its properties."""
+        ...
+
+    async def close(self) -> None:
+        """Disconnect from the runtime; the pods stay."""
+        ...
+
+    async def ensure_image(
+        self, image: str, pull_policy: str, *, has_command: bool, logins: Sequence[Login] = ()
+    ) -> Image:
+        """Make the image available, by the pull policy (Always, IfNotPresent or Never). Raises
+        ImagePullError.
+
+        `has_command`: the container has its own command; a driver without images needs only that.
+        `logins`: the logins to try, in order.
+        """
+        ...
+
+    def unsupported(self, sandbox: SandboxConfig, container: ContainerConfig) -> Sequence[str]:
+        """Return what a container that was just created does not get from the driver, as texts for people."""
+        ...
+
+    async def create_sandbox(self, config: SandboxConfig) -> str:
+        """Create and start a sandbox. Returns its id. Raises SandboxError, leaving nothing behind."""
+        ...
+
+    async def remove_sandbox(self, sandbox_id: str) -> None:
+        """Kill and remove a sandbox. Does nothing if it is gone."""
+        ...
+
+    async def create_container(self, config: ContainerConfig) -> str:
+        """Create a container without starting it. Returns its id. Raises CreateContainerError; GoneError
+        if its sandbox is gone."""
+        ...
+
+    async def start_container(self, container_id: str) -> None:
+        """Start a CREATED container. Raises StartContainerError."""
+        ...
+
+    async def resize_container(self, container_id: str, size: Size) -> Sequence[str]:
+        """Change a running container; a limit is never taken away. Returns what it does not get, as
+        `unsupported` does. Raises RuntimeFailureError."""
+        ...
+
+    async def terminate_container(self, container_id: str) -> None:
+        """Send SIGTERM, or the container's own stop signal. Does not wait."""
+        ...
+
+    async def kill_container(self, container_id: str) -> None:
+        """Send SIGKILL. Does not wait."""
+        ...
+
+    async def pause_container(self, container_id: str) -> None:
+        """Freeze all its processes, and wait for that. It is still observed as running. Does nothing if it
+        is paused or has ended."""
+        ...
+
+    async def unpause_container(self, container_id: str) -> None:
+        """Let a paused container continue. Does nothing if it is not paused."""
+        ...
+
+    def unpause_command(self, container_ids: Sequence[str]) -> list[str]:
+        """Return a program that lets these containers continue without the howbelet."""
+        ...
+
+    async def remove_container(self, container_id: str) -> None:
+        """Remove a container with its log; kill it if it runs. Does nothing if it is gone."""
+        ...
+
+    async def observe(self, pod_uid: str) -> ObservedPod:
+        """Return the sandboxes and containers of one pod."""
+        ...
+
+    async def observe_all(self) -> dict[str, ObservedPod]:
+        """Return all pods of this node that have a sandbox or container, by uid."""
+        ...
+
+    async def sample(self, container_ids: Sequence[str]) -> dict[str, ContainerSample]:
+        """Return the usage of running containers, by id. Containers whose usage is unknown are left out."""
+        ...
+
+    async def stats(self, container_ids: Sequence[str]) -> dict[str, ContainerStats]:
+        """As `sample`, with all that the driver can measure."""
+        ...
+
+    async def disk_use(self, pod: ObservedPod) -> dict[str, DiskUse]:
+        """Return what goes from the disk with each of the pod's containers, by id; under "", what they
+        share."""
+        ...
+
+    async def interfaces(self, sandbox_ids: Sequence[str]) -> dict[str, tuple[Interface, ...]]:
+        """Return the network interfaces of running sandboxes, by id. Those that are unknown are left out."""
+        ...
+
+    async def log_file(self, container_id: str) -> Path | None:
+        """Return the newest file of a started container's log, in CRI's or Docker's format; None if it has
+        none, or is gone."""
+        ...
+
+    def events(self) -> AsyncGenerator[str, None]:
+        """The uid of a pod whenever one of its containers has changed; "" when events may have been missed
+        (at the start, and after every reconnection). Never ends, never raises."""
+        ...
+
+    def logs(self, container_id: str, options: LogOptions) -> AsyncGenerator[bytes, None]:
+        """Return a container's log, both streams in order of arrival. Following ends with the container."""
+        ...
+
+    async def exec(self, container_id: str, options: ExecOptions) -> ExecSession:
+        """Run a command in a running container. Raises GoneError if the container does not run,
+        RuntimeFailureError if the command cannot be started."""
+        ...
+
+    async def attach(self, container_id: str, options: AttachOptions) -> ExecSession:
+        """Attach to a container's own program; closing the session does not affect it. Raises GoneError,
+        and UnsupportedError if the driver does not support input."""
+        ...
+
+    async def connect(self, sandbox_id: str, port: int) -> socket.socket:
+        """Open a TCP connection to a port of a pod, if possible from inside its network, so that ports on
+        the pod's loopback address work too. Does not block. Raises OSError as connect(2) does, GoneError
+        if the sandbox does not run."""
+        ...
+
+
+async def end_of_log(
+    runtime: Runtime, container_id: str, *, lines: int, max_bytes: int = 0, timestamps: bool = False
+) -> bytes:
+    """Return the last lines of a container's log, or their last `max_bytes`; empty if it is gone."""
+    output = b""
+    try:
+        async with aclosing(
+            runtime.logs(container_id, LogOptions(tail_lines=lines, timestamps=timestamps))
+        ) as pieces:
+            async for piece in pieces:
+                output = (output + piece)[-max_bytes:]
+    except GoneError:
+        return b""
+    return output

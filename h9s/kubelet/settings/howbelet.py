@@ -1,0 +1,75 @@
+"""The settings of one howbelet, and those of its pod workers."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from h9s._pb import placement_pb2
+from h9s.kubelet.settings.backoff import BackoffPolicy
+from h9s.kubelet.settings.components import Component
+from h9s.kubelet.settings.devices import DevicePattern
+from h9s.kubelet.settings.eviction import EvictionPolicy
+from h9s.kubelet.settings.images import ImageGcPolicy
+
+
+@dataclass(frozen=True)
+class WorkerSettings:
+    """`restart` and `pull`: the back-off for crashes and for image pulls. `runtime_retry`: the back-off
+    for unexpected errors of the runtime. `retry_seconds`: how soon to look again if the runtime is
+    unavailable."""
+
+    host_ip: str
+    restart: BackoffPolicy = field(default_factory=BackoffPolicy)
+    pull: BackoffPolicy = field(default_factory=BackoffPolicy)
+    runtime_retry: BackoffPolicy = field(default_factory=lambda: BackoffPolicy(initial=1.0, maximum=60.0))
+    retry_seconds: float = 1.0
+
+
+@dataclass(frozen=True)
+class HowbeletSettings:
+    """The settings of one howbelet. `address` and `port`: where its own server listens, as published in its
+    Node object. `external_address`: one for clients outside the cluster; "": none.
+
+    `resync_seconds`: how often everything is compared, even without an event. `away_seconds`: how long to
+    wait for the apiservers at the start before using the state of the last run. `unhealthy_seconds`: how
+    long the runtime may be unavailable before pods that have failed are replaced elsewhere.
+    `local_path_directory`: the absolute path for volumes of the built-in provisioner; "": none.
+    """
+
+    node_name: str
+    address: str
+    port: int
+    worker: WorkerSettings
+    external_address: str = ""
+    #: Where it answers Prometheus; 0: nowhere.
+    scrape_port: int = 0
+    resync_seconds: float = 10.0
+    #: For how long after the first start pods wait for the cluster's DNS to answer here.
+    dns_timeout_seconds: float = 3.0
+    away_seconds: float = 5.0
+    unhealthy_seconds: float = 20.0
+    node_refresh_seconds: float = 60.0
+    local_path_directory: str = ""
+    #: The client configuration for DRBD's handler; None: the node takes no copies of replicated volumes.
+    fence_config: Path | None = None
+    #: The absolute path under which the logs of containers are linked; None: nowhere.
+    log_dir: Path | None = None
+    #: How long all pods together may take to end when the machine shuts down, and how much of that is for
+    #: critical pods alone.
+    shutdown_grace_seconds: float = 30.0
+    shutdown_grace_critical_seconds: float = 10.0
+    #: Set at each start; other labels of the node stay.
+    node_labels: Mapping[str, str] = field(default_factory=dict)
+    #: Only for a node that registers for the first time.
+    node_taints: tuple[placement_pb2.Taint, ...] = ()
+    #: The machine's other components, whose metrics the node serves too.
+    components: tuple[Component, ...] = ()
+    devices: tuple[DevicePattern, ...] = ()
+    #: Whether the node offers the machine's GPUs.
+    gpus: bool = False
+    #: Whether it mounts file systems if it has the right to.
+    mounts: bool = True
+    image_gc: ImageGcPolicy = field(default_factory=ImageGcPolicy)
+    eviction: EvictionPolicy = field(default_factory=EvictionPolicy)
