@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from importlib import import_module
-from importlib.util import find_spec
+import base64
 from typing import Any
 
+from h9s import pki
 from h9s.api.images.loaded_images import object_name
 from h9s.api.kinds import KINDS, Kind
 from h9s.api.stacks.stack_labels import STACK_LABEL
@@ -41,9 +41,15 @@ _NOTHING = {
 _POLICY = {"matchConstraints": {"resourceRules": [_NOTHING]}}
 _MUTATION = {"patchType": "JSONPatch", "jsonPatch": {"expression": "[]"}}
 _DIGEST = "sha256:" + 64 * "0"
+#: The spec of each kind that needs one. `_FIELDS` has what kinds need outside their spec.
 _SPECS = {
     "BackupRestore": {"backupName": NAME},
     "BackupTarget": {"url": "/backups"},
+    "CertificateSigningRequest": {
+        "request": base64.b64encode(pki.make_csr("bob")[1]).decode(),
+        "signerName": "kubernetes.io/kube-apiserver-client",
+        "usages": ["client auth"],
+    },
     "ClusterBackup": {"targetName": NAME},
     "ClaimRestore": {"snapshotName": NAME, "claimName": NAME},
     "ClaimSnapshot": {"claimName": NAME},
@@ -58,6 +64,7 @@ _SPECS = {
     "IngressClass": {"controller": "example.com/ingress"},
     "Job": {**_JOB, "manualSelector": True, "selector": _SELECTOR},
     "LimitRange": {"limits": [{"type": "PersistentVolumeClaim", "max": {"storage": "2Gi"}}]},
+    "Maintenance": {"action": "Reboot", "cancelled": True},
     "MutatingAdmissionPolicy": {**_POLICY, "mutations": [_MUTATION], "reinvocationPolicy": "Never"},
     "MutatingAdmissionPolicyBinding": {"policyName": NAME},
     "NetworkPolicy": {"podSelector": {}},
@@ -113,15 +120,8 @@ async def create_examples(admin: Https) -> None:
     await created(admin, f"/apis/example.com/v1/namespaces/{NAMESPACE}/widgets", widget(NAME, size=1))
     for kind in KINDS:
         if kind.kind not in ("Namespace", *_NAMED_OTHERWISE):
-            await created(admin, _collection(kind), {"metadata": {"name": NAME}, **_fields_of(kind)})
-
-
-def _fields_of(kind: Kind) -> dict[str, Any]:
-    """What an object needs beside its name. A new kind has that as `EXAMPLE` in its own test."""
-    test = f"tests.unit.api.validation.test_{kind.plural}"
-    if kind.kind in _FIELDS or not find_spec(test):
-        return _FIELDS.get(kind.kind, {})
-    return getattr(import_module(test), "EXAMPLE", {})
+            fields = _FIELDS.get(kind.kind, {})
+            await created(admin, _collection(kind), {"metadata": {"name": NAME}, **fields})
 
 
 def example_among(names: list[str]) -> str:

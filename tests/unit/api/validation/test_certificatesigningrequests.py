@@ -16,7 +16,6 @@ SPEC = {
     "signerName": "kubernetes.io/kube-apiserver-client",
     "usages": ["client auth"],
 }
-EXAMPLE = {"spec": SPEC}
 
 
 def request(**spec):

@@ -7,7 +7,6 @@ from h9s._pb.maintenance_pb2 import Maintenance, MaintenanceSpec
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.rules import rules_of
 
-EXAMPLE = {"spec": {"action": "Reboot", "cancelled": True}}
 RULES = rules_of(Maintenance)
 
 
