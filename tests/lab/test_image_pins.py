@@ -18,8 +18,8 @@ from h9s._pb.image_pins_pb2 import StandbyImageSet
 from h9s.api.images import image_pins
 from h9s.api.workloads.pods import is_ready
 from h9s.client.client import Client
+from tests.builders.images import docker_archive
 from tests.e2e.support import ForkedHowbectl, pods_of, until
-from tests.image_archives import docker_archive
 from tests.lab.applications.images import ONE, SHOP, TWO
 
 _NUMBERS = count()

@@ -17,6 +17,7 @@ from h9s.client import operations
 from h9s.client.connection.transport import WATCH
 from h9s.errors import CompactedError, ForbiddenError, InvalidError, NotFoundError, UnauthenticatedError
 from tests.builders.access import binding, granted, rule
+from tests.builders.configuration import secret
 from tests.builders.metadata import meta, namespace
 from tests.builders.pods import pod
 from tests.integration.apiserver.serving import serving
@@ -24,9 +25,8 @@ from tests.unit.api.custom_resources.samples import definition, widget
 from tests.unit.apiserver.auth.roles import behind_gateway
 
 
-def secret(name="password", ns="default"):
-    annotations = {"last-applied": "hunter2"}
-    return config_pb2.Secret(metadata=meta(name, ns, annotations=annotations), data={"key": b"hunter2"})
+def annotated_secret(name="password", ns="default"):
+    return secret(name, ns, data={"key": b"hunter2"}, annotations={"last-applied": "hunter2"})
 
 
 async def create_all(client, *objects):
@@ -93,7 +93,7 @@ async def test_who_runs_pods_asks_nodes_for_their_images_and_nothing_else():
 
 async def test_the_past_of_a_namespace_begins_with_its_creation():
     async with serving() as api, api.client() as admin:
-        await create_all(admin, namespace("team"), secret("theirs", "team"))
+        await create_all(admin, namespace("team"), annotated_secret("theirs", "team"))
         earlier = api.store.revision
         await admin.delete(config_pb2.Secret, "theirs", "team")
         await admin.delete(config_pb2.ServiceAccount, "default", "team")
@@ -102,7 +102,7 @@ async def test_the_past_of_a_namespace_begins_with_its_creation():
         ending.metadata.ClearField("finalizers")
         await admin.update(ending)
         editor = binding("edit", "edit", kind="ClusterRole", ns="team")
-        await create_all(admin, namespace("team"), editor, secret("ours", "team"))
+        await create_all(admin, namespace("team"), editor, annotated_secret("ours", "team"))
         key = operations.key_of(config_pb2.Secret, "", "team")
         async with await api.user(admin, "alice") as alice:
             assert len((await admin.history.revisions(key)).changes) == 3
@@ -116,7 +116,7 @@ async def test_the_past_of_a_namespace_begins_with_its_creation():
 
 async def test_the_permission_for_a_request_covers_the_calls_of_a_gateway():
     async with serving() as api, api.client() as admin, api.client("g1", pki.ROLE_GATEWAY) as gateway:
-        await create_all(admin, pod("a"), secret(), *granted(rule("patch", "pods")))
+        await create_all(admin, pod("a"), annotated_secret(), *granted(rule("patch", "pods")))
         user = await admin.create(access_pb2.User(metadata=meta("alice")))
 
         def for_request(verb):
@@ -145,12 +145,12 @@ async def test_the_controller_manager_collects_secrets_without_seeing_them():
         api.client("controller-manager", pki.ROLE_COMPONENT) as manager,
     ):
         before = api.store.revision
-        await admin.create(secret())
+        await admin.create(annotated_secret())
         (seen,) = (await manager.list(config_pb2.Secret)).items
         seen.metadata.owner_references.add(api_version="v1", kind="Pod", name="a", uid="1")
         answers = [seen, await manager.get(config_pb2.Secret, "password", "default")]
         answers += (await manager.commit([operations.update_owners(seen)])).objects
-        assert (await admin.get(config_pb2.Secret, "password", "default")).data == secret().data
+        assert (await admin.get(config_pb2.Secret, "password", "default")).data == annotated_secret().data
         answers.append(await manager.delete(config_pb2.Secret, "password", "default"))
         async with aclosing(
             manager.watch(config_pb2.Secret, after_revision=before, previous=True)
@@ -161,7 +161,7 @@ async def test_the_controller_manager_collects_secrets_without_seeing_them():
         assert len(answers) == 10
         assert "hunter2" not in str(answers)
         with pytest.raises(ForbiddenError, match="old versions of secrets"):
-            await manager.history.revisions(operations.key_of(secret()))
+            await manager.history.revisions(operations.key_of(annotated_secret()))
 
 
 async def test_custom_objects_are_read_until_their_definition_is_deleted():
@@ -197,13 +197,13 @@ async def test_the_audit_log_has_writes_refusals_and_reads_of_secrets(tmp_path):
     path = tmp_path / "audit" / "audit.log"
     async with serving(audit=path) as api, api.client() as admin:
         created = await admin.create(pod("", generate_name="web-"))
-        await admin.create(secret())
+        await admin.create(annotated_secret())
         await admin.list(core_pb2.Pod)
         await admin.get(config_pb2.Secret, "password", "default")
         with pytest.raises(NotFoundError):
             await admin.delete(core_pb2.Pod, "missing", "default")
         bob = admin.delegated(access_pb2.Delegation(impersonate=access_pb2.UserInfo(username="bob")))
-        for refused in (bob.list(config_pb2.Secret), bob.create(secret("other"))):
+        for refused in (bob.list(config_pb2.Secret), bob.create(annotated_secret("other"))):
             with pytest.raises(ForbiddenError):
                 await refused
         await drain(admin.backup())

@@ -13,19 +13,19 @@ from h9s import pki
 from h9s._pb import api_pb2, api_pb2_grpc, config_pb2, core_pb2, history_pb2, history_pb2_grpc
 from h9s.client import EventType, operations
 from h9s.errors import ForbiddenError
-from tests.builders.metadata import meta
+from tests.builders.configuration import config_map, secret
 from tests.builders.pods import pod
 from tests.integration.apiserver.serving import Serving, serving
 
 WORD = b"correct horse"
 
 
-def config_map(name: str) -> config_pb2.ConfigMap:
-    return config_pb2.ConfigMap(metadata=meta(name, "default"), data={"word": "x"})
+def word_config_map(name: str) -> config_pb2.ConfigMap:
+    return config_map(name, data={"word": "x"})
 
 
-def secret(name: str, ns: str = "default") -> config_pb2.Secret:
-    return config_pb2.Secret(metadata=meta(name, ns), data={"word": WORD})
+def word_secret(name: str, ns: str = "default") -> config_pb2.Secret:
+    return secret(name, ns, data={"word": WORD})
 
 
 def user_of(name: str, *, node: str) -> core_pb2.Pod:
@@ -38,7 +38,9 @@ def user_of(name: str, *, node: str) -> core_pb2.Pod:
 async def furnish(api: Serving) -> None:
     async with api.client() as admin:
         for name in ("own", "others", "nobodys"):
-            await admin.commit([operations.create(secret(name)), operations.create(config_map(name))])
+            await admin.commit(
+                [operations.create(word_secret(name)), operations.create(word_config_map(name))]
+            )
         await admin.create(user_of("own", node="n1"))
         await admin.create(user_of("others", node="n2"))
 
@@ -64,7 +66,7 @@ async def test_what_a_pod_of_the_node_refers_to_is_read_and_nothing_else():
             for name in ("others", "nobodys", "missing"):
                 await refused(node.get(config_pb2.Secret, name, "default"))
                 await refused(node.get(config_pb2.ConfigMap, name, "default"))
-                await refused(node.commit([operations.check(secret(name))]))
+                await refused(node.commit([operations.check(word_secret(name))]))
             await refused(node.get(config_pb2.Secret, "own", "h9s-system"))
 
 
@@ -97,8 +99,8 @@ async def test_a_watch_ends_where_the_reference_does():
             watching = node.watch(config_pb2.Secret, "default", name="own", after_revision=1)
             await anext(watching)
             await admin.delete(core_pb2.Pod, "of-own", "default", grace_period_seconds=0)
-            await admin.update(secret("own"))
-            changed = secret("own")
+            await admin.update(word_secret("own"))
+            changed = word_secret("own")
             changed.data["word"] = b"other"
             await admin.update(changed)
             with pytest.raises(ForbiddenError):
@@ -110,7 +112,7 @@ async def test_what_it_was_before_is_not_for_the_node():
         await furnish(api)
         async with api.client("n1", pki.ROLE_NODE) as node, api.client() as admin:
             then = int((await node.get(config_pb2.Secret, "own", "default")).metadata.resource_version)
-            changed = secret("own")
+            changed = word_secret("own")
             changed.data["word"] = b"other"
             await admin.update(changed)
             await refused(node.get(config_pb2.Secret, "own", "default", revision=then))
@@ -133,7 +135,7 @@ async def test_what_it_was_before_is_not_for_the_node():
                 (EventType.DELETED, {})
             ]
             # What comes later comes as to anybody.
-            await admin.create(secret("own"))
+            await admin.create(word_secret("own"))
             batch = await _first_events(watching)
             assert [event.object.data["word"] for event in batch.events] == [WORD]
             await watching.aclose()

@@ -7,20 +7,19 @@ import random
 import pytest
 
 from cluster.slowness import scaled
-from h9s._pb import config_pb2, meta_pb2
+from h9s._pb import config_pb2
 from h9s.apiserver.secret_encryption import add_key
 from h9s.client import Client, RetryPolicy
 from h9s.clock import SystemClock, system_random
 from h9s.errors import TimeoutExpiredError
+from tests.builders.configuration import secret
 from tests.integration.apiserver.replicas import Replicas
 
 WORD = b"correct-horse-battery-staple"
 
 
-def secret() -> config_pb2.Secret:
-    return config_pb2.Secret(
-        metadata=meta_pb2.ObjectMeta(name="password", namespace="default"), data={"word": WORD}
-    )
+def word_secret() -> config_pb2.Secret:
+    return secret(data={"word": WORD})
 
 
 @pytest.fixture
@@ -35,7 +34,7 @@ async def replicas(tmp_path):
 async def test_no_file_of_a_replica_holds_a_secret(replicas):
     await replicas.start("r1")
     async with replicas.client() as client:
-        await client.create(secret())
+        await client.create(word_secret())
         found = await client.get(config_pb2.Secret, "password", "default")
         assert found.data["word"] == WORD
     await replicas.stop("r1")

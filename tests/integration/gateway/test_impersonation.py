@@ -11,7 +11,7 @@ from google.protobuf import descriptor_pool
 
 from cluster.slowness import scaled
 from h9s import pki
-from h9s._pb import config_pb2, meta_pb2
+from h9s._pb import config_pb2
 from h9s.apiserver.auth import authentication
 from h9s.apiserver.rpc import objects
 from h9s.apiserver.rpc.commit_stream import CommitStreamSession
@@ -20,13 +20,10 @@ from h9s.client.connection import grpc_transport
 from h9s.client.connection.transport import STATUS, USER_NAME_KEY, USER_ROLE_KEY, NotConnectedError
 from h9s.client.operations import key_of
 from h9s.errors import ForbiddenError, InvalidError
+from tests.builders.configuration import config_map
 from tests.waiting import until
 
 ALICE, ZOE = pki.Identity("alice", pki.ROLE_ADMIN), pki.Identity("Zoë", pki.ROLE_ADMIN)
-
-
-def config_map(name: str) -> config_pb2.ConfigMap:
-    return config_pb2.ConfigMap(metadata=meta_pb2.ObjectMeta(name=name, namespace="default"))
 
 
 @pytest.fixture

@@ -32,9 +32,10 @@ from h9s.kubelet.images.store import RESERVE_BYTES, ArchiveStore
 from h9s.kubelet.runtime.interface import ImagePullError
 from h9s.kubelet.server import images as images_server
 from h9s.kubelet.server.server import serve
-from tests.image_archives import Image, MemoryEngine, docker_archive, sha256, tar
+from tests.builders.images import Image, docker_archive, sha256, tar
 from tests.integration.apiserver.serving import CA, CLOCK, PATIENT, Serving, serving
 from tests.integration.ports import free_ports
+from tests.memory_engine import MemoryEngine
 from tests.waiting import TIMEOUT_SECONDS, until
 
 ONE = Image(layers=[tar({"file": bytes(200_000)})])

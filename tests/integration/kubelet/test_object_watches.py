@@ -10,12 +10,13 @@ import pytest
 from h9s._pb import config_pb2, core_pb2, meta_pb2
 from h9s.client.caches.object_watches import ObjectWatches
 from h9s.pki import ROLE_NODE
+from tests.builders.configuration import config_map
 from tests.integration.apiserver.serving import serving
 from tests.waiting import until
 
 
-def config_map(name, **data):
-    return config_pb2.ConfigMap(metadata=meta_pb2.ObjectMeta(name=name, namespace="default"), data=data)
+def config_map_with(name, **data):
+    return config_map(name, data=data)
 
 
 def referring(name, *config_maps):
@@ -52,7 +53,7 @@ async def test_an_object_is_followed_from_before_it_exists_until_it_is_gone():
             return await watches.get(config_pb2.ConfigMap, "default", "settings", user="u1")
 
         assert await current() is None
-        stored = await admin.create(config_map("settings", a="1"))
+        stored = await admin.create(config_map_with("settings", a="1"))
 
         async def is_there():
             return await current() == stored
@@ -75,8 +76,8 @@ async def test_users_share_an_object_and_only_they_are_told():
     heard: list[str] = []
     async with serving() as cluster, cluster.client() as admin, watching(cluster, admin, heard) as watches:
         await admin.create(referring("pod", "one", "two"))
-        one = await admin.create(config_map("one"))
-        two = await admin.create(config_map("two"))
+        one = await admin.create(config_map_with("one"))
+        two = await admin.create(config_map_with("two"))
         found = await asyncio.gather(
             *(watches.get(config_pb2.ConfigMap, "default", "one", user=user) for user in ("u1", "u2")),
             watches.get(config_pb2.ConfigMap, "default", "two", user="u2"),

@@ -12,8 +12,8 @@ from dataclasses import replace
 from h9s._pb import core_pb2
 from h9s.api.workloads.pods import is_ready
 from h9s.kubelet.docker import pause_image
+from tests.builders.images import Image, docker_archive, oci_files, tar
 from tests.e2e.support import until
-from tests.image_archives import Image, docker_archive, oci_files, tar
 from tests.lab.outage import Outage
 
 NAMESPACE = "loaded"

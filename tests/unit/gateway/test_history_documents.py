@@ -2,19 +2,22 @@
 
 from h9s._pb import config_pb2, meta_pb2
 from h9s.gateway.own_api.history.documents import MAX_FIELDS, MAX_VALUE_LENGTH, changed_fields, time_text
+from tests.builders.configuration import config_map
 
 
-def config_map(data):
-    return config_pb2.ConfigMap(metadata=meta_pb2.ObjectMeta(name="a"), data=data)
+def config_map_with(data):
+    return config_map("a", "", data=data)
 
 
 def test_a_long_value_is_cut_and_marked():
-    (field,) = changed_fields(config_map({"k": "short"}), config_map({"k": "x" * 10**6}))["fields"]
+    (field,) = changed_fields(config_map_with({"k": "short"}), config_map_with({"k": "x" * 10**6}))["fields"]
     assert field == {"path": "data.k", "before": "short", "after": "x" * MAX_VALUE_LENGTH, "truncated": True}
 
 
 def test_fields_beyond_the_limit_are_counted():
-    before, after = (config_map({f"k{index}": value for index in range(MAX_FIELDS + 7)}) for value in "ab")
+    before, after = (
+        config_map_with({f"k{index}": value for index in range(MAX_FIELDS + 7)}) for value in "ab"
+    )
     found = changed_fields(before, after)
     assert (len(found["fields"]), found["moreFields"]) == (MAX_FIELDS, 7)
 

@@ -11,7 +11,8 @@ from h9s.api.images.loaded_images import fallback_tag
 from h9s.kubelet.docker.image_loader import DockerImageLoader
 from h9s.kubelet.images.engine_images import EngineImages
 from h9s.kubelet.runtime.interface import RuntimeFailureError
-from tests.image_archives import Image, MemoryEngine, docker_archive, sha256
+from tests.builders.images import Image, docker_archive, sha256
+from tests.memory_engine import MemoryEngine
 
 NAME = "shop:1"
 ONE = Image()

@@ -12,7 +12,7 @@ from h9s.clock import SystemClock
 from h9s.errors import DamagedError, OverloadedError, UnavailableError
 from h9s.kubelet.images import fetch
 from h9s.kubelet.images.store import RESERVE_BYTES, ArchiveStore
-from tests.image_archives import sha256
+from tests.builders.images import sha256
 
 CONTENT = b"0123456789"
 SPEC = LoadedImageSpec(image="shop:1", archive=sha256(CONTENT), size_bytes=len(CONTENT))

@@ -8,7 +8,8 @@ from h9s._pb.images_pb2 import LoadedImage
 from h9s.api.images.loaded_images import object_name
 from h9s.errors import InvalidError
 from h9s.syntax.image_names import short_name
-from tests.image_archives import Image, MemoryEngine
+from tests.builders.images import Image
+from tests.memory_engine import MemoryEngine
 from tests.unit.client.virtual import until, virtual
 from tests.unit.kubelet.virtual_node import Node
 from tests.unit.kubelet.world import assigned_pod

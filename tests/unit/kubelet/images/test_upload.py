@@ -17,7 +17,7 @@ from h9s.errors import DiskFullError, InvalidError
 from h9s.kubelet.images.archive import engine_archive, read_images
 from h9s.kubelet.images.store import RESERVE_BYTES, UPLOAD_GRACE_SECONDS, ArchiveStore
 from h9s.kubelet.images.upload import receive
-from tests.image_archives import Image, docker_archive, docker_files, oci_files, sha256, tar, untar
+from tests.builders.images import Image, docker_archive, docker_files, oci_files, sha256, tar, untar
 
 SHOP = Image()
 OTHER = Image(["docker.io/library/other:2", "registry.invalid:5000/a/b:c"], [tar({"a": b"b"}), *SHOP.layers])

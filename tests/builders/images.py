@@ -1,4 +1,4 @@
-"""Image archives as Docker, Podman and BuildKit write them, and an engine in memory that loads them."""
+"""Image archives as Docker, Podman and BuildKit write them."""
 
 from __future__ import annotations
 
@@ -7,19 +7,18 @@ import hashlib
 import io
 import json
 import tarfile
-from collections.abc import AsyncIterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from h9s.kubelet.runtime.interface import RuntimeFailureError
-
 
 def sha256(content: bytes) -> str:
+    """Return the digest of the content, as images name their parts."""
     return f"sha256:{hashlib.sha256(content).hexdigest()}"
 
 
 def tar(files: Mapping[str, bytes | str]) -> bytes:
-    """A text is the target of a link. Ends after two blocks of zeros, as Go's archives do."""
+    """Return an archive that ends after two blocks of zeros, as Go's do. A text is the target of a link."""
     content = b""
     for name, value in files.items():
         info = tarfile.TarInfo(name)
@@ -31,12 +30,15 @@ def tar(files: Mapping[str, bytes | str]) -> bytes:
 
 
 def untar(archive: bytes) -> dict[str, bytes]:
+    """Return the contents of the files in an archive, by their names."""
     with tarfile.open(fileobj=io.BytesIO(archive)) as opened:
         return {each.name: archive[each.offset_data : each.offset_data + each.size] for each in opened}
 
 
 @dataclass(frozen=True)
 class Image:
+    """The contents of an image for one platform."""
+
     names: Sequence[str] = ("shop:1",)
     layers: Sequence[bytes] = (tar({"version": b"1"}),)
     architecture: str = "amd64"
@@ -54,7 +56,7 @@ class Image:
 
 
 def docker_files(*images: Image) -> dict[str, bytes | str]:
-    """As Docker before 25 saves them: a layer that occurs again is a link."""
+    """Return the files that Docker before 25 saves, among which a layer that occurs again is a link."""
     files: dict[str, bytes | str] = {}
     first: dict[bytes, str] = {}
     manifest = []
@@ -69,11 +71,15 @@ def docker_files(*images: Image) -> dict[str, bytes | str]:
 
 
 def docker_archive(*images: Image) -> bytes:
+    """Return the images as `docker save` writes them before Docker 25."""
     return tar(docker_files(*images))
 
 
 def oci_files(annotations: Mapping[str, str], *images: Image) -> dict[str, bytes | str]:
-    """One index for several platforms, with compressed layers, an attestation and platforms left out."""
+    """Return the files of an OCI archive with one index for the platforms of these images.
+
+    Its layers are compressed. The index also names an attestation, and platforms that are left out.
+    """
     files: dict[str, bytes | str] = {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}'}
 
     def blob(content: Any) -> dict[str, Any]:
@@ -93,35 +99,3 @@ def oci_files(annotations: Mapping[str, str], *images: Image) -> dict[str, bytes
         **files,
         "index.json": json.dumps({"manifests": [{**index, "annotations": annotations}]}).encode(),
     }
-
-
-class MemoryEngine:
-    """An `ImageLoader`. `refusal`: what every load fails with."""
-
-    def __init__(self) -> None:
-        self.ids: set[str] = set()
-        self.names: dict[str, str] = {}
-        self.loads = 0
-        self.refusal = ""
-
-    async def find(self, image: str) -> str | None:
-        return image if image in self.ids else self.names.get(image)
-
-    async def load(self, archive: AsyncIterable[bytes]) -> str:
-        files = untar(b"".join([chunk async for chunk in archive]))
-        if self.refusal:
-            raise RuntimeFailureError(self.refusal)
-        (entry,) = json.loads(files["manifest.json"])
-        self.ids.add(image_id := sha256(files[entry["Config"]]))
-        self.loads += 1
-        return image_id
-
-    async def tag(self, image_id: str, name: str) -> None:
-        self.names[name] = image_id
-
-    async def untag(self, name: str) -> None:
-        await self.remove_if_unused(self.names.pop(name))
-
-    async def remove_if_unused(self, image_id: str) -> None:
-        if image_id not in self.names.values():
-            self.ids.discard(image_id)
