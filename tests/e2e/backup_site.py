@@ -41,7 +41,7 @@ class Site:
         return Path(self.get(f"pv {volume}")["spec"]["local"]["path"])
 
     def starts(self):
-        """What the database has found in its two volumes at each start."""
+        """Return what the database has found in its two volumes at each start."""
         file = self.folder("data") / "starts"
         return block_until(lambda: file.exists() and file.read_text().endswith(".") and file.read_text())
 

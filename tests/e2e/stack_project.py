@@ -16,6 +16,8 @@ SLEEPS = "pull_policy: never, stop_grace_period: 0s, command: sleep 9999"
 
 
 class Project:
+    """A stack whose Compose file a test writes and deploys. Its services only sleep."""
+
     def __init__(self, howbectl: Howbectl, folder: Path, name: str) -> None:
         self.howbectl, self.folder, self.name = howbectl, folder, name
 

@@ -41,7 +41,7 @@ def database(kind: str = "StatefulSet", grace: int = 0) -> Any:
 
 
 def running(cluster: SimCluster) -> dict[str, str]:
-    """The nodes of the database's pods, by uid."""
+    """Return the node of each of the database's pods, by the pod's uid."""
     return {
         pod.uid: name
         for name, runtime in cluster.runtimes.items()

@@ -85,7 +85,7 @@ class FakeHowbelet(api_pb2_grpc.PodsServicer, grpc.aio.ServerInterceptor):
 
 @asynccontextmanager
 async def with_howbelet(*, listening=True):
-    """A cluster with a pod that runs on a node whose howbelet is a fake."""
+    """Run a cluster with a pod on a node whose howbelet is a fake."""
     credential = pki.issue(
         CA, common_name="n1", organization=pki.ROLE_NODE, dns_names=[pki.HOWBELET_NAME], server=True
     )

@@ -80,7 +80,7 @@ class Machines:
         await self.plane.until(lambda: sorted(pod.spec.node_name for pod in self.plane.running()) == [*nodes])
 
     async def until_said(self, text: str) -> None:
-        """By a condition of a claim or a pod."""
+        """Wait until the text appears in a claim or a pod, such as in one of its conditions."""
         await self.plane.until(lambda: text in str([*self.plane.all(Claim), *self.plane.all(core_pb2.Pod)]))
 
     async def request(self, name: str, size: str) -> None:

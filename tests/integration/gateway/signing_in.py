@@ -24,7 +24,7 @@ async def browser(gateway):
 
 @pytest.fixture
 def later(monkeypatch):
-    """Sets the clock of all servers forward."""
+    """Return a function that sets the clock of all servers forward by some seconds."""
     wall = CLOCK.wall
     return lambda seconds: monkeypatch.setattr(CLOCK, "wall", lambda: wall() + seconds)
 

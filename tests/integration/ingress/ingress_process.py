@@ -98,7 +98,7 @@ class Running:
                 await self.client.create(obj)
 
     async def until(self, host, expected, path="/"):
-        """Until a request is answered with that status or body."""
+        """Wait until a request is answered with the given status or body."""
 
         async def answer():
             try:

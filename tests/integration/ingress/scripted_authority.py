@@ -35,7 +35,7 @@ def raw(body, status=200, **headers):
 
 @asynccontextmanager
 async def session_with(folder, *, trust=CA.certificate, seconds=TIMEOUT_SECONDS, **handlers):
-    """Gives a session, and the URL below which the handlers are."""
+    """Serve the handlers, and yield a session with the URL below which they are."""
 
     async def handle(request):
         name, base = request.path[1:], f"https://{request.host}"

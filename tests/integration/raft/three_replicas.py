@@ -52,7 +52,7 @@ class Replicas:
             credential.save(folder / f"{name}.crt", folder / f"{name}.key")
 
     async def start(self, name, *, cluster_id="test", tls_of=None, incarnation=0, folder="", moved_to=""):
-        """`moved_to`: where it is now, which the others have not been told."""
+        """Start a replica. `moved_to` is its new address, which the others have not been told."""
         tls_of = tls_of or name
         addresses = {**self.addresses, name: moved_to or self.addresses[name]}
         folder = self.folder / (folder or name)

@@ -14,6 +14,8 @@ NODE_PORTS = {"h1": 30081, "h2": 30082}
 
 
 class Cluster:
+    """The hosts h1 and h2 with their firewalls, and a neighbour that tries to reach them."""
+
     def __init__(self, lab: BareLaboratory) -> None:
         self.lab = lab
         #: The firewalls' rules before h9s came.
@@ -23,7 +25,7 @@ class Cluster:
         return self.lab.run(name, "sh", "-ec", command, timeout=scaled(180))
 
     def is_open(self, name: str, port: int) -> bool:
-        """For a neighbour."""
+        """Return whether the neighbour can connect to a port of a host."""
         with contextlib.suppress(MachineError):
             self.lab.neighbour.run(
                 ["timeout", str(scaled(2)), "bash", "-c", f"</dev/tcp/{self.lab.address(name)}/{port}"]
@@ -32,7 +34,8 @@ class Cluster:
         return False
 
     def await_traffic(self) -> None:
-        """Each pod reaches the other by its name, and a neighbour reaches it through the other's machine."""
+        """Wait until each pod reaches the other by name, and the neighbour reaches it through the other's
+        host."""
         for here, there in (("h1", "h2"), ("h2", "h1")):
             ask = f"howbectl exec web-{here} -- timeout {expiring(3)} wget -qO- web-{there}"
             url = f"http://{self.lab.address(here)}:{NODE_PORTS[there]}"
@@ -45,7 +48,7 @@ class Cluster:
 
 
 def until(condition: Callable[[], bool]) -> None:
-    """A command that fails counts as a condition that does not hold yet."""
+    """Wait until a condition holds. A command that fails counts as a condition that does not hold yet."""
 
     def holds() -> bool:
         try:

@@ -29,6 +29,6 @@ def install_release(lab: BareLaboratory, release: Release, scratch: Path) -> Non
 
 
 def running_versions(lab: BareLaboratory) -> list[str]:
-    """Those of the supervisors."""
+    """Return the version of the supervisor on each host."""
     script = "import json; print(json.load(open('/run/h9s/supervisor.json'))['version'])"
     return [lab.run(name, "python3", "-c", script).strip() for name in lab.topology.hosts]

@@ -38,7 +38,11 @@ def connect_through_wireguard_and_back(cluster: VolumeCluster, volume: Volume) -
 
 
 def cut_the_power_of_postgres(cluster: VolumeCluster, *, as_leader: bool) -> None:
-    """It must commit on the other machine while its own is off, with every row, and get two copies again."""
+    """Cut the power of the machine that runs PostgreSQL.
+
+    The database must commit on the other machine while its own is off, keep every row, and get two copies
+    again.
+    """
     cluster.howbectl("apply", "-f", "-", text=postgres_manifest("replicated"))
     volume = Volume(cluster, "postgres-0")
     with recording_commits(cluster) as recorder:

@@ -75,7 +75,7 @@ class Primary:
 
     @contextmanager
     def reading(self) -> Iterator[None]:
-        """A process has a file of the snapshot open, in a mount namespace of its own."""
+        """Take a snapshot, and let a process keep one of its files open in a mount namespace of its own."""
         self.run("echo read >$live/read")
         self.do("enter", "take", "open")
         reader = self.run("exec 3<$kept/read; unshare -m sleep 1d </dev/null >/dev/null 2>&1 & echo $!")
@@ -87,7 +87,7 @@ class Primary:
 
     @contextmanager
     def with_room(self, size_mib: int) -> Iterator[None]:
-        """The node has about so much left for copies."""
+        """Fill the node's disk until about so much is left for copies."""
 
         def offered() -> int:
             node = ask(self.volume.cluster, lambda client: client.get(Node, self.node))

@@ -68,7 +68,8 @@ def stored(view: View, cls: type) -> list[Any]:
 
 
 def assert_true_to_what_there_is(view: View) -> None:
-    """Every claim of an object is allocated to it, and nothing else is allocated."""
+    """Assert that every address and port of an object is allocated to it, and that nothing else is
+    allocated."""
     owned: dict[str, str] = {}
     for message in (*stored(view, services_pb2.Service), *stored(view, core_pb2.Node)):
         for name in required_allocations(message):

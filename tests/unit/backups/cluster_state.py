@@ -6,6 +6,8 @@ from tests.builders.backups import backup_node
 
 
 class State:
+    """The given objects, on the ready nodes n1 and n2 and the lost node `dead`."""
+
     def __init__(self, *objects):
         self.all = [backup_node("n1"), backup_node("n2"), backup_node("dead", ready="Unknown"), *objects]
 

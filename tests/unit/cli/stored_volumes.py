@@ -21,8 +21,10 @@ from tests.unit.cli.fake_cluster import FakeCluster, FixedClock
 
 
 def store(cluster: FakeCluster, record: ReplicatedVolume, ready: str = "n1 n2", *, ago: int = 3600) -> None:
-    """With the controller's phase, its claim `db`, and the local claim `notes` on n2. The nodes last
-    changed `ago` seconds ago."""
+    """Store the record with the controller's phase, its claim `db`, and the local claim `notes` on n2.
+
+    The readiness of the nodes last changed `ago` seconds ago.
+    """
     now = Timestamp(seconds=int(FixedClock().wall()))
     nodes = {name: named(Node, name) for name in ("n1", "n2")}
     for name, node in nodes.items():
@@ -50,7 +52,8 @@ def stored(cluster: FakeCluster, kind: str) -> list[Any]:
 
 
 def ends(cluster: FakeCluster, kind: str, **status: Any) -> list[Any]:
-    """The one object of the kind gets this status while it is watched. Its spec is added to the result."""
+    """Give the only object of a kind this status once it is watched. Return a list that then gets its
+    spec."""
     specs: list[Any] = []
 
     def end() -> None:

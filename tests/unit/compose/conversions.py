@@ -26,7 +26,10 @@ def objects(text, deployed=None):
 
 
 def mounts(found, service="web"):
-    """By path: `CLAIM/FOLDER`, or the kind of another volume; with `:ro`."""
+    """Return the mounts of a service by their paths.
+
+    Each is `CLAIM/FOLDER` or the kind of another volume, and ends with `:ro` if it is read-only.
+    """
     (spec,) = (
         o.spec.template.spec for o in found if isinstance(o, Deployment) and o.metadata.name == service
     )

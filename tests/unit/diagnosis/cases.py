@@ -82,7 +82,7 @@ def waiting(reason, message=""):
 
 
 def failing(reason, fault, **details):
-    """A pod that waits, and the event that says why."""
+    """Return a pod that waits, and the event that says why."""
     details |= {"container": "app", "waiting": reason.replace("ImagePullBackOff", "ErrImagePull")}
     return [waiting(reason, "it fails"), event("a", "it has failed", "Failed", fault=fault, **details)]
 
@@ -100,7 +100,7 @@ def creating(seconds, owner="web-1"):
 
 
 def told(seconds, details):
-    """The event of the node's controller about `stranded`, so many seconds ago."""
+    """Return the event that the controller of nodes wrote about `stranded` so many seconds ago."""
     found = event("db-0", lost_pods.message_of(details), "NodeNotReady", **details._asdict())
     found.last_timestamp.seconds = START - seconds
     return found
@@ -145,7 +145,7 @@ def stranded():
 
 
 def with_local_volume(seconds, *, provisioner=storage.LOCAL_PATH, home="n1"):
-    """A StatefulSet whose node has been away for so long. There are no events, as after their expiry."""
+    """Return a StatefulSet whose node has been away for so long. It has no events, as after their expiry."""
     lost, silent = stranded(), sized_node("n1", conditions=[SILENT])
     lost.spec.volumes.add().persistent_volume_claim.claim_name = "data"
     silent.status.conditions[0].last_transition_time.seconds = START - seconds
@@ -163,7 +163,7 @@ def served_from(*nodes):
 
 
 def rolling(old, new):
-    """A Deployment with a pod of each version, of which one is ready."""
+    """Return a Deployment with a pod of each version, of which one is ready."""
     old.metadata.owner_references[0].uid = "web-0"
     web, current, *below = deployment(old, new, ready=1)
     for each in (web, current):

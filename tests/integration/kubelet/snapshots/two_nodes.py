@@ -99,7 +99,7 @@ class Node:
         return howbelet
 
     def files(self) -> list[str]:
-        """All that snapshots have on its disk."""
+        """Return all the files that snapshots have on the node's disk."""
         return [path.name for path in self.store.root.glob(".snapshots/*/*")]
 
     def running(self) -> set[str]:
@@ -140,7 +140,7 @@ class TwoNodes:
         return await self.end_of(await self.order_snapshot(name, **spec))
 
     async def restore(self, **spec: Any) -> str:
-        """Why restoring `s` to `data` has failed; "" if it has not."""
+        """Restore the snapshot `s` to the claim `data`. Return why that has failed, or "" if it has not."""
         order = await self.order_restore(**{"snapshot_name": "s", "claim_name": "data", **spec})
         return (await self.end_of(order)).status.message
 

@@ -12,7 +12,7 @@ from h9s.store.state_machine import StateMachine
 
 
 def entry(number):
-    """The entry that writes one key, as it is in the log."""
+    """Return the entry that writes one key, as it is in the log."""
     written = log_pb2.Transaction(
         request_id=api_pb2.RequestId(nonce=b"%016d" % number, issued_at_ms=1),
         mutations=[log_pb2.Mutation(key=f"/sim/Item//{number}", value=b"v")],
@@ -21,7 +21,7 @@ def entry(number):
 
 
 def fill(folder, *, entries=5, snapshot_at=0):
-    """A replica's data: so many entries, the last one not committed."""
+    """Write a replica's data with so many entries, of which the last is not committed."""
     journal = Journal(FileStorage(folder / JOURNAL), identity="c1/r1", segment_bytes=4096)
     journal.setCurrentTerm(2, "r1")
     journal.add(b"\x01", 1, 2)
