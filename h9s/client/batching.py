@@ -48,8 +48,10 @@ _Stream: TypeAlias = Duplex[api_pb2.CommitStreamRequest, api_pb2.CommitStreamRes
 
 
 class BatchingClient(Client):
-    """A Client whose commits share one stream. Each has its own outcome; they are independent and may
-    be executed in any order. Works only within `async with`."""
+    """A Client whose commits share one stream. It works only within `async with`.
+
+    Each commit has its own outcome. They are independent, and may be executed in any order.
+    """
 
     def __init__(
         self,
@@ -99,15 +101,16 @@ class BatchingClient(Client):
         strict: bool = False,
         timeout: float | None = None,
     ) -> asyncio.Future[api_pb2.CommitResponse]:
-        """`commit` without waiting: returns the answer's future. Cancelling that does not stop the
-        commit."""
+        """Start a commit without waiting, and return the future of its answer. Cancelling that does not stop
+        the commit."""
         if self._running is None or self._running.done():
             raise UnavailableError("this client is not running; use it as `async with`")
         return self._commits.submit(operations, dry_run=dry_run, strict=strict, timeout=timeout)
 
 
 def _report_crash(task: asyncio.Task[NoReturn]) -> None:
-    """The stream's task ends only when cancelled. Anything else goes to the loop's exception handler."""
+    """Pass an error of the stream's task to the loop's exception handler. The task should end only when
+    cancelled."""
     if task.cancelled() or task.exception() is None:
         return
     context = {"message": "the commit stream crashed", "exception": task.exception(), "task": task}
@@ -152,7 +155,7 @@ class _PendingCommit:
 
 
 class CommitStream:
-    """Submits commits; `run` sends them to the leader and receives the answers."""
+    """A queue of commits. `run` sends them to the leader and receives the answers."""
 
     def __init__(self, calls: Calls, request_ids: RequestIds) -> None:
         self._calls = calls
@@ -179,7 +182,8 @@ class CommitStream:
         strict: bool = False,
         timeout: float | None,
     ) -> asyncio.Future[api_pb2.CommitResponse]:
-        """Start a commit and return the future of its answer. Arguments and errors as in `Client.commit`."""
+        """Start a commit and return the future of its answer. Arguments and errors are those of
+        `Client.commit`."""
         self._tag = tag = self._tag + 1
         item = api_pb2.CommitStreamRequest.Item(tag=tag)
         request = item.commit
@@ -317,7 +321,7 @@ class CommitStream:
     # -- failures
 
     def _commit_failed(self, tag: int, error: H9sError) -> None:
-        """One commit was answered with an error: retry it, or pass the error on."""
+        """Retry a commit that was answered with an error, or pass the error on."""
         pending = self._pending.get(tag)
         if pending is None:
             return

@@ -135,7 +135,7 @@ class Client:
         return self._connections is not None and self._connections.is_connected(server)
 
     def on_behalf_of(self, user: Identity) -> Client:
-        """`delegated`, for the owner of a certificate."""
+        """Return a client that acts for the owner of a certificate. See `delegated`."""
         return self.delegated(access_pb2.Delegation(name=user.name, role=user.role, uid=user.uid))
 
     def delegated(self, delegation: access_pb2.Delegation) -> Client:
@@ -167,7 +167,7 @@ class Client:
         revision: int = 0,
         metadata_only: bool = False,
     ) -> M:
-        """One object; an empty namespace means the configuration's. `revision`: as it was at that revision.
+        """Return one object, now or as it was at `revision`. An empty namespace means the configuration's.
 
         Reads are linearizable; with `stale_ok` the replica answers from its present state. Raises
         NotFoundError.
@@ -180,8 +180,11 @@ class Client:
         return decode_object(cls, response.object)
 
     async def look_up(self, cls: ClassOrKind[M], name: str, namespace: str = "") -> tuple[M | None, int]:
-        """One object as it is now, None if there is none; and the revision after which a watch for its next
-        changes may start (0: unknown, as for an object that does not exist)."""
+        """Return one object as it is now, or None, and the revision after which a watch for its changes may
+        start.
+
+        The revision is 0 if it is unknown, as for an object that does not exist.
+        """
         key = ops.key_of(cls, name, namespace)
         try:
             response = await self._calls.call_any(methods.GET, api_pb2.GetRequest(key=key))
@@ -231,11 +234,13 @@ class Client:
         metadata_only: bool = False,
         rare_bookmarks: bool = False,
     ) -> AsyncGenerator[WatchBatch[M], None]:
-        """Changes after a revision (default: after now), for as long as the caller iterates.
+        """Yield the changes after a revision, by default after now, for as long as the caller iterates.
 
         Each change comes once, in order; the changes of one transaction come in one batch. A batch without
-        events is a bookmark. Raises CompactedError: list again. Close the generator (`contextlib.aclosing`)
-        to stop. `rare_bookmarks`: they may be half a minute apart, which saves processor time. It is for
+        events is a bookmark. After a CompactedError, list again. Close the generator (`contextlib.aclosing`)
+        to stop.
+
+        With `rare_bookmarks`, bookmarks may be half a minute apart, which saves processor time. That is for
         callers that take each batch at once.
         """
         key = ops.key_of(cls, name, namespace)
@@ -267,9 +272,11 @@ class Client:
     async def watch_kinds(
         self, classes: Iterable[ClassOrKind[ApiObject]], *, after_revision: int, custom_objects: bool = False
     ) -> AsyncGenerator[WatchBatch[ApiObject], None]:
-        """Changes of several kinds, in all namespaces, in one sequence: the changes of one transaction come
-        in one batch whatever their kinds. `custom_objects`: also those of all custom kinds. Everything
-        else is as in `watch`."""
+        """Yield the changes of several kinds, in all namespaces, in one sequence.
+
+        The changes of one transaction come in one batch, whatever their kinds. With `custom_objects`, those
+        of all custom kinds are included. Everything else is as in `watch`.
+        """
         kinds = {kind_of(cls) for cls in classes}
         every_kind = api_pb2.ObjectKey(feature_level=ALL_KINDS_LEVEL)
         async with aclosing(
@@ -281,7 +288,8 @@ class Client:
     async def convert(
         self, objects: Iterable[extensions_pb2.CustomObject], api_version: str
     ) -> Sequence[extensions_pb2.CustomObject]:
-        """Custom objects of one kind in another of its versions. Reads return them as they are stored."""
+        """Return custom objects of one kind in another of its versions. Reads return them as they are
+        stored."""
         request = extensions_pb2.ConvertRequest(objects=objects, api_version=api_version)
         return (
             await self._calls.call_any(methods.CONVERT, request, timeout=_CONVERT_SECONDS, patient=True)
@@ -299,7 +307,8 @@ class Client:
         return await self._write(obj, ops.update(obj), timeout)
 
     async def renew(self, lease: M, *, timeout: float | None = None) -> M:
-        """Like `update`, for a Lease. It may wait a moment, to share its revision with other renewals."""
+        """Update a Lease, as `update` does. The call may wait a moment, to share its revision with other
+        renewals."""
         operation = ops.update(lease)
         operation.renewal = True
         return await self._write(lease, operation, timeout)
@@ -350,13 +359,13 @@ class Client:
         strict: bool = False,
         timeout: float | None = None,
     ) -> api_pb2.CommitResponse:
-        """Return an atomic transaction: all operations at one revision or none, exactly once.
+        """Execute an atomic transaction: all operations at one revision or none, exactly once.
 
-        `strict`: fields without effect are refused; otherwise the answer has a warning.
+        With `strict`, fields without effect are refused; otherwise the answer has a warning.
 
         All attempts have the same request id, through any number of failovers. Raises the error of the first
-        operation that failed (`error.operation` is its index). Only after TimeoutExpiredError (`timeout`
-        seconds; default: the policy's deadline) it is unknown whether the transaction was executed.
+        operation that failed (`error.operation` is its index). Only after TimeoutExpiredError is it unknown
+        whether the transaction was executed. `timeout` is in seconds, and defaults to the policy's deadline.
         """
         request = api_pb2.CommitRequest(operations=operations, dry_run=dry_run, strict=strict)
         attempts = WriteAttempts()
@@ -432,8 +441,8 @@ class Client:
     async def read_saved_log(
         self, request: saved_logs_pb2.ReadSavedLogRequest
     ) -> saved_logs_pb2.ReadSavedLogResponse:
-        """Return the lines of such a log. Raises NotFoundError, and RefusedError if its node does not
-        answer."""
+        """Return the lines of a removed container's log. Raises NotFoundError, and RefusedError if its node
+        does not answer."""
         return await self._calls.call_any(methods.READ_SAVED_LOG, request, patient=True)
 
     async def exec(
@@ -456,10 +465,10 @@ class Client:
     async def port_forward(
         self, start: api_pb2.PortForwardRequest.Start
     ) -> Duplex[api_pb2.PortForwardRequest, api_pb2.PortForwardResponse]:
-        """One TCP connection to a pod's port, through any replica; the start message is already sent.
+        """Open one TCP connection to a pod's port, through any replica; the start message is already sent.
 
         The first answer means that the pod has accepted the connection. Otherwise reading raises RefusedError
-        (nothing listens there, or the pod does not run) or NotFoundError. `cancel()` to stop earlier.
+        (nothing listens there, or the pod does not run) or NotFoundError. Call `cancel()` to stop earlier.
         """
         return await self._open(methods.PORT_FORWARD, api_pb2.PortForwardRequest(start=start))
 
@@ -520,8 +529,10 @@ class Client:
     async def announce_gateway(
         self, address: str, *, stopping: bool = False, proxied: Iterable[str] = (), timeout: float
     ) -> None:
-        """Tell the leader that this gateway serves at "host:port", or that it stops. `proxied`: the
-        namespaces in which its clients watch endpoints."""
+        """Tell the leader that this gateway serves at "host:port", or that it stops.
+
+        `proxied` has the namespaces in which the gateway's clients watch endpoints.
+        """
         request = cluster_pb2.AnnounceGatewayRequest(
             address=address, stopping=stopping, proxied_namespaces=proxied
         )
@@ -541,7 +552,7 @@ class Client:
         return await self._calls.call_any(methods.REVIEW_SELF, request)
 
     async def create_join_token(self, ttl_seconds: int = 0) -> cluster_pb2.CreateJoinTokenResponse:
-        """Return a token that lets machines join; 0: valid for an hour."""
+        """Return a token that lets machines join. If `ttl_seconds` is 0, it is valid for an hour."""
         request = cluster_pb2.CreateJoinTokenRequest(ttl_seconds=ttl_seconds)
         return await self._calls.call_leader(methods.CREATE_JOIN_TOKEN, request)
 
@@ -564,7 +575,7 @@ class Client:
 
 
 class _DelegatingClient(Client):
-    """Shares everything with another client but the transport."""
+    """A client that shares everything with another client but the transport."""
 
     def __init__(self, shared: Client, transport: Transport) -> None:
         vars(self).update(vars(shared))
@@ -572,4 +583,4 @@ class _DelegatingClient(Client):
         self._add_services()
 
     async def close(self) -> None:
-        """Does nothing: the connections belong to the other client."""
+        """Do nothing, because the connections belong to the other client."""

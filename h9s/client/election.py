@@ -54,10 +54,11 @@ _DECAY = 0.97
 
 @dataclass(frozen=True)
 class LeaseTimings:
-    """In seconds. When `lead` is cancelled, it has duration - renew_deadline to finish.
+    """The timings of a leader's lease, in seconds.
 
-    `longest_duration`: the limit up to which the holder extends the lease while renewals are slow. The renew
-    deadline grows in proportion, the interval stays.
+    When `lead` is cancelled, it has duration - renew_deadline to finish. While renewals are slow, the holder
+    extends the lease up to `longest_duration`. The renew deadline grows in proportion, and the interval
+    stays.
     """
 
     duration: float = 3.0
@@ -100,8 +101,11 @@ class LeaderElection:
         retry: RetryPolicy = DEFAULT_POLICY,
         nodes: Collection[core_pb2.Node] | None = None,
     ) -> None:
-        """With `nodes`, an identity `NODE.NAME` tells where a candidate runs. Then two may lead for a
-        moment: if a lost node returns, its candidate acts until its renewal fails."""
+        """Make a candidate that does not lead yet.
+
+        With `nodes`, an identity `NODE.NAME` tells where a candidate runs. Then two may lead for a moment: if
+        a lost node returns, its candidate acts until its renewal fails.
+        """
         self.identity = identity
         self.is_leading = False
         self._client = client

@@ -41,7 +41,7 @@ class _Series:
 
 
 class EventRecorder:
-    """Records events of one component. `run` writes them; without it they are only queued, up to
+    """The queue of one component's events. `run` writes them; without it they are only queued, up to
     `capacity`."""
 
     def __init__(
@@ -54,9 +54,11 @@ class EventRecorder:
         remembered: int = 4096,
         interval: float = 0.5,
     ) -> None:
-        """`capacity`: how many events may wait to be written; more are dropped, and counted.
-        `remembered`: for how many different events repeats are recognised.
-        `interval`: seconds between writes."""
+        """Make a recorder with an empty queue.
+
+        At most `capacity` events wait to be written; more are dropped, and counted. Repeats are recognised
+        for `remembered` different events. `interval` is the seconds between writes.
+        """
         self._client = client
         self._source = core_pb2.EventSource(component=component, host=host)
         self._component = component

@@ -32,8 +32,8 @@ async def load_archive(
 ) -> list[LoadedImage]:
     """Upload an archive, and write a LoadedImage for each of its names, all or none.
 
-    `name`: replaces the archive's own. `size_bytes`: the length of `chunks`, if known. Raises InvalidError
-    for a bad archive, RefusedError if no node takes it, and UploadBrokenError.
+    `name` replaces the archive's own names. `size_bytes` is the length of `chunks`, if known. Raises
+    InvalidError for a bad archive, RefusedError if no node takes it, and UploadBrokenError.
     """
     specs = await _upload(client, chunks, UploadImageRequest.Start(name=name, size_bytes=size_bytes))
     return await name_images(client, specs)
@@ -112,7 +112,8 @@ async def remove_images(client: Client, names: Iterable[str]) -> None:
 
 @dataclass
 class Distribution:
-    """Which nodes have an image. Each node is in one of the first five; values say why."""
+    """Which nodes have an image. Each node is in one of the first five fields, whose values give the
+    reason."""
 
     loaded: list[str] = field(default_factory=list)
     #: These have the archive, but cannot run the image.
@@ -126,7 +127,7 @@ class Distribution:
 
 
 def distribution(image: LoadedImage, nodes: Sequence[core_pb2.Node]) -> Distribution:
-    """Return what the nodes' reports add up to. Pure."""
+    """Return what the nodes' reports about an image add up to."""
     found = Distribution()
     ready = {node.metadata.name for node in loaded_images.ready_nodes(nodes)}
     for node in sorted(nodes, key=lambda node: node.metadata.name):

@@ -59,7 +59,7 @@ async def list_and_watch(
     """List, then watch until cancelled, however long the apiservers are unavailable.
 
     Lists again when the watch cannot continue from its revision. Raises errors that a retry would not fix,
-    such as ForbiddenError. `name`: of what is watched, for the log.
+    such as ForbiddenError. `name` says in the log what is watched.
     """
     is_listed, generation = False, client.config.generation
     while True:
@@ -90,8 +90,11 @@ class Collection(Generic[M]):
     def __init__(
         self, cls: type[M], *, isolate_handlers: bool = False, key: Callable[[M], Key] = key_of
     ) -> None:
-        """`isolate_handlers`: log what a handler raises, and call the next one; otherwise it propagates.
-        `key`: tells objects apart, where namespace and name do not."""
+        """Make an empty collection.
+
+        With `isolate_handlers`, what a handler raises is logged and the next one is called; otherwise it
+        propagates. `key` tells objects apart where namespace and name do not.
+        """
         self.cls = cls
         self.key_of = key
         self._call = call_handler if isolate_handlers else _call_directly
@@ -109,8 +112,8 @@ class Collection(Generic[M]):
         return list(self._objects.values())
 
     def snapshot(self) -> Mapping[Key, M]:
-        """Return all objects by (namespace, name) as they are now; never changes. Costs a copy at the next
-        change."""
+        """Return all objects by (namespace, name) in a mapping that never changes. This costs a copy at the
+        next change."""
         self._is_shared = True
         return MappingProxyType(self._objects)
 
@@ -128,7 +131,8 @@ class Collection(Generic[M]):
             self._call(on_change, None, obj)
 
     def apply(self, key: Key, new: M | None) -> None:
-        """An object has changed to `new`, or was deleted (None). Only for the informer."""
+        """Record that an object has changed to `new`, or was deleted if that is None. Only the informer calls
+        this."""
         old = self._objects.get(key)
         if new is None and old is None:
             return
@@ -143,8 +147,11 @@ class Collection(Generic[M]):
             self._call(handler, old, new)
 
     def replace_all(self, objects: Iterable[M], *, is_first: bool = False) -> None:
-        """These are all objects now. Only for the informer. `is_first`: objects known so far are from another
-        process, so even one with the same resourceVersion may differ."""
+        """Replace all objects by these. Only the informer calls this.
+
+        `is_first` says that the objects known so far are from another process, so even one with the same
+        resourceVersion may differ.
+        """
         current = {self.key_of(obj): obj for obj in objects}
         for key in [key for key in self._objects if key not in current]:
             self.apply(key, None)
@@ -158,8 +165,11 @@ class Index(Generic[M, V]):
     """The objects of a collection by a value that is computed from each."""
 
     def __init__(self, collection: Collection[M], values_of: Callable[[M], Iterable[V]]) -> None:
-        """`values_of`: the values under which an object is found; none, one or more. It must depend only on
-        the object. An object for which it raises is not found."""
+        """Index a collection.
+
+        `values_of` returns the values under which an object is found: none, one or more. It must depend only
+        on the object. An object for which it raises is not found.
+        """
         self._values_of = values_of
         self._key_of = collection.key_of
         self._found: defaultdict[V, dict[Key, M]] = defaultdict(dict)
@@ -194,7 +204,8 @@ class Index(Generic[M, V]):
 
 
 class Informer(Collection[M]):
-    """Keeps the objects of one kind, in one namespace or all. An exception in a handler ends `run`."""
+    """A current copy of the objects of one kind, in one namespace or all. An exception in a handler ends
+    `run`."""
 
     def __init__(
         self,
@@ -209,9 +220,12 @@ class Informer(Collection[M]):
         rare_bookmarks: bool = True,
         retry: RetryPolicy = DEFAULT_POLICY,
     ) -> None:
-        """`resync_seconds`: how often to call the handlers for every object although nothing has changed; 0:
-        never. `retry`: the waits between attempts while the apiservers are unavailable. `rare_bookmarks`:
-        while its objects do not change, `revision` may lag by half a minute."""
+        """Make an informer, which is empty until it runs.
+
+        Every `resync_seconds`, the handlers are called for every object although nothing has changed; 0 means
+        never. `retry` gives the waits between attempts while the apiservers are unavailable. With
+        `rare_bookmarks`, `revision` may lag by half a minute while the objects do not change.
+        """
         super().__init__(cls)
         #: Set after the first list.
         self.synced = asyncio.Event()

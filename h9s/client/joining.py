@@ -79,7 +79,7 @@ class JoinedNode:
 
 
 class JoinClient:
-    """Joins at any of some addresses ("host:port").
+    """A client that joins a cluster at any of some addresses ("host:port").
 
     All methods raise UsageError if an address is clearly no join address, and TimeoutExpiredError if none
     answers within the deadline of `retry`; the reason is logged at the first attempt.
@@ -94,8 +94,11 @@ class JoinClient:
         retry: RetryPolicy = DEFAULT_POLICY,
         check_clock: CheckClock = lambda _: None,
     ) -> None:
-        """`check_clock`: gets this machine's time minus the cluster's, in seconds, before anything is asked
-        for. What it raises ends the attempt. Not called for tokens of `howbectl worker join`."""
+        """Check the form of the addresses, without connecting.
+
+        `check_clock` gets this machine's time minus the cluster's, in seconds, before anything is asked for.
+        What it raises ends the attempt. It is not called for tokens of `howbectl worker join`.
+        """
         for address in addresses:
             if not is_address(address):
                 raise UsageError(
@@ -109,9 +112,9 @@ class JoinClient:
         self._check_clock = check_clock
 
     async def pin_ca(self, token: str, *, role: str) -> JoinToken:
-        """Return the token with the CA of its cluster. `token`: what the user has. One of `howbectl worker
-        join` contains the CA; the cluster's own for this role does not.
+        """Return the user's token together with the CA of its cluster.
 
+        A token of `howbectl worker join` contains the CA, but the cluster's own token for this role does not.
         Raises UnauthenticatedError if the cluster has another token.
         """
         if token.startswith(join_tokens.WITH_CA_PREFIX):
@@ -134,7 +137,8 @@ class JoinClient:
         raise UnauthenticatedError(f"the cluster at {self._names} has another join token for {role}s")
 
     async def join_node(self, token: str, *, node_name: str) -> JoinedNode:
-        """Make this machine a node. `token`: as for `pin_ca`. Errors as of `pin_ca` and `join`."""
+        """Make this machine a node. It takes the tokens of `pin_ca`, and raises the errors of `pin_ca` and
+        `join`."""
         pinned = await self.pin_ca(token, role=WORKER)
         key, request = make_csr(node_name)
         answer = await self.join(pinned, node_name=node_name, certificate_signing_request=request)
@@ -158,7 +162,7 @@ class JoinClient:
     async def join(
         self, token: JoinToken, *, node_name: str, certificate_signing_request: bytes
     ) -> cluster_pb2.JoinResponse:
-        """Get a node's certificate. Trusts only the CA in the token.
+        """Get a node's certificate, trusting only the CA in the token.
 
         Raises UnauthenticatedError if the token is unknown or expired, AlreadyExistsError if there is another
         ready node of this name.
@@ -172,7 +176,7 @@ class JoinClient:
         return await self._call(JOIN, request, ca=token.ca)
 
     async def join_server(self, token: JoinToken, *, name: str) -> cluster_pb2.JoinServerResponse:
-        """Get what a new replica needs. Trusts only the CA in the token.
+        """Get what a new replica needs, trusting only the CA in the token.
 
         Raises UnauthenticatedError if the token is not the one for servers, AlreadyExistsError if there is
         another replica or node of this name.
@@ -197,10 +201,10 @@ class JoinClient:
 
 
 class _JoinTransport(GrpcTransport):
-    """Logs the reason when it cannot connect, once for each server."""
+    """A transport that logs the reason when it cannot connect, once for each server."""
 
     def __init__(self, ca: bytes, *, clock: Clock, check_clock: CheckClock) -> None:
-        """`ca`: the trusted CAs; empty: trust whatever certificate a server shows."""
+        """Make a transport that trusts the CAs in `ca`, or any certificate if that is empty."""
         super().__init__(_config(ca), clock=clock, changed_options=UNHURRIED_OPTIONS)
         self._wall, self._check_clock = clock.wall, check_clock
         self._verifies = bool(ca)
@@ -257,7 +261,7 @@ async def fetch_certificate(server: str, *, timeout: float) -> bytes:
 
 
 def _accepts(address: str) -> bool:
-    """Return whether a TCP connection can be made. Blocks."""
+    """Return whether a TCP connection can be made to the address. The call blocks."""
     host, _, port = address.rpartition(":")
     try:
         socket.create_connection((host.strip("[]"), int(port)), _CONNECT_SECONDS).close()
@@ -267,7 +271,7 @@ def _accepts(address: str) -> bool:
 
 
 def _reason(error: OSError) -> str:
-    """As the system words it: asyncio repeats the address."""
+    """Return the cause of an error in the system's words, because asyncio's message repeats the address."""
     is_of_system = isinstance(error, ConnectionError) and error.errno
     return os.strerror(error.errno) if is_of_system and error.errno else error.strerror or str(error)
 

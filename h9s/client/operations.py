@@ -27,14 +27,14 @@ def update(obj: ApiObject, *, mod_revision: int | None = None, uid: str = "") ->
 
 
 def update_status(obj: ApiObject, *, mod_revision: int | None = None, uid: str = "") -> Operation:
-    """Replace only the status. Preconditions as in `update`."""
+    """Replace only the status. The preconditions are those of `update`."""
     return Operation(
         verb=Operation.UPDATE_STATUS, object=to_any(obj), preconditions=_preconditions(mod_revision, uid)
     )
 
 
 def update_owners(obj: ApiObject, *, mod_revision: int | None = None, uid: str = "") -> Operation:
-    """Replace only the owner references and finalizers. Preconditions as in `update`."""
+    """Replace only the owner references and finalizers. The preconditions are those of `update`."""
     return Operation(
         verb=Operation.UPDATE_OWNERS, object=to_any(obj), preconditions=_preconditions(mod_revision, uid)
     )
@@ -120,8 +120,10 @@ def _preconditions(mod_revision: int | None, uid: str) -> api_pb2.Preconditions 
 
 
 def creation_order(message: ApiObject) -> tuple[bool, bool, bool]:
-    """Sort key: definitions come first, then cluster-scoped objects such as Namespaces, so that one
-    transaction can create them and their objects. Roles come before their bindings, which are checked
-    against them."""
+    """Return a sort key that puts objects in an order in which one transaction can create them.
+
+    Definitions come first, then cluster-scoped objects such as Namespaces. Roles come before their bindings,
+    which are checked against them.
+    """
     is_definition = isinstance(message, CustomResourceDefinition)
     return not is_definition, kind_of(message).namespaced, not isinstance(message, Role | ClusterRole)

@@ -35,8 +35,11 @@ class EventType(Enum):
 
 @dataclass(frozen=True)
 class WatchEvent(Generic[M]):
-    """One change. DELETED: `object` is the last state, with the resource_version of the deletion. `previous`
-    is None unless the watch asked for it."""
+    """One change of an object.
+
+    For DELETED, `object` is the last state, with the resource_version of the deletion. `previous` is None
+    unless the watch asked for it.
+    """
 
     type: EventType
     object: M
@@ -62,8 +65,10 @@ def decode_object(cls: ClassOrKind[M], stored: api_pb2.Object) -> M:
 def decode_mixed_batch(
     kinds: Collection[Kind], response: api_pb2.WatchResponse, *, custom_objects: bool = False
 ) -> WatchBatch[ApiObject]:
-    """Return the typed form of one message of a watch on every kind, without the events of other kinds.
-    `custom_objects`: with those of all custom kinds."""
+    """Return the typed form of one message of a watch on every kind, with only the events of `kinds`.
+
+    With `custom_objects`, the events of all custom kinds are kept too.
+    """
     takes_custom = custom_objects or any(kind.is_custom for kind in kinds)
 
     def is_wanted(value: any_pb2.Any) -> bool:

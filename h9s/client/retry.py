@@ -23,7 +23,7 @@ _NONCE_BYTES = 16
 
 @dataclass(frozen=True)
 class RetryPolicy:
-    """Settings; all times in seconds."""
+    """The settings for retries and time limits of calls. All times are in seconds."""
 
     #: The first wait, the factor from each wait to the next, and the longest wait.
     initial: float = 0.01
@@ -50,9 +50,11 @@ class RetryPolicy:
             raise ValueError(f"time limits must be above zero: {self}")
 
     def next_timeout(self, failures: int, *, usual: float = 0.0) -> float:
-        """Return the time limit of the next attempt, after `failures` attempts that timed out. `usual`: how
-        long the last answer to such a call took; on a slow machine, every call would be sent several
-        times."""
+        """Return the time limit of the next attempt, after `failures` attempts that timed out.
+
+        `usual` is how long the last answer to such a call took. Without it, a slow machine would send every
+        call several times.
+        """
         first = max(self.attempt_timeout, 2 * usual)
         return min(first * 2.0 ** min(failures, 30), self.attempt_timeout_maximum)
 
@@ -78,7 +80,7 @@ class Backoff:
         return wait * self._rng.uniform(1 - self._policy.jitter, 1 + self._policy.jitter)
 
     def reset(self) -> None:
-        """An attempt succeeded: start from the first wait again."""
+        """Start from the first wait again, after an attempt has succeeded."""
         self._next = self._policy.initial
 
 
@@ -89,7 +91,7 @@ def is_retriable(error: H9sError) -> bool:
 
 
 class RequestIds:
-    """Generates request ids. A write keeps its id over all attempts, so servers execute it once.
+    """A source of request ids. A write keeps its id over all attempts, so servers execute it once.
 
     Servers refuse ids that are too old by their own clock. Once a server has told its time, new ids use it.
     """
@@ -106,7 +108,7 @@ class RequestIds:
         )
 
     def correct(self, server_time_ms: int) -> None:
-        """A server's clock shows `server_time_ms` now."""
+        """Base new ids on a server's clock, which shows `server_time_ms` now."""
         self._offset_ms = server_time_ms - wall_ms(self._clock)
 
 

@@ -28,7 +28,7 @@ _MIN_SECONDS = 0.001
 
 
 class WorkQueue(Generic[K]):
-    """A queue of keys for one control loop. Belongs to one event loop."""
+    """A queue of keys for one control loop. It belongs to one event loop."""
 
     def __init__(
         self, *, name: str, clock: Clock, rng: random.Random, retry: RetryPolicy = QUEUE_POLICY
@@ -83,7 +83,8 @@ class WorkQueue(Generic[K]):
         self.add_after(key, self._backoffs[key].next())
 
     def forget(self, key: K) -> None:
-        """The key was processed successfully: its next failure starts with the shortest wait."""
+        """Record that the key was processed successfully, so that its next failure starts with the shortest
+        wait."""
         self._backoffs.pop(key, None)
 
     async def get(self) -> K:
@@ -96,7 +97,7 @@ class WorkQueue(Generic[K]):
         return key
 
     def done(self, key: K) -> None:
-        """A key from `get` was processed, successfully or not."""
+        """Record that a key from `get` was processed, successfully or not."""
         self._work_seconds.observe(self._clock.monotonic() - self._processing.pop(key))
         if key in self._dirty:
             self._push(key)

@@ -10,7 +10,10 @@ from h9s.client.connection.calls import Calls
 
 
 class Access:
-    """Any replica answers. One of a version without users raises UnsupportedError."""
+    """The calls about credentials and permissions.
+
+    Any replica answers them. One of a version without users raises UnsupportedError.
+    """
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
@@ -23,15 +26,18 @@ class Access:
     async def issue_certificate(
         self, user: str, request_pem: bytes, *, expiration_seconds: int = 0
     ) -> access_pb2.IssueCertificateResponse:
-        """Return a certificate of an existing User for the key of a signing request (`h9s.pki.make_csr`); by
-        default for a year. Raises NotFoundError, InvalidError."""
+        """Return a certificate of an existing User for the key of a signing request (`h9s.pki.make_csr`).
+
+        By default it is valid for a year. Raises NotFoundError and InvalidError.
+        """
         request = access_pb2.IssueCertificateRequest(
             user=user, certificate_signing_request_pem=request_pem, expiration_seconds=expiration_seconds
         )
         return await self._calls.call_any(methods.ISSUE_CERTIFICATE, request)
 
     async def issue_front_proxy_certificate(self, request_pem: bytes) -> access_pb2.IssueCertificateResponse:
-        """Return the certificate that the services of APIServices trust to name users. Gateways only."""
+        """Return the certificate that the services of APIServices trust to name users. Only gateways may
+        ask."""
         request = access_pb2.IssueFrontProxyCertificateRequest(certificate_signing_request_pem=request_pem)
         return await self._calls.call_any(methods.ISSUE_FRONT_PROXY_CERTIFICATE, request)
 
@@ -45,9 +51,11 @@ class Access:
         bound_object: access_pb2.BoundObject | None = None,
         timeout: float | None = None,
     ) -> access_pb2.CreateTokenResponse:
-        """Return a token of a ServiceAccount, or with the namespace "" of a User; by default for the
-        cluster's API and an hour. Raises NotFoundError, InvalidError, and ConflictError if the bound object
-        has another uid."""
+        """Return a token of a ServiceAccount, or of a User if the namespace is "".
+
+        By default it is valid for the cluster's API and an hour. Raises NotFoundError, InvalidError, and
+        ConflictError if the bound object has another uid.
+        """
         request = access_pb2.CreateTokenRequest(
             namespace=namespace,
             name=name,
@@ -58,17 +66,17 @@ class Access:
         return await self._calls.call_any(methods.CREATE_TOKEN, request, timeout=timeout)
 
     async def review_token(self, token: str, audiences: Iterable[str] = ()) -> access_pb2.ReviewTokenResponse:
-        """Whose the token is, or why it is not valid."""
+        """Return whose the token is, or why it is not valid."""
         request = access_pb2.ReviewTokenRequest(token=token, audiences=audiences)
         return await self._calls.call_any(methods.REVIEW_TOKEN, request)
 
     async def review_scrape(self, token: str, *, timeout: float) -> access_pb2.ReviewScrapeResponse:
-        """Whether the token's holder may read the metrics of this node. Nodes only."""
+        """Return whether the token's holder may read the metrics of this node. Only nodes may ask."""
         request = access_pb2.ReviewScrapeRequest(token=token)
         return await self._calls.call_any(methods.REVIEW_SCRAPE, request, timeout=timeout)
 
     async def issue_metrics_certificate(self, request_pem: bytes, *, timeout: float) -> bytes:
-        """Return a server certificate for the address from which this node calls. Nodes only."""
+        """Return a server certificate for the address from which this node calls. Only nodes may ask."""
         request = access_pb2.IssueMetricsCertificateRequest(certificate_signing_request_pem=request_pem)
         answer = await self._calls.call_any(methods.ISSUE_METRICS_CERTIFICATE, request, timeout=timeout)
         return answer.certificate_pem
@@ -80,7 +88,8 @@ class Access:
     async def review_access(
         self, access: access_pb2.RequestInfo, *, user: access_pb2.UserInfo | None = None, local: bool = False
     ) -> access_pb2.ReviewAccessResponse:
-        """Whether this client, or `user`, may make a request. `local`: as a LocalSubjectAccessReview."""
+        """Return whether this client, or `user`, may make a request. With `local`, ask as a
+        LocalSubjectAccessReview does."""
         request = access_pb2.ReviewAccessRequest(access=access, user=user, local=local)
         return await self._calls.call_any(methods.REVIEW_ACCESS, request)
 
@@ -92,7 +101,7 @@ class Access:
     async def discover(
         self, with_schemas: Iterable[str] = ()
     ) -> Sequence[extensions_pb2.CustomResourceDefinition]:
-        """Return the definitions of all custom kinds; only those with these names have their schemas. Needs
-        no permission."""
+        """Return the definitions of all custom kinds. Only those named in `with_schemas` have their schemas.
+        The call needs no permission."""
         request = access_pb2.DiscoverRequest(with_schemas=with_schemas)
         return (await self._calls.call_any(methods.DISCOVER, request)).definitions

@@ -32,7 +32,7 @@ class Certificate:
     authority_key_id: str
 
     def expiry(self, now: float) -> str:
-        """Return when it expires, for people."""
+        """Return when the certificate expires, as text for people."""
         days = int((self.not_after - now) // _DAY)
         return (
             f"on {date_of(self.not_after)} (in {days} days)"
@@ -41,7 +41,7 @@ class Certificate:
         )
 
     def warning(self, now: float) -> str:
-        """Return a sentence for whoever must renew it."""
+        """Return a sentence for whoever must renew the certificate."""
         verb = "ends " if now <= self.not_after else ""
         return f"the certificate of {self.holder} {verb}{self.expiry(now)}"
 
@@ -55,7 +55,7 @@ class Certificates:
     own: Certificate
 
     def summary(self, now: float) -> str:
-        """Return one sentence: which certificate expires first."""
+        """Return one sentence that says which certificate expires first."""
         authority = min(self.authorities, key=lambda each: each.not_after)
         text = f"your certificate ends {self.own.expiry(now)}, the authority's {authority.expiry(now)}"
         if self.holders:
@@ -65,7 +65,7 @@ class Certificates:
 
     @property
     def everything(self) -> tuple[Certificate, ...]:
-        """All of them."""
+        """All certificates, of whichever sort."""
         return (*self.authorities, *self.holders, self.own)
 
     def ending(self, now: float) -> list[Certificate]:
@@ -78,7 +78,8 @@ class Certificates:
         return [each.warning(now) for each in self.ending(now)]
 
     def rows(self) -> list[list[str]]:
-        """Return the table, header first; the certificate that expires first is on top."""
+        """Return the rows of a table: the header, and then the certificates in the order in which they
+        expire."""
         everything = {each.holder: each for each in (*self.holders, self.own, *self.authorities)}
         ordered = sorted(everything.values(), key=lambda each: each.not_after)
         return [

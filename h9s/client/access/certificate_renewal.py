@@ -27,7 +27,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True)
 class RenewalTimings:
-    """In seconds."""
+    """The intervals and time limits of certificate renewal, in seconds."""
 
     #: How often to check the file, and whether the certificate must be renewed.
     check: float = 10.0
@@ -40,7 +40,8 @@ class RenewalTimings:
 
 
 class CertificateRenewal:
-    """Renews the certificate in one client configuration file, for all clients of the process that use it."""
+    """The renewal of the certificate in one client configuration file, for all clients of the process that
+    use it."""
 
     def __init__(
         self,
@@ -50,8 +51,8 @@ class CertificateRenewal:
         on_change: Callable[[ClientConfig], object] = lambda _: None,
         timings: RenewalTimings = RenewalTimings(),
     ) -> None:
-        """`on_change` is called with the new configuration after every change of the certificate or the
-        CAs."""
+        """Prepare the renewal. `on_change` gets the new configuration after every change of the certificate
+        or the CAs."""
         self._path = path
         self._client = client
         self._others = others
@@ -178,9 +179,11 @@ class CertificateRenewal:
 
 
 def trusted_cas(own: bytes, answers: Sequence[bytes | None]) -> bytes:
-    """Return the CAs to trust, from the CAs of each replica (None: no answer). A CA is dropped only if all
-    replicas have answered and none trusts it: one that was unavailable may still have a certificate from
-    it."""
+    """Return the CAs to trust, given the CAs of each replica, or None for one that has not answered.
+
+    A CA is dropped only if all replicas have answered and none trusts it, because one that was unavailable
+    may still have a certificate from it.
+    """
     known = [each for each in answers if each]
     if not known:
         return own

@@ -25,9 +25,9 @@ def kubeconfig_document(
 ) -> dict[str, Any]:
     """Return a kubeconfig with the CAs, certificate and namespace of a client configuration.
 
-    `addresses`: "host:port" by the name of its context; the first is the current one. `server_name`: what
-    clients look for in the gateway's certificate, instead of the host. After `howbectl login`, kubectl asks
-    howbectl for tokens.
+    `addresses` maps the name of each context to "host:port", and the first is the current one. `server_name`
+    is what clients look for in the gateway's certificate, instead of the host. After `howbectl login`,
+    kubectl asks howbectl for tokens.
     """
     first = next(iter(addresses))
     trust = {"certificate-authority-data": b64encode(config.ca).decode()}

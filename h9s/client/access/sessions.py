@@ -13,7 +13,8 @@ _ATTEMPT_BYTES = 16
 
 
 class Sessions:
-    """The leader answers. All raise UnsupportedError until all apiservers have sessions."""
+    """The calls about sessions, which the leader answers. They raise UnsupportedError until all apiservers
+    have sessions."""
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
@@ -24,13 +25,14 @@ class Sessions:
         return await self._call(methods.CREATE_SIGN_IN_LINK, access_pb2.CreateSignInLinkRequest(), timeout)
 
     async def sign_in(self, code: str, request: access_pb2.RequestInfo) -> access_pb2.SignInResponse:
-        """Use up a link. Succeeds also if the leader is lost before it answers. Gateways only."""
+        """Use up a sign-in link. This also succeeds if the leader is lost before it answers. Only gateways
+        may call it."""
         attempt = self._calls.rng.randbytes(_ATTEMPT_BYTES)
         message = access_pb2.SignInRequest(code=code, attempt=attempt, request=request)
         return await self._call(methods.SIGN_IN, message)
 
     async def sign_out(self, token: str, request: access_pb2.RequestInfo) -> None:
-        """End the token's session, if it has one. Gateways only."""
+        """End the token's session, if it has one. Only gateways may call this."""
         await self._call(methods.SIGN_OUT, access_pb2.SignOutRequest(token=token, request=request))
 
     async def try_provider(self, setting: Mapping[str, bytes]) -> access_pb2.TryProviderResponse:
@@ -39,7 +41,10 @@ class Sessions:
         return await self._call_provider(methods.TRY_PROVIDER, access_pb2.TryProviderRequest(setting=setting))
 
     async def ask_provider(self, request: access_pb2.AskProviderRequest) -> access_pb2.AskProviderResponse:
-        """One step of signing in. Raises RefusedError if the provider does not answer. Gateways only."""
+        """Carry out one step of signing in at the provider. Only gateways may call this.
+
+        Raises RefusedError if the provider does not answer.
+        """
         return await self._call_provider(
             methods.ASK_PROVIDER, request, at_leader=request.step == "redeem-page"
         )

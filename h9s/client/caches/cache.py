@@ -28,7 +28,7 @@ _CHUNK = 50
 
 
 def custom_key(kind: Kind, namespace: str, name: str) -> Key:
-    """Under what `Cache.custom_objects` has an object."""
+    """Return the key under which `Cache.custom_objects` has an object."""
     return kind.key_prefix + namespace, name
 
 
@@ -37,7 +37,8 @@ def _key_of_custom(obj: CustomObject) -> Key:
 
 
 def _metadata_of(obj: CustomObject) -> CustomObject:
-    """Return a new message: one keeps the memory of fields that are cleared."""
+    """Return a new message with only the metadata that the cache keeps. Clearing fields would not free their
+    memory."""
     copy = CustomObject(api_version=obj.api_version, kind=obj.kind, plural=obj.plural, metadata=obj.metadata)
     copy.metadata.ClearField("managed_fields")
     copy.metadata.ClearField("annotations")
@@ -45,7 +46,7 @@ def _metadata_of(obj: CustomObject) -> CustomObject:
 
 
 class Cache:
-    """Several kinds, in all namespaces, kept current by `run`."""
+    """The objects of several kinds, in all namespaces, which `run` keeps current."""
 
     def __init__(
         self,
@@ -55,8 +56,11 @@ class Cache:
         custom_objects: bool = False,
         retry: RetryPolicy = DEFAULT_POLICY,
     ) -> None:
-        """`custom_objects`: whether to follow those too; `classes` must have their definitions. `retry`: the
-        waits between attempts while the apiservers are unavailable."""
+        """Make an empty cache of these classes.
+
+        With `custom_objects` it follows those too, and `classes` must then include their definitions. `retry`
+        gives the waits between attempts while the apiservers are unavailable.
+        """
         #: Of all custom kinds, by `custom_key`; without content, annotations and managed fields. The objects
         #: of a new definition come after it in the same watch, so no kind is ever known in part.
         self.custom_objects = Collection(CustomObject, isolate_handlers=True, key=_key_of_custom)
@@ -80,7 +84,7 @@ class Cache:
 
     @property
     def collections(self) -> list[Collection[Any]]:
-        """One for each built-in kind."""
+        """The collections of all built-in kinds in the cache."""
         return list(self._collections.values())
 
     async def wait_for(self, revision: int) -> None:

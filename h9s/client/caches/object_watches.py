@@ -30,32 +30,37 @@ _TIMEOUT_SECONDS = 10.0
 
 
 class ObjectReader(Protocol):
-    """Reads objects by name."""
+    """A source of single objects, which are read by name."""
 
     async def get(
         self, cls: type[M], namespace: str, name: str, *, user: str, fresh: bool = False
     ) -> M | None:
-        """Return the current object, None if there is none; it is shared and must not be changed. Until
-        `release`, the `user` is notified of its changes. Raises H9sError if it cannot be read.
+        """Return the current object, or None if there is none. It is shared and must not be changed.
 
-        `fresh`: a new user does not rely on the watch of earlier ones, which may be behind.
+        Until `release`, the `user` is notified of its changes. With `fresh`, a new user does not rely on the
+        watch of earlier ones, which may be behind. Raises H9sError if the object cannot be read.
         """
         ...
 
     def release(self, user: str) -> None:
-        """This user needs no object any more."""
+        """Record that this user needs no object any more."""
         ...
 
 
 class _Key(NamedTuple):
+    """The class, namespace and name of a watched object."""
+
     cls: type[Any]
     namespace: str
     name: str
 
 
 class _WatchedObject:
-    """One object. `known`: whether there was an answer, which is `current` (None: it does not exist) or
-    `error`. `had_timeout`: whether a user has given up waiting for the answer."""
+    """The state of the watch of one object.
+
+    `known` says that there was an answer, which is `error` or `current`. `current` is None if the object does
+    not exist. `had_timeout` says that a user has given up waiting for the answer.
+    """
 
     def __init__(self) -> None:
         self.users: set[str] = set()
@@ -68,10 +73,11 @@ class _WatchedObject:
 
 
 class ObjectWatches:
-    """Reads nothing before `run`."""
+    """An ObjectReader with one watch for each object that has users. It reads nothing before `run`."""
 
     def __init__(self, client: Client, *, node_name: str, on_change: Callable[[str], None]) -> None:
-        """`on_change` is called with each user of an object that was changed, created or deleted."""
+        """Prepare the watches. `on_change` is called with each user of an object that was changed, created or
+        deleted."""
         self._client = client
         self._node_name = node_name
         self._on_change = on_change

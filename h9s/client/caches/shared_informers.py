@@ -31,10 +31,10 @@ _HEADER = struct.Struct(">II")
 
 
 class CheckpointFile(Checkpoint[list[ApiObject]]):
-    """A checkpoint of objects."""
+    """A file that holds a checkpoint of objects."""
 
     def __init__(self, path: Path) -> None:
-        """Raises UsageError if the file's directory cannot be used."""
+        """Create the file's directory. Raises UsageError if it cannot be used."""
         super().__init__(path, self.decode, self.encode)
         try:
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -42,13 +42,14 @@ class CheckpointFile(Checkpoint[list[ApiObject]]):
             raise UsageError(f"cannot use the data directory {path.parent}: {error}") from error
 
     def encode(self, objects: Iterable[ApiObject]) -> bytes:
-        """Return a record for each: the length (4 bytes), the CRC-32 of the content, and the content, a
-        serialized `google.protobuf.Any`."""
+        """Return a record for each object: the length (4 bytes), the CRC-32 of the content, and the content,
+        a serialized `google.protobuf.Any`."""
         contents = (to_any(obj).SerializeToString(deterministic=True) for obj in objects)
         return b"".join(_HEADER.pack(len(content), zlib.crc32(content)) + content for content in contents)
 
     def decode(self, data: bytes) -> list[ApiObject]:
-        """Records after a damaged one are ignored; the first list from the apiservers corrects that."""
+        """Return the objects up to the first damaged record. The first list from the apiservers brings the
+        rest."""
         found, offset = [], 0
         try:
             while offset < len(data):
@@ -76,8 +77,11 @@ class SharedInformers:
         reduce: Callable[[Any], ApiObject] = lambda obj: obj,
         save_seconds: float = 5.0,
     ) -> None:
-        """`reduce`: the part of an object to store. `save_seconds`: how often to save the checkpoint, at
-        most."""
+        """Make an informer for each class.
+
+        `reduce` returns the part of an object to store. The checkpoint is saved at most once in
+        `save_seconds`.
+        """
         #: Set when every informer has synced.
         self.synced = asyncio.Event()
         self._informers: dict[type[Any], Informer[Any]] = {cls: Informer(client, cls) for cls in classes}
@@ -102,7 +106,7 @@ class SharedInformers:
                 informer.restore([obj])
 
     def save_soon(self) -> None:
-        """The checkpoint is outdated. Handlers call this for the changes that matter after a restart."""
+        """Mark the checkpoint as outdated. Handlers call this for the changes that matter after a restart."""
         self._unsaved.set()
 
     async def run(self) -> NoReturn:

@@ -40,7 +40,7 @@ _TIMEOUT_SECONDS = 5.0
 
 
 class MemberDiscovery:
-    """Keeps one client's list of apiservers current. `config` returns the client's present configuration."""
+    """The upkeep of one client's list of apiservers. `config` returns the client's present configuration."""
 
     def __init__(self, calls: Calls, config: Callable[[], ClientConfig]) -> None:
         self._calls = calls
@@ -76,7 +76,8 @@ class MemberDiscovery:
             store_members(config, addresses)
 
     async def close(self) -> None:
-        """Stop. Even a short-lived client stores the address of a leader that it did not know before."""
+        """Stop asking for the members. Even a short-lived client stores the address of a leader that it did
+        not know before."""
         self._is_closed = True
         known = self._calls.servers.known
         if not {*known} <= {*self._members, *self._config().servers}:
@@ -135,7 +136,7 @@ def load_members(config: ClientConfig) -> tuple[str, ...]:
 
 
 def _header(config: ClientConfig) -> str:
-    """Identifies the configuration that a file of members belongs to."""
+    """Return the line that identifies the configuration to which a file of members belongs."""
     return "# of " + hashlib.sha256("\n".join(config.servers).encode()).hexdigest()[:16]
 
 
@@ -152,9 +153,9 @@ def store_members(config: ClientConfig, addresses: Sequence[str]) -> None:
 
 
 class Members:
-    """Adds, promotes and removes replicas of the control plane, through the leader.
+    """The calls that add, promote and remove replicas of the control plane, through the leader.
 
-    Every request may be repeated safely, and is, until it is answered or time is up.
+    Every request is safe to repeat, and is repeated until it is answered or time is up.
     """
 
     def __init__(self, calls: Calls, discovery: MemberDiscovery) -> None:
@@ -198,7 +199,8 @@ class Members:
         await self._calls.call_leader(methods.TRANSFER_LEADERSHIP, request)
 
     async def announce(self, replica_id: str, peer_address: str, *, server: str, timeout: float) -> None:
-        """Tell the replica at `server` where it can reach a member. Needs no leader, and asks once."""
+        """Tell the replica at `server` where it can reach a member. The call needs no leader, and is made
+        once."""
         request = cluster_pb2.AnnounceReplicaRequest(id=replica_id, peer_address=peer_address)
         await self._calls.transport.unary(server, methods.ANNOUNCE_REPLICA, request, timeout=timeout)
 
@@ -210,14 +212,17 @@ class Members:
 
 
 class Certificates:
-    """The certificates that replicas know of, and new ones."""
+    """The calls that list and renew certificates."""
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
 
     async def known_by(self, server: str, *, timeout: float) -> cluster_pb2.CertificatesResponse:
         """Return the authorities that the replica at `server` trusts and, for admins, the certificates it has
-        seen. Asks once. Raises UnsupportedError if the replica's version is too old."""
+        seen.
+
+        The replica is asked once. Raises UnsupportedError if its version is too old.
+        """
         request = cluster_pb2.CertificatesRequest()
         return await self._calls.transport.unary(server, methods.CERTIFICATES, request, timeout=timeout)
 

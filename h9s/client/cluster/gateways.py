@@ -29,7 +29,7 @@ async def list_gateways(client: Client, *, stale_ok: bool = False) -> list[Addre
 
 
 class GatewayWatch:
-    """Knows which gateways are ready, while it runs."""
+    """A watch that knows which gateways are ready while it runs."""
 
     def __init__(self, client: Client, *, on_change: Callable[[list[Address]], None]) -> None:
         self._slices = Informer(

@@ -18,8 +18,10 @@ logger = logging.getLogger(__name__)
 async def ask_replicas(
     client: Client, *, recent_seconds: int, timeout: float, grace: float
 ) -> dict[str, ClusterStatusResponse]:
-    """Ask all at once, and return the answers by address. After the first answer, the others have `grace`
-    seconds. Raises ForbiddenError."""
+    """Ask all replicas at once, and return the answers by address.
+
+    After the first answer, the others have `grace` seconds. Raises ForbiddenError.
+    """
     answers: dict[str, ClusterStatusResponse] = {}
     refusals: list[ForbiddenError] = []
     tasks: dict[str, asyncio.Task[None]] = {}

@@ -85,13 +85,13 @@ class WriteAttempts:
     maybe_executed: bool = False
 
     def record(self, error: H9sError) -> None:
-        """An attempt failed with `error`."""
+        """Record that an attempt has failed with `error`."""
         if not isinstance(error, _NOT_EXECUTED) and not retry_after(error):
             self.maybe_executed = True
 
 
 class _Refusals:
-    """Finds out during one call that no server will take this client's certificate.
+    """The evidence, during one call, that no server will take this client's certificate.
 
     One refusal does not prove that: a server that is stopping closes the connection in the same way, and the
     clock by which the certificate has ended may be wrong.
@@ -115,7 +115,7 @@ class _Refusals:
 
 
 class Calls:
-    """Makes the calls of one client."""
+    """The calls of one client, with their retries and their choice of a server."""
 
     def __init__(
         self,
@@ -145,7 +145,7 @@ class Calls:
         self._longer_liveness, self._longer_liveness_until = policy.liveness, -math.inf
 
     def over(self, transport: Transport) -> Calls:
-        """Return the same calls over another transport. Both share what they learn about the servers."""
+        """Return a Calls that uses another transport. Both share what they learn about the servers."""
         # `copy.copy` is slower, and a gateway does this for each request.
         other = object.__new__(Calls)
         vars(other).update(vars(self), transport=transport)
@@ -172,9 +172,10 @@ class Calls:
     async def call_any(
         self, method: Method[Q, R], request: Q, *, timeout: float | None = None, patient: bool = False
     ) -> R:
-        """Call the replica that answered last, or another if it does not answer. Raises as `call_leader`.
+        """Call the replica that answered last, or another if it does not answer. Raises as `call_leader`
+        does.
 
-        `patient`: for calls that wait for a webhook; an attempt ends only if the connection breaks or the
+        Calls that wait for a webhook set `patient`. An attempt then ends only if the connection breaks or the
         server hangs.
         """
         answer, server = await self._call(
@@ -190,18 +191,19 @@ class Calls:
         return server
 
     async def slow_call(self, server: str, method: Method[Q, R], request: Q, *, timeout: float) -> R:
-        """One attempt whose answer may take long. Raises ServerHangsError if the server hangs meanwhile."""
+        """Make one attempt whose answer may take long. Raises ServerHangsError if the server hangs
+        meanwhile."""
         async with self.hangs.waiting_for(server, MOVABLE):
             return await self.transport.unary(server, method, request, timeout=timeout)
 
     def stream(
         self, server: str, method: Method[Q, R], request: Q, patience: Patience
     ) -> AsyncGenerator[R, None]:
-        """`Transport.stream`, which raises ServerHangsError if the server hangs."""
+        """Open a stream as `Transport.stream` does. It raises ServerHangsError if the server hangs."""
         return self.hangs.stream(server, self.transport.stream(server, method, request), patience)
 
     def duplex(self, server: str, method: Method[Q, R], patience: Patience) -> Duplex[Q, R]:
-        """`Transport.duplex`, which raises ServerHangsError if the server hangs."""
+        """Open a stream as `Transport.duplex` does. It raises ServerHangsError if the server hangs."""
         return self.hangs.duplex(server, self.transport.duplex(server, method), patience)
 
     def liveness(self) -> float:
@@ -210,7 +212,8 @@ class Calls:
         return self._longer_liveness if is_slow else self.policy.liveness
 
     def record_silent_start(self, waited: float) -> None:
-        """A new watch got no first response in so many seconds."""
+        """Record that a new watch got no first response in `waited` seconds, and allow more silence for a
+        while."""
         self._longer_liveness = min(2 * waited, _MOST_LIVENESS_FACTOR * self.policy.liveness)
         self._longer_liveness_until = self.clock.monotonic() + _LONGER_LIVENESS_SECONDS
 
@@ -226,8 +229,11 @@ class Calls:
         return asked * self.rng.uniform(1.0, 1.5) if asked else backoff.next()
 
     def record_failure(self, server: str, error: H9sError, *, started: float) -> None:
-        """An attempt at `server`, begun at `started` (monotonic), failed with a retriable error: choose the
-        next server accordingly."""
+        """Record that an attempt at `server` failed with a retriable error, which affects the choice of the
+        next server.
+
+        `started` is when the attempt began, by the monotonic clock.
+        """
         if isinstance(error, NotLeaderError):
             if error.leader_address:
                 self.observer.redirected()
@@ -345,8 +351,9 @@ class Calls:
 async def watch(
     calls: Calls, request: api_pb2.WatchRequest, *, confirm: bool = False, rare_bookmarks: bool = False
 ) -> AsyncGenerator[api_pb2.WatchResponse, None]:
-    """Every response after `request.after_revision` (which must be set) once and in order, including
-    bookmarks that advance the revision.
+    """Yield every response after `request.after_revision` once and in order.
+
+    That revision must be set. Bookmarks that advance the revision are included.
 
     When a stream breaks, or is silent for longer than the policy's `liveness`, a new one continues from the
     last revision on another replica. Raises CompactedError if the history no longer reaches back to that
@@ -354,8 +361,8 @@ async def watch(
     FutureRevisionError if no replica has reached the revision by then (the cluster was restored to an earlier
     state), and errors that a retry would not fix.
 
-    `confirm`: the first response is returned even if it does not advance the revision, and until then
-    FutureRevisionError is raised at once. `rare_bookmarks`: see `h9s.client.connection.lookout`.
+    With `confirm`, the first response is yielded even if it does not advance the revision, and until then
+    FutureRevisionError is raised at once. `h9s.client.connection.lookout` explains `rare_bookmarks`.
     """
     position = request.after_revision
     backoff = calls.backoff()

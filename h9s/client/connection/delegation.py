@@ -27,7 +27,7 @@ _REFUSED_BY_OLD_SERVERS = ((USER_NAME_KEY, b"delegated"), (USER_ROLE_KEY, b"h9s:
 
 
 class DelegatingTransport:
-    """Sends a Delegation with every call."""
+    """A transport that sends a Delegation with every call."""
 
     def __init__(self, shared: GrpcTransport, delegation: Delegation) -> None:
         self._shared = shared
@@ -36,7 +36,7 @@ class DelegatingTransport:
         self._checked: set[str] = set()
 
     async def unary(self, server: str, method: Method[Q, R], request: Q, *, timeout: float) -> R:
-        """Return the Commits of one user share a stream, whichever REST requests they are for."""
+        """Make a unary call. The Commits of one user share a stream, whichever REST requests they are for."""
         await self._require_support(server, timeout)
         if isinstance(request, api_pb2.CommitRequest):
             user = Delegation()
@@ -57,11 +57,14 @@ class DelegatingTransport:
         return self._shared.duplex(server, method, metadata=metadata_of(self._delegation))
 
     async def close(self) -> None:
-        """Does nothing: the channels belong to the other transport."""
+        """Do nothing, because the channels belong to the other transport."""
 
     def _needs_check(self, server: str) -> bool:
-        """Apiservers that are older than gateways ignore all metadata. They refuse gateways, but would serve
-        an admin who impersonates as the admin. A duplex call follows a unary one to its server."""
+        """Return whether the server must first show that it understands delegations.
+
+        Apiservers that are older than gateways ignore all metadata. They refuse gateways, but would serve an
+        admin who impersonates as the admin. A duplex call follows a unary one to its server.
+        """
         return not (self._delegation.name or self._delegation.token) and server not in self._checked
 
     async def _require_support(self, server: str, timeout: float) -> None:

@@ -76,7 +76,8 @@ _BY_CODE: dict[grpc.StatusCode, type[H9sError]] = {
 
 
 def to_error(detail: api_pb2.ErrorDetail) -> H9sError:
-    """Return the same exception class with the same fields; InternalError for an unknown reason."""
+    """Return the exception that a server has sent, with its class and fields. An unknown reason gives
+    InternalError."""
     error = _error_of_reason(detail)
     error.details = dict(detail.details)
     return error
@@ -137,8 +138,10 @@ def is_slow_handshake(error: BaseException) -> bool:
 
 
 def translate(error: BaseException, server: str, config: ClientConfig, *, clock: Clock) -> BaseException:
-    """Return the exception to raise for what a call to `server` raised. `config`, `clock`: to check this
-    client's own certificate."""
+    """Return the exception to raise for what a call to `server` raised.
+
+    `config` and `clock` are needed to check this client's own certificate.
+    """
     if isinstance(error, grpc.aio.AioRpcError):
         return _explain_certificate(error_of_call(error, server), server, config, clock=clock)
     if isinstance(error, asyncio.CancelledError):

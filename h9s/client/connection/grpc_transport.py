@@ -153,14 +153,14 @@ def open_channel(
 
 
 class DrainingChannels:
-    """Channels that get no new calls, but may finish those that they have. Belongs to one event loop."""
+    """Channels that get no new calls, but may finish those that they have. They belong to one event loop."""
 
     def __init__(self) -> None:
         self._closing: dict[grpc.aio.Channel, asyncio.Task[None]] = {}
 
     def add(self, channels: Iterable[grpc.aio.Channel], *, seconds: float = _DRAIN_SECONDS) -> None:
-        """Let these finish their calls, for so long. gRPC itself disconnects a channel that is idle for
-        long."""
+        """Give these channels `seconds` to finish their calls. gRPC itself disconnects a channel that is idle
+        for long."""
         for channel in channels:
             closing = self._close_later(channel, seconds)
             self._closing[channel] = asyncio.create_task(closing, name="old-channel")
@@ -180,7 +180,7 @@ class DrainingChannels:
 
 
 class GrpcTransport:
-    """Belongs to one event loop."""
+    """A Transport over gRPC channels, one for each server. It belongs to one event loop."""
 
     def __init__(
         self,
@@ -190,8 +190,11 @@ class GrpcTransport:
         clock: Clock = _SYSTEM_CLOCK,
         changed_options: Sequence[tuple[str, Any]] = (),
     ) -> None:
-        """`clock`: to check certificates. `changed_options`: of channels, in addition to
-        `CHANNEL_OPTIONS`."""
+        """Make a transport without channels.
+
+        `clock` is needed to check certificates. `changed_options` are options of channels, in addition to
+        `CHANNEL_OPTIONS`.
+        """
         self._config = config
         self._clock = clock
         self._draining = DrainingChannels()
@@ -210,7 +213,7 @@ class GrpcTransport:
     async def unary(
         self, server: str, method: Method[Q, R], request: Q, *, timeout: float, metadata: Metadata = ()
     ) -> R:
-        """Commits in quick succession share a stream."""
+        """Send one request and return its answer. Commits in quick succession share a stream."""
         if isinstance(request, api_pb2.CommitRequest):
             commits = self.commit_stream(server, metadata)
             if commits.accepts(request):
@@ -220,7 +223,7 @@ class GrpcTransport:
     async def call(
         self, server: str, method: Method[Q, R], request: Q, *, timeout: float, metadata: Metadata
     ) -> R:
-        """Like `unary`, but always a call of its own."""
+        """Send one request as `unary` does, but always in a call of its own."""
         try:
             call = self._callable(server, method, "unary_unary")
             return cast(R, await call(request, timeout=timeout, metadata=self._with_token(metadata)))
@@ -272,7 +275,7 @@ class GrpcTransport:
         await self._draining.close()
 
     def _with_token(self, metadata: Metadata) -> Metadata:
-        """With the present ID token, if the client has any."""
+        """Return the metadata with the present ID token, if the client has one."""
         if self._config.id_token is None or AUTHORIZATION_KEY in dict(metadata):
             return metadata
         return (*metadata, (AUTHORIZATION_KEY, f"Bearer {self._config.id_token()}".encode()))

@@ -82,12 +82,13 @@ class _Waiters:
 
 
 class HangDetector:
-    """Ends the calls that wait for a server that hangs. Belongs to one event loop."""
+    """A monitor that ends the calls which wait for a server that hangs. It belongs to one event loop."""
 
     def __init__(
         self, ask: Callable[[str], Awaitable[object]], *, servers: Callable[[], Sequence[str]] = tuple
     ) -> None:
-        """`ask` calls a server's event loop, and may raise H9sError. `servers`: where calls can move."""
+        """Make a detector. `ask` calls a server's event loop, and may raise H9sError. `servers` are where
+        calls can move."""
         self._ask = ask
         self._servers = servers
         self._heard_at: dict[str, float] = {}
@@ -99,7 +100,7 @@ class HangDetector:
 
     @asynccontextmanager
     async def waiting_for(self, server: str, patience: Patience) -> AsyncIterator[None]:
-        """The block waits for the server. Raises ServerHangsError in it if the server hangs."""
+        """Mark a block as waiting for the server, and raise ServerHangsError in it if the server hangs."""
         waiters = self._waiters.get((server, patience))
         if waiters is None:
             waiters = _Waiters(server, patience, since=asyncio.get_running_loop().time())
@@ -123,7 +124,7 @@ class HangDetector:
     async def stream(
         self, server: str, responses: AsyncGenerator[R, None], patience: Patience
     ) -> AsyncGenerator[R, None]:
-        """Yield the same responses. Raises ServerHangsError if the server hangs."""
+        """Pass on the responses of a stream. Raises ServerHangsError if the server hangs."""
         async with aclosing(responses):
             while True:
                 async with self.waiting_for(server, patience):
@@ -134,11 +135,11 @@ class HangDetector:
                 yield response
 
     def duplex(self, server: str, call: Duplex[Q, R], patience: Patience) -> Duplex[Q, R]:
-        """Return the same call. Reading and writing raise ServerHangsError if the server hangs."""
+        """Wrap a call, so that reading and writing raise ServerHangsError if the server hangs."""
         return _MonitoredDuplex(self, server, call, patience)
 
     def close(self) -> None:
-        """Stop asking."""
+        """Stop asking the servers."""
         for waiters in self._waiters.values():
             if waiters.next_step is not None:
                 waiters.next_step.cancel()
@@ -209,8 +210,11 @@ class HangDetector:
 
 
 def _comes_from_event_loop(error: H9sError) -> bool:
-    """Return a refusal, such as that of an unknown method, is an answer too. A connection that fails is none,
-    and neither is RESOURCE_EXHAUSTED, which gRPC's threads may send when too many calls wait."""
+    """Return whether the error is an answer of the server's event loop.
+
+    A refusal, such as that of an unknown method, is one. A connection that fails is not, and neither is
+    RESOURCE_EXHAUSTED, which gRPC's threads may send when too many calls wait.
+    """
     return not is_retriable(error) and not isinstance(error, TooLargeError)
 
 

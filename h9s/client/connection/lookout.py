@@ -18,7 +18,7 @@ RARE_BOOKMARKS_MS = 30_000
 
 
 class Lookout:
-    """Stands for one stream of the watch that gets frequent bookmarks."""
+    """One stream of the watch that gets frequent bookmarks, on which other watches rely."""
 
     def __init__(self) -> None:
         self.has_ended = False
@@ -26,7 +26,7 @@ class Lookout:
 
     @asynccontextmanager
     async def time_limit(self, seconds: float) -> AsyncIterator[None]:
-        """Raises TimeoutError after so many seconds, or as soon as the lookout has ended."""
+        """Raise TimeoutError in the block after `seconds`, or as soon as the lookout has ended."""
         async with time_limit(0 if self.has_ended else seconds) as limit:
             self._limits[limit] = None
             try:

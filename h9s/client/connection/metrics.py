@@ -103,7 +103,7 @@ EVENTS_DROPPED = PerComponent(
 
 
 class CallMetrics(CallObserver):
-    """Counts the calls of the client with this name."""
+    """An observer that counts the calls of the client with this name."""
 
     def __init__(self, client: str) -> None:
         self._client = client

@@ -81,7 +81,8 @@ class Servers:
         return self._best(self._reader, tried)
 
     def record_redirect(self, refused_by: str, leader: str) -> None:
-        """`refused_by` is not the leader; it named `leader` ("" if it knows none)."""
+        """Record that `refused_by` is not the leader, and has named `leader`, which is "" if it knows
+        none."""
         self._responsive.add(refused_by)
         if leader and leader != refused_by:
             self._add(leader)
@@ -91,21 +92,21 @@ class Servers:
             self._leader = ""
 
     def record_leader(self, server: str) -> None:
-        """`server` has answered a call that only the leader answers."""
+        """Record that `server` has answered a call that only the leader answers."""
         self._leader = server
         self._mark_responsive(server)
 
     def record_answer(self, server: str) -> None:
-        """`server` has answered a read."""
+        """Record that `server` has answered a read."""
         self._reader = server
         self._mark_responsive(server)
 
     def record_refusal(self, server: str) -> None:
-        """`server` has answered that it cannot serve the call now."""
+        """Record that `server` has answered that it cannot serve the call now."""
         self._responsive.add(server)
 
     def record_failure(self, server: str, *, after_seconds: float) -> None:
-        """`server` gave no answer, which took `after_seconds` to find out."""
+        """Record that `server` gave no answer, which took `after_seconds` to find out."""
         avoid = min(max(after_seconds, _AVOID_SHORTEST), _AVOID_LONGEST)
         self._avoided_until[server] = self._clock.monotonic() + avoid
         self._responsive.discard(server)

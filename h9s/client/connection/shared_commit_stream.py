@@ -36,7 +36,7 @@ _ENOUGH_ITEMS, _GATHER_TURNS = 12, 6
 
 
 class SharedCommitStream:
-    """One client's Commits to one server. Belongs to one event loop."""
+    """The stream for one client's Commits to one server. It belongs to one event loop."""
 
     def __init__(self, open_stream: Callable[[], _Stream], server: str, *, clock: Clock) -> None:
         self._open_stream = open_stream
@@ -54,8 +54,10 @@ class SharedCommitStream:
     async def send(
         self, request: api_pb2.CommitRequest, *, timeout: float, info: access_pb2.RequestInfo | None = None
     ) -> api_pb2.CommitResponse:
-        """Return the answer to one Commit; `info`: the REST request that it is for. Raises the server's
-        error, TimeoutExpiredError, or the error that ended the stream."""
+        """Send one Commit and return its answer. `info` describes the REST request that it is for.
+
+        Raises the server's error, TimeoutExpiredError, or the error that ended the stream.
+        """
         session = self._session
         if session is None or session.has_ended:
             session = self._session = _StreamSession(self._open_stream(), self._server)
@@ -154,7 +156,10 @@ class _StreamSession:
             return
 
     async def _gather(self) -> None:
-        """REST requests arrive one by one, and each message may cost all replicas a log entry and a sync."""
+        """Wait briefly for more Commits to send in one message.
+
+        REST requests arrive one by one, and each message may cost all replicas a log entry and a sync.
+        """
         for _ in range(_GATHER_TURNS):
             if len(self._unsent) >= _ENOUGH_ITEMS:
                 return

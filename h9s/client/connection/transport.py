@@ -133,7 +133,7 @@ USER_ROLE_KEY = "h9s-user-role-bin"
 
 
 class NotConnectedError(UnavailableError):
-    """No connection to the server: the request was not sent, so it did nothing."""
+    """There is no connection to the server. The request was not sent, so it did nothing."""
 
 
 class ClientClosedError(NotConnectedError):
@@ -169,22 +169,22 @@ class Duplex(Protocol[Q_contra, R_co]):
 
 
 class Transport(Protocol):
-    """Sends calls to servers, given by their address ("host:port").
+    """The means to send calls to servers, which are given by their address ("host:port").
 
-    Raises only subclasses of H9sError: the server's own error, NotConnectedError if the request was not sent,
-    UnavailableError if the connection broke, TimeoutExpiredError.
+    Its methods raise only subclasses of H9sError: the server's own error, NotConnectedError if the request
+    was not sent, UnavailableError if the connection broke, and TimeoutExpiredError.
     """
 
     async def unary(self, server: str, method: Method[Q, R], request: Q, *, timeout: float) -> R:
-        """One request, one answer, within `timeout` seconds."""
+        """Send one request, and return its answer within `timeout` seconds."""
         ...
 
     def stream(self, server: str, method: Method[Q, R], request: Q) -> AsyncGenerator[R, None]:
-        """One request, many answers. Closing the generator cancels the call."""
+        """Send one request, and yield its answers. Closing the generator cancels the call."""
         ...
 
     def duplex(self, server: str, method: Method[Q, R]) -> Duplex[Q, R]:
-        """Many requests, many answers."""
+        """Open a call with many requests and many answers."""
         ...
 
     async def close(self) -> None:
@@ -193,17 +193,19 @@ class Transport(Protocol):
 
 
 class CallObserver:
-    """Is told the outcome of every call. This one ignores it: for programs that end before anybody could read
-    their metrics."""
+    """An observer that is told the outcome of every call.
+
+    This base class ignores it, which suits programs that end before anybody could read their metrics.
+    """
 
     def answered(self, method: str, outcome: str, seconds: float) -> None:
-        """A call has ended, all attempts included; the outcome is `OK` or an error's reason."""
+        """Note that a call has ended, with all its attempts. The outcome is `OK` or an error's reason."""
 
     def retried(self, method: str, reason: str) -> None:
-        """An attempt failed and is followed by another."""
+        """Note that an attempt has failed, and that another follows."""
 
     def redirected(self) -> None:
-        """An answer named another server as the leader."""
+        """Note that an answer has named another server as the leader."""
 
     def reconnected(self, method: str) -> None:
-        """A stream was opened again, on the same server or another."""
+        """Note that a stream was opened again, on the same server or another."""

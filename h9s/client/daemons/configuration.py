@@ -71,7 +71,8 @@ def cluster_label(configured: str, *, ca: bytes, data_dir: Path) -> str:
 
 
 def _write(file: Path, text: str) -> None:
-    """A full disk is no reason to stop: the file is needed only once the CA is replaced."""
+    """Write the file, and only log a failure. It is needed only once the CA is replaced, so a full disk is no
+    reason to stop."""
     try:
         with replacing(file, sync="nothing", mode=ORDINARY, is_shared=True) as new:
             new.write(text.encode("ascii"))

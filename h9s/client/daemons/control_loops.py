@@ -36,7 +36,7 @@ nice_option = click.option(
 
 
 class ControlLoops(Protocol):
-    """What such a process does. Both methods run until they are cancelled."""
+    """The work of a scheduler or controller manager. Both methods run until they are cancelled."""
 
     #: `watch` keeps them current.
     nodes: Collection[Node]
@@ -51,7 +51,8 @@ class ControlLoops(Protocol):
 def elected_daemon(
     component: str, start: Callable[[Client], ControlLoops], *, client_config: str, identity: str, nice: int
 ) -> Daemon:
-    """Return a daemon that runs what `start` makes of its client. The other arguments are options above."""
+    """Return a daemon that runs what `start` makes of its client. The other arguments are the values of this
+    module's options."""
     try:
         config = load_checked(client_config)
     except H9sError as error:

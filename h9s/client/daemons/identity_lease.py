@@ -33,7 +33,7 @@ class IdentityLease:
     """The identity lease of one process."""
 
     def __init__(self, client: Client, component: str, identity: str, **labels: str) -> None:
-        """`identity`: distinguishes the process from others of its component."""
+        """Prepare the Lease. `identity` distinguishes the process from others of its component."""
         digest = hashlib.sha256(identity.encode()).hexdigest()[:16]
         self._client = client
         self._lease = coordination_pb2.Lease(

@@ -9,7 +9,7 @@ from h9s.errors import UnavailableError
 
 
 class Endpoint(NamedTuple):
-    """A port of a pod; without `pod`, of the host `ip`, which may also be a name."""
+    """A port of a pod. Without `pod`, it is a port of the host `ip`, which may also be a name."""
 
     ip: str
     port: int

@@ -25,7 +25,10 @@ class NotHttpError(UnavailableError):
 
 
 class Exchange:
-    """One task may send the request while another reads the response. Reading raises H9sError."""
+    """A request and its response on one connection.
+
+    One task may send the request while another reads the response. Reading raises H9sError.
+    """
 
     def __init__(self, stream: ByteStream) -> None:
         self.stream = stream
@@ -40,7 +43,7 @@ class Exchange:
             await self.stream.write(data)
 
     async def read_head(self, *, is_final: bool = True) -> h11.Response | h11.InformationalResponse:
-        """Return the final response, or the one that switches protocols. Without `is_final`: the next
+        """Return the final response, or the one that switches protocols. Without `is_final`, return the next
         response."""
         while True:
             event = await self._next_event()
@@ -59,7 +62,7 @@ class Exchange:
         return b"".join(parts)
 
     async def read_all(self, most_bytes: float = math.inf) -> bytes:
-        """Return the whole body. Of one that is longer than `most_bytes`, only a beginning that is longer
+        """Return the whole body. If it is longer than `most_bytes`, return only a beginning that is longer
         too."""
         body = bytearray()
         while len(body) <= most_bytes and (data := await self.read_body()):
@@ -71,7 +74,7 @@ class Exchange:
         return self._http.trailing_data[0]
 
     def prepare_next(self) -> bool:
-        """Make the connection ready for another request. False if it cannot take one."""
+        """Make the connection ready for another request, and return whether it can take one."""
         http = self._http
         if http.our_state is not h11.DONE or http.their_state is not h11.DONE or any(http.trailing_data):
             return False
@@ -101,8 +104,11 @@ class Exchange:
 async def get(
     host: str, port: int, target: str, headers: Iterable[tuple[str, str]], **tls: Any
 ) -> AsyncIterator[Exchange]:
-    """Send a GET over a connection that ends with the block. `headers` must have Host. `tls`: for
-    `asyncio.open_connection`. Has no timeout. Raises OSError; h11.LocalProtocolError for a bad header."""
+    """Send a GET over a connection that ends with the block. The call has no timeout.
+
+    `headers` must have Host. `tls` is passed to `asyncio.open_connection`. Raises OSError, and
+    h11.LocalProtocolError for a bad header.
+    """
     raw = [(name.encode(), value.encode(errors="replace").strip()) for name, value in headers]
     target = quote(target, safe=string.punctuation, errors="replace")
     request = h11.Request(method="GET", target=target, headers=[*raw, (b"Connection", b"close")])
@@ -113,5 +119,5 @@ async def get(
 
 
 def status_line(head: h11.Response | h11.InformationalResponse) -> str:
-    """For messages."""
+    """Return the status line of a response, for messages."""
     return (b"HTTP/%b %d %b" % (head.http_version, head.status_code, head.reason)).decode("latin-1").strip()

@@ -29,19 +29,22 @@ _LOOKUPS: dict[str, Future[list[str] | Exception]] = {}
 
 
 class ByteStream(Protocol):
-    """One task may read while others write."""
+    """A stream of bytes in both directions. One task may read while others write."""
 
     async def read(self) -> bytes:
         """Return the next bytes; empty at the end."""
         ...
 
     async def write(self, data: bytes) -> None:
-        """Returns when there is room for more."""
+        """Write the data, and return when there is room for more."""
         ...
 
 
 class Connection(ByteStream, Protocol):
-    """Reading raises H9sError if the connection breaks. Writing leaves that to the reader."""
+    """A ByteStream that can be closed.
+
+    Reading raises H9sError if the connection breaks. Writing leaves that to the reader.
+    """
 
     def close(self) -> None:
         """End the connection at once."""
@@ -49,14 +52,15 @@ class Connection(ByteStream, Protocol):
 
 
 class CallWriter(Generic[Q]):
-    """Lets several tasks write to a call. A failure is left to the call's reader, which learns the cause."""
+    """A writer that lets several tasks write to one call. A failure is left to the call's reader, which
+    learns the cause."""
 
     def __init__(self, call: Duplex[Q, Any]) -> None:
         self._call = call
         self._lock = asyncio.Lock()
 
     async def write(self, request: Q) -> None:
-        """Returns when the call takes more."""
+        """Write the request, and return when the call takes more."""
         async with self._lock:
             with contextlib.suppress(H9sError):
                 await self._call.write(request)
@@ -85,7 +89,7 @@ class PodConnection:
         return connection
 
     async def read(self) -> bytes:
-        """Raises H9sError if the connection breaks."""
+        """Return the next bytes. Raises H9sError if the connection breaks."""
         response = await self._call.read()
         if response is None:
             raise UnavailableError("the connection to the pod broke")
@@ -99,16 +103,16 @@ class PodConnection:
         await self._writer.write(api_pb2.PortForwardRequest(eof=True))
 
     async def wait_closed(self) -> None:
-        """After the end of both directions: wait until the pod has been given everything."""
+        """Wait until the pod has been given everything. Call this after both directions have ended."""
         await self._call.read()
 
     def close(self) -> None:
-        """Resets the connection unless it has ended."""
+        """Reset the connection, unless it has ended."""
         self._call.cancel()
 
 
 class SocketConnection:
-    """A Connection from this machine."""
+    """A Connection over a socket of this machine."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
@@ -116,7 +120,8 @@ class SocketConnection:
 
     @classmethod
     async def open(cls, host: str, port: int) -> SocketConnection:
-        """Tries all addresses of the host. Has no timeout. Raises UnavailableError."""
+        """Connect to the first address of the host that accepts, without a timeout. Raises
+        UnavailableError."""
         cause = "it has no address"
         for address in await _addresses_of(host):
             try:
@@ -155,7 +160,8 @@ async def _addresses_of(host: str) -> list[str]:
 
 
 def _look_up(host: str) -> list[str] | Exception:
-    """Returns its error: nobody may wait for it any more."""
+    """Return the addresses of a host, or the error. It is not raised, because nobody may wait for it any
+    more."""
     try:
         return [str(found[4][0]) for found in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)]
     except (OSError, UnicodeError) as error:

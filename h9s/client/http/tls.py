@@ -22,24 +22,26 @@ _SELF_SIGNED = 18
 
 
 class TlsClient:
-    """Trusts the certificates of the bundle (PEM); without any, the machine's authorities."""
+    """The TLS settings of a client. It trusts the certificates of a bundle (PEM), or else the machine's
+    authorities."""
 
     def __init__(
         self, ca_bundle: bytes, *, verify: bool = True, credential: tuple[bytes, bytes] | None = None
     ) -> None:
-        """`credential`: the client's certificate and key.
+        """Load the certificates, which can take tens of milliseconds.
 
-        Can take tens of milliseconds. Raises UnavailableError if the bundle has no certificate.
+        `credential` is the client's certificate and key. Raises UnavailableError if the bundle has no
+        certificate.
         """
         self._credential = credential
         self._context = _client_context(ca_bundle, verify=verify, credential=credential)
 
     async def connect(self, attempt: Callable[[ssl.SSLContext], Awaitable[T]], *, now: float) -> T:
         """Return the result of `attempt`, which opens a connection and does a TlsStream's handshake in it.
-        `now`: seconds since 1970.
 
-        OpenSSL takes a certificate with the name of its issuer and no key identifier for self-signed. Go,
-        and so Kubernetes, checks the signature. If that is good, a second attempt trusts this certificate.
+        OpenSSL takes a certificate with the name of its issuer and no key identifier for self-signed. Go, and
+        so Kubernetes, checks the signature. If that is good, a second attempt trusts this certificate. `now`
+        is in seconds since 1970.
         """
         try:
             return await attempt(self._context)
@@ -50,7 +52,10 @@ class TlsClient:
         return await attempt(context)
 
     def _context_if_issued(self, certificate: bytes, now: float) -> ssl.SSLContext | None:
-        """With it, OpenSSL still checks the certificate's names, dates and usages."""
+        """Return a context that trusts this certificate if a trusted authority has issued it, and else None.
+
+        OpenSSL still checks the certificate's names, dates and usages.
+        """
         pem, time = certificate.decode(), datetime.fromtimestamp(now, UTC)
         issued = ssl.PEM_cert_to_DER_cert(pem)
         if not any(
@@ -63,6 +68,8 @@ class TlsClient:
 
 
 class _SelfSignedError(UnavailableError):
+    """OpenSSL takes the server's certificate for self-signed."""
+
     #: The server's, in PEM.
     certificate: bytes
 
@@ -127,7 +134,7 @@ class TlsStream:
             raise UnavailableError(f"{server_name!r} is not a host name") from error
 
     async def handshake(self) -> TlsStream:
-        """Comes first. Returns this stream."""
+        """Do the handshake, which must come first, and return this stream."""
         while True:
             try:
                 self._tls.do_handshake()

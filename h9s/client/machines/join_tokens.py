@@ -34,7 +34,8 @@ NONCE_BYTES = 32
 
 @dataclass(frozen=True)
 class JoinTokens:
-    """A cluster's tokens; "": nobody joins with it. The server's lets workers join too."""
+    """A cluster's join tokens. Nobody joins with an empty one. The token for servers lets workers join
+    too."""
 
     server: str = field(default="", repr=False)
     worker: str = field(default="", repr=False)
@@ -75,7 +76,7 @@ def is_equal(given: str, expected: str) -> bool:
 
 
 def derive_key(token: str, *, cluster_id: str) -> bytes:
-    """Return the key that proves knowledge of the token. Takes 32 MiB of memory and some 0.1 s, on
+    """Return the key that proves knowledge of the token. This takes 32 MiB of memory and some 0.1 s, on
     purpose."""
     return hashlib.scrypt(
         token.encode(), salt=cluster_id.encode(), n=1 << 15, r=8, p=1, maxmem=64 << 20, dklen=32

@@ -1,4 +1,4 @@
-"""What howbectl and the gateway check before a user orders a reboot or a drill."""
+"""What howbectl and the gateway check before a user asks for a reboot or a drill."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class Turn(NamedTuple):
-    """The plan for one machine of an order."""
+    """The plan for one machine of a Maintenance."""
 
     machine: str
     plan: PlanResponse
@@ -36,7 +36,8 @@ class Turn(NamedTuple):
 async def plan_turns(client: Client, order: Maintenance) -> AsyncIterator[Turn]:
     """Yield the plan for each machine, in the order of their turns. This changes nothing.
 
-    Raises RefusedError if the cluster cannot carry out orders, and whatever creating this one would raise.
+    Raises RefusedError if the cluster cannot carry out Maintenances, and whatever creating this one would
+    raise.
     """
     from h9s.client.cluster.cluster_settings import read_cluster_settings
 

@@ -61,8 +61,8 @@ def select_pods(members: Iterable[core_pb2.Pod], draining: DrainOptions) -> Drai
     """Choose the pods to evict, by kubectl's rules.
 
     Pods of DaemonSets stay. Pods without a controller, or with local data, are evicted only if the options
-    allow it. Pods that have ended are always deleted. The node's guard is left out: callers deal with it
-    when the other pods are gone.
+    allow it. Pods that have ended are always deleted. The node's drain guard is left out: callers deal with
+    it when the other pods are gone.
     """
     pods_to_evict: list[core_pb2.Pod] = []
     daemons: list[str] = []

@@ -1,4 +1,4 @@
-"""The steps of a drain, which howbectl and the gateway share. `drains` chooses the pods."""
+"""The steps of a drain, which howbectl and the gateway share. `drain_selection` chooses the pods."""
 
 from __future__ import annotations
 

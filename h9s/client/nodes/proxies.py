@@ -34,7 +34,7 @@ class Proxies:
         self._calls = calls
 
     def reporter(self, name: str) -> ProxyReporter:
-        """Reports of the proxy with this name, which must be unique."""
+        """Return a reporter for the proxy with this name, which must be unique."""
         return ProxyReporter(self._calls, name)
 
     async def await_withdrawal(
@@ -42,7 +42,7 @@ class Proxies:
     ) -> network_pb2.AwaitWithdrawalResponse:
         """Wait until no proxy that reports sends new connections to the pod.
 
-        All times in seconds. Raises TimeoutExpiredError after `timeout`, UnavailableError if there is no
+        All times are in seconds. Raises TimeoutExpiredError after `timeout`, UnavailableError if there is no
         leader for longer than `away`, and errors that a retry would not fix.
         """
         request = network_pb2.AwaitWithdrawalRequest(namespace=namespace, pod=pod, uid=uid)
@@ -81,7 +81,7 @@ class Proxies:
 
 
 class ProxyReporter:
-    """Reports one proxy's progress to the leader, as long as `run` runs."""
+    """The stream that reports one proxy's progress to the leader, as long as `run` runs."""
 
     def __init__(self, calls: Calls, name: str) -> None:
         self._calls = calls
@@ -89,13 +89,14 @@ class ProxyReporter:
         self._changed = asyncio.Event()
 
     def applied(self, revision: int) -> None:
-        """All changes of EndpointSlices up to `revision` are applied."""
+        """Report that all changes of EndpointSlices up to `revision` are applied."""
         if revision != self._report.applied_revision:
             self._report.applied_revision = revision
             self._changed.set()
 
     def set_problem(self, problem: str) -> None:
-        """Say why the proxy does not serve as it should, for the condition of its node; "": it does."""
+        """Report why the proxy does not serve as it should, for the condition of its node, or "" if it
+        does."""
         self._report.fault = problem
 
     async def run(self) -> NoReturn:
@@ -149,6 +150,6 @@ class ProxyReporter:
 
 
 async def _await_end(stream: _Stream, server: str) -> NoReturn:
-    """Raises the error that ended the call."""
+    """Wait for the call to end, and raise the error that ended it."""
     await stream.read()
     raise UnavailableError(f"{server} ended the call")

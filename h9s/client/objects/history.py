@@ -28,7 +28,7 @@ class ObjectChange:
 
     @property
     def verb(self) -> str:
-        """Created, deleted, replaced or changed."""
+        """What happened to the object: created, deleted, replaced or changed."""
         if self.before is None:
             return "created"
         if self.after is None:
@@ -38,7 +38,8 @@ class ObjectChange:
 
 @dataclass(frozen=True)
 class Point:
-    """A revision, and when it was written: seconds since 1970; 0 if that is not known any more."""
+    """A revision, and when it was written. The time is in seconds since 1970, or 0 if it is not known any
+    more."""
 
     revision: int
     time: float
@@ -81,7 +82,8 @@ class History:
         return Point(response.revision, response.time_ms / 1000)
 
     async def revisions_page(self, request: history_pb2.RevisionsRequest) -> history_pb2.RevisionsResponse:
-        """One page. If no replica holds all of the history, it is from what one of them has."""
+        """Return one page of revisions. If no replica holds all of the history, it is from what one of them
+        has."""
         request.key.feature_level = ALL_KINDS_LEVEL
         try:
             return await self._calls.call_any(REVISIONS, request)
@@ -92,7 +94,7 @@ class History:
             return await self._calls.call_any(REVISIONS, request)
 
     async def differences_page(self, request: history_pb2.DiffRequest) -> history_pb2.DiffResponse:
-        """One page."""
+        """Return one page of the differences between two revisions."""
         request.key.feature_level = ALL_KINDS_LEVEL
         return await self._calls.call_any(DIFF, request)
 

@@ -60,10 +60,12 @@ class Restoration(NamedTuple):
 async def undo(
     client: Client, targets: Sequence[ObjectToUndo], revision: int, commit: Commit
 ) -> list[Restoration]:
-    """Make all targets as they were at the revision, or none. `commit` sends the transaction, if anything
-    differs. On a conflict with another change, everything is read again, so no change is lost.
+    """Make all objects as they were at the revision, or none.
 
-    Raises NotFoundError if a target did not exist then, RefusedError if one is being deleted or cannot come
+    `commit` sends the transaction, if anything differs. On a conflict with another change, everything is read
+    again, so no change is lost.
+
+    Raises NotFoundError if an object did not exist then, RefusedError if one is being deleted or cannot come
     back, and InvalidError if a past state cannot replace the present one.
     """
     past = [await _read_past(client, target, revision) for target in targets]

@@ -58,8 +58,10 @@ async def read_merge_write(
     """Pass the state that `read` returns to `write`, which merges and commits; return what that returns.
 
     After one of `RACES` the state is read again. The error is raised unless `is_race` holds for it and the
-    states before and after; by default it does for a conflict, and whenever the two differ. `attempts`: None
-    means without limit and pauses, for servers: the time limit of their request ends it.
+    states before and after; by default it does for a conflict, and whenever the two differ.
+
+    If `attempts` is None, there are no limit and no pauses. That is for servers, where the time limit of the
+    request ends the attempts.
     """
     state, failures = await read(), 0
     while True:
