@@ -1,17 +1,30 @@
 """Decides a node's next step for one replicated volume, and the verdict of its fence handler. Pure.
 
-`h9s.api.volumes.replication_records` has the rules of the record. A node adds three of its own:
+The invariant: only the primary that the record names confirms writes, and no copy that has missed a confirmed
+write is promoted, unless a person forces it. `h9s.api.volumes.replication_records` has the rules of the
+record that keep this true. A node adds three of its own:
 
-- It notes a record on its disk before it acts on it, and never acts on an older one.
+- It notes a record on its disk before it acts on it, and never acts on an older one. So the copies can
+  correct a record that has come back with a backup.
 - It disconnects before it commits that it is alone, and does not connect while that commit may still arrive.
+  Otherwise the record could call a copy stale that is taking writes.
 - The primary stays promoted and mounted even without pods. DRBD never overwrites a promoted copy.
+
+A decision is one action, after which the node observes the volume again. Any action may fail or be cut short
+by a crash, so no decision counts on the previous one. Each goes through the same stages, and the first stage
+that has work to do, or has to wait, ends it. A stage can therefore rely on all that come before it:
+
+1. Stop what the record does not allow (`_tend_copy`). This needs no working disk, and waits for nothing else.
+2. Create the copy, note the record, and attach the copy (`_prepare_copy`).
+3. Act in the copy's role: `_lead` on the primary, and `_follow` on its peer.
+4. Do what only concerns speed and size (`keep_up`).
 """
 
 from __future__ import annotations
 
 import copy
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
@@ -46,43 +59,61 @@ from h9s.kubelet.replication.observed import (
     endpoints_of,
 )
 
+#: What a node does next for a volume. None means that it has nothing to do, or has to wait.
 Action: TypeAlias = Step | Commit | None
 
 #: How long a new volume waits for its second copy, and a frozen one for its handler.
 TIMEOUT_SECONDS = 20.0
+#: A copy that is not current is abandoned when DRBD has given up this many connections in a row.
 _MAX_REFUSALS = 8
 _DISK_ERROR = "its disk has failed"
+_MEBIBYTE = 1 << 20
+#: What a node may do while it has only its note: give a frozen primary its peer back, or stop using a copy.
+_STEPS_FROM_NOTE = (Step.ATTACH, Step.CONNECT, Step.DEPOSE, Step.DETACH)
+#: The states of the connection on the side that receives a resync.
+_RECEIVING = ("SyncTarget", "PausedSyncT")
 
 
 def decide(seen: Observed, group: Sequence[Observed] = ()) -> Action:
-    """Return the next action. `group`: the node's other volumes with the same `spec.group`. A commit must not
-    begin while a step runs for one of its records."""
+    """Return the node's next action for the volume.
+
+    `group` has the node's other volumes with the same `spec.group`. The caller must not begin a commit while
+    a step runs for one of its records.
+    """
     stored, record = seen.stored, seen.record
-    if stored is not None and stored.status.restored and (memory := _tell_memory(seen, stored)):
-        return memory
-    if seen.is_leaving or (stored is None and seen.is_listed):
+    # A record from a backup is of no use to any node until the copies have reported. So the report comes
+    # first, also on a machine that shuts down.
+    if stored is not None and stored.status.restored and (commit := _report_memory(seen, stored)):
+        return commit
+    is_deleted = stored is None and seen.is_listed
+    if seen.is_leaving or is_deleted:
         return _leave(seen)
     if record is None:
         return None
     action = _tend_copy(seen, record, group)
-    if not seen.is_heard and action not in (Step.ATTACH, Step.CONNECT, Step.DEPOSE, Step.DETACH):
-        # The note is enough to give a frozen primary its peer back, and for no more.
-        return None
+    return None if _needs_stored_record(seen, record, action) else action
+
+
+def _needs_stored_record(seen: Observed, record: ReplicatedVolume, action: Action) -> bool:
+    """Return whether the action has to wait, because the node knows the record only from its own note."""
+    if not seen.is_heard and action not in _STEPS_FROM_NOTE:
+        return True
+    # The connection of a former primary would thaw nobody, and it may overwrite its peer before it knows
+    # whether its disk was rolled back.
     is_former_primary = record.status.primary == seen.node and not seen.device.is_primary
-    if action is Step.CONNECT and is_former_primary and not seen.is_listed:
-        # It would thaw nobody, and may overwrite its peer before it knows whether it was rolled back.
-        return None
-    return action
+    return action is Step.CONNECT and is_former_primary and not seen.is_listed
 
 
 def _commit(record: ReplicatedVolume, news: str = "") -> Commit:
     return Commit((record,), news)
 
 
-def _tell_memory(seen: Observed, stored: ReplicatedVolume) -> Commit | None:
+def _report_memory(seen: Observed, stored: ReplicatedVolume) -> Commit | None:
+    """Return the commit that adds the node's note to a record from a backup, unless it is there already."""
     if seen.files is not None:
         memory = records.memory_of(seen.files.note, seen.files.size_bytes)
     elif seen.node in records.awaited_nodes(stored):
+        # An empty memory says that the node has no copy.
         memory = RememberedStatus()
     else:
         return None
@@ -94,10 +125,14 @@ def _tell_memory(seen: Observed, stored: ReplicatedVolume) -> Commit | None:
 
 
 def _leave(seen: Observed) -> Action:
-    """Put the copy away in order, and keep its files."""
+    """Return the next step that takes the copy out of use without harm to its users. Its files stay.
+
+    Each layer holds the one below it, so they go from the top: users, mount, promotion, attachment.
+    """
     if seen.attachment is None:
         return None
     if seen.device.is_frozen or seen.attachment.is_deposed:
+        # An unmount would hang on a frozen device, and a deposed one has no writes left to save.
         return _stop(seen)
     if seen.attachment.users:
         return None
@@ -107,59 +142,108 @@ def _leave(seen: Observed) -> Action:
 
 
 def _stop(seen: Observed) -> Step:
-    """End the attachment at once."""
+    """Return the next step that ends the attachment at once. A promoted copy is deposed first."""
     assert seen.attachment is not None
     device = seen.device
-    is_dead = seen.attachment.is_deposed and device.disk in NO_DISK and not device.is_frozen
-    return Step.DEPOSE if device.is_primary and not is_dead else Step.DETACH
+    is_fully_deposed = seen.attachment.is_deposed and device.disk in NO_DISK and not device.is_frozen
+    return Step.DEPOSE if device.is_primary and not is_fully_deposed else Step.DETACH
+
+
+# -- either copy
 
 
 def _tend_copy(seen: Observed, record: ReplicatedVolume, group: Sequence[Observed]) -> Action:
-    own, attachment = copy_on(record, seen.node), seen.attachment
-    for gone in record.status.retired:
-        if gone.node_name == seen.node and gone.id != seen.copy_id and not records.may_need_retired(record):
-            return _commit(records.without_retired(record, gone))
+    """Return the next action that brings the node's copy into line with the record.
+
+    The cases in which the copy must not be used come first, so that no later step can keep it in use.
+    """
+    # The record forgets a retired copy that the node no longer has.
+    for retired in record.status.retired:
+        is_gone = retired.node_name == seen.node and retired.id != seen.copy_id
+        if is_gone and not records.may_need_retired(record):
+            return _commit(records.without_retired(record, retired))
+
+    # The record wants no copy here, has abandoned it, or names another one than the node has.
+    own = copy_on(record, seen.node)
     if own is None or own.failure or seen.copy_id not in ("", own.id):
-        if attachment is not None:
+        if seen.attachment is not None:
             return _stop(seen)
         return Step.REMOVE if may_remove(seen, record) else None
-    is_primary = record.status.primary == seen.node
-    if attachment is not None and (attachment.is_deposed or (seen.device.is_primary and not is_primary)):
+
+    # This comes before the search for failures: a deposed copy has dropped its disk, but has not failed.
+    if _is_deposed(seen, record):
         return _stop(seen)
+    return _prepare_copy(seen, record, own, group)
+
+
+def _is_deposed(seen: Observed, record: ReplicatedVolume) -> bool:
+    """Return whether the attachment has begun to end, or is promoted although another node is the primary."""
+    if seen.attachment is None:
+        return False
+    return seen.attachment.is_deposed or (seen.device.is_primary and record.status.primary != seen.node)
+
+
+def _prepare_copy(
+    seen: Observed, record: ReplicatedVolume, own: VolumeCopy, group: Sequence[Observed]
+) -> Action:
+    """Return the next step towards an attached copy or, if it is attached, the action of its role."""
+    # Create the files. This comes before the search for failures, which would find them missing.
     if not seen.copy_id and not own.public_key:
         # Only the first copy can say how a second one has to begin.
-        return Step.CREATE if is_primary or any(each.public_key for each in record.status.copies) else None
+        has_first_copy = any(each.public_key for each in record.status.copies)
+        return Step.CREATE if record.status.primary == seen.node or has_first_copy else None
+
+    # Abandon a copy that has failed. This comes before the note, which a failed disk cannot take.
     if why := _failure(seen, record, own):
         return _fail(seen, record, seen.node, why)
-    if _damage(seen) and attachment is None:
+    if _damage(seen) and seen.attachment is None:
+        # The last current copy is not abandoned. It waits for its files to come back.
         return None
+
+    # Note the record, since all later steps act on it.
     if not is_noted(seen, record):
         return Step.SAVE_NOTE
+
+    # Publish the key, which tells the peer that the files exist, and then attach them.
     if seen.files is not None and not own.public_key:
         return _commit(records.created(record, seen.node, seen.files.public_key))
-    if attachment is None:
+    if seen.attachment is None:
         return Step.ATTACH
-    is_linked = seen.device.connection != STAND_ALONE
-    if is_linked and (record.status.link == CLOSED or attachment.endpoints != endpoints_of(record)):
+    return _use_copy(seen, record, own, group)
+
+
+def _use_copy(seen: Observed, record: ReplicatedVolume, own: VolumeCopy, group: Sequence[Observed]) -> Action:
+    """Return the next action for a copy that is attached, and whose record is noted."""
+    attachment = seen.attachment
+    assert attachment is not None
+    # Both roles trust what DRBD says about the peer, so a connection that the record rules out ends first.
+    is_ruled_out = record.status.link == CLOSED or attachment.endpoints != endpoints_of(record)
+    if is_ruled_out and seen.device.connection != STAND_ALONE:
         return Step.DISCONNECT
-    action = _lead(seen, record, attachment) if is_primary else _follow(seen, record, own, group)
-    return action or _keep_up(seen, record, attachment)
+    if record.status.primary == seen.node:
+        action = _lead(seen, record, attachment)
+    else:
+        action = _follow(seen, record, own, group)
+    return action or keep_up(seen, record, attachment)
 
 
 def begins_from_zeros(record: ReplicatedVolume, node: str) -> bool:
-    """Return whether CREATE gives the copy the metadata of `metadata.from_zeros`. Otherwise it gets all
-    blocks."""
+    """Return whether CREATE gives the copy the metadata of `metadata.from_zeros`.
+
+    Otherwise its first resync copies all blocks.
+    """
     if node == record.status.primary:
         return not record.status.formatted
     return any(each.from_zeros for each in record.status.copies)
 
 
 def may_remove(seen: Observed, record: ReplicatedVolume) -> bool:
-    """Return whether the node's copy is retired, and not worth keeping: two others are current, a new one
-    needs its place, or the volume is released."""
-    if all(each.id != seen.copy_id for each in record.status.retired):
+    """Return whether the node's copy is retired, and not worth keeping."""
+    if not any(each.id == seen.copy_id for each in record.status.retired):
         return False
-    return record.spec.released or len(current_nodes(record)) == 2 or copy_on(record, seen.node) is not None
+    has_two_successors = len(current_nodes(record)) == 2
+    is_in_the_way = copy_on(record, seen.node) is not None
+    return record.spec.released or has_two_successors or is_in_the_way
 
 
 def is_noted(seen: Observed, record: ReplicatedVolume) -> bool:
@@ -175,91 +259,111 @@ def is_proven(seen: Observed, record: ReplicatedVolume) -> bool:
     return own.state == CURRENT and own.attachment == attachment.id
 
 
+def is_disconnected(seen: Observed) -> bool:
+    """Return whether DRBD accepts no connection. One that only waits for its peer could still thaw it."""
+    return seen.device.connection == STAND_ALONE
+
+
 def _failure(seen: Observed, record: ReplicatedVolume, own: VolumeCopy) -> str:
+    """Return why the node's copy has to be abandoned, or "" if it does not."""
     if seen.attachment is not None and seen.device.disk in NO_DISK:
         return _DISK_ERROR
     if own.state != CURRENT and seen.refusals >= _MAX_REFUSALS:
         return "DRBD refuses to resync it: see the kernel's log"
-    # The last copy goes on for as long as the kernel holds its deleted file, or waits for it to come back.
-    is_last = current_nodes(record) == [seen.node]
-    if seen.attachment is not None and record.status.primary == seen.node:
-        # So does a primary, until its peer can take over.
-        are_proven = all(map(replication.is_proven, record.status.copies))
-        is_last = is_last or not (seen.device.is_level and is_proven(seen, record) and are_proven)
-    return "" if is_last and record.status.formatted else _damage(seen)
+    # A copy that nothing can replace goes on for as long as the kernel holds its deleted file, or waits for
+    # that file to come back.
+    if record.status.formatted and _is_irreplaceable(seen, record):
+        return ""
+    return _damage(seen)
+
+
+def _is_irreplaceable(seen: Observed, record: ReplicatedVolume) -> bool:
+    """Return whether the copy is the last current one, or a primary whose peer cannot take over yet."""
+    if current_nodes(record) == [seen.node]:
+        return True
+    if seen.attachment is None or record.status.primary != seen.node:
+        return False
+    are_all_proven = all(replication.is_proven(each) for each in record.status.copies)
+    can_peer_take_over = seen.device.is_level and is_proven(seen, record) and are_all_proven
+    return not can_peer_take_over
 
 
 def _damage(seen: Observed) -> str:
+    """Return what is wrong with the files of a copy that should exist, or "" if nothing is."""
     return seen.damage or ("its files are missing" if seen.files is None else "")
 
 
 def _fail(seen: Observed, record: ReplicatedVolume, node: str, why: str) -> Commit:
-    return _commit(
-        records.failed(record, node, why, seen.now), f"the copy on {node} has been abandoned: {why}"
-    )
+    changed = records.failed(record, node, why, seen.now)
+    return _commit(changed, f"the copy on {node} has been abandoned: {why}")
 
 
-def _connect(seen: Observed, record: ReplicatedVolume) -> Action:
+def _connect(seen: Observed, record: ReplicatedVolume) -> Step | None:
+    """Return CONNECT if the link is open, the peer's files exist, and DRBD is not trying already."""
     peer = peer_of(record, seen.node)
     is_wanted = record.status.link == OPEN and peer is not None and peer.public_key
     return Step.CONNECT if is_wanted and seen.device.connection == STAND_ALONE else None
-
-
-def resync_rate(seen: Observed, record: ReplicatedVolume) -> int:
-    """Return what LIMIT_RATE sets, in bytes a second; 0: the volume's own limit. DRBD passes a rate on to the
-    peer, so each resync or comparison sets it anew, and takes it back at its end."""
-    if seen.device.connection not in RESYNCING:
-        return 0
-    if seen.must_wait:
-        # DRBD cannot pause a comparison.
-        return 1
-    peer = peer_of(record, seen.node)
-    slowdown = max(seen.slowdown, peer.report.slowdown if peer is not None else 0)
-    return max(record.spec.resync_bytes_per_second >> slowdown, 1)
-
-
-def _keep_up(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> Action:
-    device = seen.device
-    if device.is_paused != (seen.must_wait and device.connection in ("SyncTarget", "PausedSyncT")):
-        return Step.RESUME_RESYNC if device.is_paused else Step.PAUSE_RESYNC
-    if attachment.resync_rate != resync_rate(seen, record):
-        return Step.LIMIT_RATE
-    return Step.GROW_FILE if seen.files and seen.files.size_bytes < record.spec.size_bytes else None
 
 
 # -- the recorded primary
 
 
 def _lead(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> Action:
-    device, status = seen.device, record.status
+    """Return the next action of the node that the record names as the primary.
+
+    It proves its copy, promotes it, and only then serves it. A handover comes before these three, or the copy
+    that was demoted for it would be promoted again.
+    """
+    device = seen.device
+    # Record the state of the peer first, so that the volume is not handed to one that has fallen behind.
     if is_proven(seen, record) and (change := _judge_peer(seen, record)):
         return change
-    if status.successor in current_nodes(record):
-        if not device.is_primary:
-            return _commit(records.handed_over(record))
-        if device.is_level and not attachment.users:
-            return Step.UNMOUNT if seen.is_mounted else Step.DEMOTE
+    if step := _hand_over(seen, record, attachment):
+        return step
+
     if not is_proven(seen, record):
         if has_every_write(seen, record):
             return _commit(records.proven(record, seen.node, attachment.id))
+        # Only a comparison with the peer can tell.
         return _connect(seen, record)
     if not device.is_primary:
         return _promote(seen, record) or _connect(seen, record)
-    return _tend_link(seen, record) or (None if device.is_frozen else _serve(seen, record, attachment))
+
+    # The link comes before the file system: it decides when a frozen device thaws, and until then a step on
+    # the file system would hang.
+    if step := _tend_link(seen, record):
+        return step
+    return None if device.is_frozen else serve(seen, record, attachment)
+
+
+def _hand_over(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> Action:
+    """Return the next step of a handover to a current successor, or None if there is none to take now.
+
+    The primary unmounts, is demoted, and only then commits. So the two are never promoted at the same time.
+    """
+    if record.status.successor not in current_nodes(record):
+        return None
+    if not seen.device.is_primary:
+        return _commit(records.handed_over(record))
+    if not seen.device.is_level or attachment.users:
+        return None
+    return Step.UNMOUNT if seen.is_mounted else Step.DEMOTE
 
 
 def has_every_write(seen: Observed, record: ReplicatedVolume) -> bool:
-    """Return whether the recorded primary can tell so in a new attachment: it was alone, or DRBD has compared
-    it with its peer."""
-    device = seen.device
-    if record.status.link == CLOSED or record.status.forced or not record.status.formatted:
+    """Return whether the recorded primary can tell, in a new attachment, that it has every confirmed
+    write."""
+    status, device = record.status, seen.device
+    # No other copy has a write that counts: this one was alone, a person chose it, or nothing was written.
+    if status.link == CLOSED or status.forced or not status.formatted:
         return True
+    # Otherwise DRBD must have compared the copy with its peer, or have promoted it.
     has_met_peer = device.is_connected and device.peer_disk in (INCONSISTENT, UP_TO_DATE)
     return device.disk == UP_TO_DATE and (has_met_peer or device.is_primary)
 
 
 def _judge_peer(seen: Observed, record: ReplicatedVolume) -> Commit | None:
-    """Record what DRBD knows about the peer without calling the handler."""
+    """Return the commit that records what DRBD has learned about the peer without calling the handler."""
     device, peer = seen.device, peer_of(record, seen.node)
     if peer is None or peer.failure or device.disk != UP_TO_DATE:
         return None
@@ -267,52 +371,192 @@ def _judge_peer(seen: Observed, record: ReplicatedVolume) -> Commit | None:
         return _fail(seen, record, peer.node_name, _DISK_ERROR)
     if peer.state == CURRENT and device.peer_disk in (INCONSISTENT, OUTDATED, CONSISTENT):
         return _commit(records.fenced(record, seen.now))
-    # The peer's word shows that this connection is to its present attachment.
-    said = peer.report
-    agrees = said.connection in ESTABLISHED and said.disk == said.peer_disk == UP_TO_DATE
-    if device.is_level and agrees and record.status.link == OPEN and peer.attachment != said.attachment:
-        return _commit(records.proven(record, peer.node_name, said.attachment))
+    is_new_attachment = peer.attachment != peer.report.attachment
+    if is_new_attachment and record.status.link == OPEN and _are_both_level(device, peer.report):
+        return _commit(records.proven(record, peer.node_name, peer.report.attachment))
     return None
 
 
-def _promote(seen: Observed, record: ReplicatedVolume) -> Action:
+def _are_both_level(device: Device, peer: CopyReport) -> bool:
+    """Return whether both sides say that they have the same data.
+
+    The peer's report shows that the connection is to its present attachment.
+    """
+    return device.is_level and peer.connection in ESTABLISHED and peer.disk == peer.peer_disk == UP_TO_DATE
+
+
+def _promote(seen: Observed, record: ReplicatedVolume) -> Step | None:
+    """Return the step that promotes a proven copy, or None if that is not safe."""
     device, status = seen.device, record.status
     if device.disk in (UP_TO_DATE, CONSISTENT):
         return Step.PROMOTE
+    # DRBD does not vouch for the copy. If the volume may have data, only a person can overrule it.
     if status.formatted:
         return Step.FORCE_PROMOTE if status.forced else None
+    # The volume is empty, and an older howbelet has created the copy. Force is needed only if the peer has
+    # no complete data either.
     if device.is_connected and device.peer_disk != INCONSISTENT:
         return None
-    # An older howbelet has created the copy.
     return Step.FORCE_PROMOTE if is_disconnected(seen) else Step.DISCONNECT
 
 
 def is_alone(seen: Observed, record: ReplicatedVolume) -> bool:
-    """Return whether the handler would have nothing to store, as after a takeover. The peer cannot become
-    current before this node connects."""
+    """Return whether the handler would have nothing to store, as after a takeover.
+
+    That stays true until this node connects, since the peer cannot become current before.
+    """
     is_recorded = record.status.link == CLOSED and current_nodes(record) == [seen.node]
     return is_recorded and is_disconnected(seen)
 
 
 def _tend_link(seen: Observed, record: ReplicatedVolume) -> Action:
-    device, link = seen.device, record.status.link
+    """Return the next action of a promoted primary for its link.
+
+    A link closes in this order: the primary disconnects, commits that it has, and only then thaws by itself.
+    """
+    device = seen.device
     if device.connection == STAND_ALONE:
-        if link == CLOSING:
-            return _commit(records.with_link(record, CLOSED))
-        if link == CLOSED and device.is_frozen:
-            return Step.THAW
-        grows_first = _is_pressed(seen, record) and current_nodes(record) == [seen.node]
-        return None if grows_first and seen.waited < TIMEOUT_SECONDS else _connect(seen, record)
+        return _tend_broken_link(seen, record)
     if device.is_frozen:
         # This makes DRBD call the handler again, in case it was killed.
         return Step.DISCONNECT if seen.waited > TIMEOUT_SECONDS else None
+    # A peer that has come back meanwhile keeps its connection. It will open the link again.
     peer = peer_of(record, seen.node)
     is_useful = device.is_connected and peer is not None and not peer.failure
-    return Step.DISCONNECT if link == CLOSING and not is_useful else None
+    return Step.DISCONNECT if record.status.link == CLOSING and not is_useful else None
 
 
-def _serve(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> Action:
-    status, size = record.status, record.spec.size_bytes
+def _tend_broken_link(seen: Observed, record: ReplicatedVolume) -> Action:
+    """Return the next action for the link of a promoted primary that is disconnected."""
+    if record.status.link == CLOSING:
+        return _commit(records.with_link(record, CLOSED))
+    if record.status.link == CLOSED and seen.device.is_frozen:
+        return Step.THAW
+    # A connection would start a resync, during which a volume that fills up cannot grow.
+    grows_first = must_grow_soon(seen, record) and current_nodes(record) == [seen.node]
+    if grows_first and seen.waited < TIMEOUT_SECONDS:
+        return None
+    return _connect(seen, record)
+
+
+# -- its peer
+
+
+class _Member(NamedTuple):
+    """One of the volumes that a node takes over together."""
+
+    seen: Observed
+    record: ReplicatedVolume
+
+
+def _follow(seen: Observed, record: ReplicatedVolume, own: VolumeCopy, group: Sequence[Observed]) -> Action:
+    """Return the next action of the node that has the second copy."""
+    # A takeover comes first, and excludes the rest: the node must not connect while its commit may arrive.
+    if record.status.successor == seen.node and may_have_asked_to_lead(seen, record, own):
+        return _take_over(seen, record, group)
+    # The file system has grown while the node was away. The copy's file has to grow before it can connect.
+    if seen.files and seen.files.size_bytes < record.status.size_bytes:
+        return None
+    # The record must stop saying that the primary is alone before this copy can get any write.
+    if record.status.link != OPEN and record.status.primary in current_nodes(record):
+        return _commit(records.with_link(record, OPEN))
+    return _connect(seen, record)
+
+
+def may_have_asked_to_lead(seen: Observed, record: ReplicatedVolume, own: VolumeCopy) -> bool:
+    """Return whether the commit of a takeover may be on its way, even from before a reboot.
+
+    Once the node has reported a new attachment, the record has changed, and an earlier commit fails.
+    """
+    assert seen.attachment is not None
+    return is_proven(seen, record) or own.report.attachment != seen.attachment.id
+
+
+def _take_over(seen: Observed, record: ReplicatedVolume, group: Sequence[Observed]) -> Action:
+    """Return the next step that deposes a primary which is lost, or whose copy has failed.
+
+    The node disconnects only if it can lead, since that freezes a primary that still runs. It commits only
+    when it is disconnected, so that the old primary cannot confirm another write.
+    """
+    primary = record.status.primary
+    members = [_Member(seen, record)]
+    if primary in current_nodes(record):
+        # A pod needs all its volumes on one node, so a lost primary loses them together.
+        members += _led_by(primary, seen.node, group)
+        if all(member.seen.device.is_connected for member in members):
+            # The primary is alive, and can hand the volumes over itself.
+            return None
+    if not all(_can_lead(member.seen, member.record) for member in members):
+        return None
+    if not is_disconnected(seen):
+        return Step.DISCONNECT
+    # Each other volume disconnects by its own decision.
+    if not all(is_disconnected(member.seen) for member in members):
+        return None
+    changes = tuple(records.taken_over(member.record, seen.now) for member in members)
+    return Commit(changes, f"{seen.node} takes the volume over from {primary}")
+
+
+def _led_by(primary: str, node: str, group: Sequence[Observed]) -> list[_Member]:
+    """Return the volumes of the group that have this primary, and a current copy on `node`."""
+    members = []
+    for seen in group:
+        record = seen.record
+        if record is not None and record.status.primary == primary and node in current_nodes(record):
+            members.append(_Member(seen, record))
+    return members
+
+
+def _can_lead(seen: Observed, record: ReplicatedVolume) -> bool:
+    """Return whether the stored record names the node as the successor, and its copy has every write."""
+    is_asked = seen.is_heard and record.status.successor == seen.node and is_noted(seen, record)
+    return is_asked and is_proven(seen, record) and seen.device.disk == UP_TO_DATE
+
+
+# -- the fence handler
+
+
+def fence(
+    name: str, node: str, stored: Iterable[ReplicatedVolume], devices: Mapping[int, Device], now: Timestamp
+) -> Commit | None:
+    """Return what the handler must store before this volume goes on without its peer, or None if it may not.
+
+    `stored` must have been read after the handler was called, and `devices`, by port, after that.
+    """
+    led = {each.metadata.name: each for each in stored if _may_go_on_alone(each, node, devices)}
+    record = led.pop(name, None)
+    if record is None:
+        return None
+    # The peer takes over all volumes of a group or none, so it is also fenced for all of them at once.
+    others = [each for each in led.values() if _shares_group_and_peer(record, each)]
+    return Commit(tuple(records.fenced(each, now) for each in (record, *others)))
+
+
+def _may_go_on_alone(record: ReplicatedVolume, node: str, devices: Mapping[int, Device]) -> bool:
+    """Return whether the node is the primary, with a current copy on a disk that works."""
+    if record.status.restored or record.status.primary != node or node not in current_nodes(record):
+        return False
+    return devices.get(record.spec.port, Device()).disk not in NO_DISK
+
+
+def _shares_group_and_peer(record: ReplicatedVolume, other: ReplicatedVolume) -> bool:
+    """Return whether two volumes are in one group, and are both current on the same two nodes."""
+    if not record.spec.group or other.spec.group != record.spec.group:
+        return False
+    return len(current_nodes(other)) == 2 and current_nodes(other) == current_nodes(record)
+
+
+# -- upkeep
+
+
+def serve(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> Action:
+    """Return the next action for the file system of a primary that is promoted and not frozen.
+
+    What pods wait for comes first: a file system, a mount, and room. A comparison runs only if the volume
+    needs nothing else.
+    """
+    status = record.status
+    # A person's choice is good for one promotion. It is used up before anybody can write.
     if status.forced:
         changed = records.next_epoch(record)
         changed.status.forced = False
@@ -324,39 +568,67 @@ def _serve(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> 
     if not seen.is_mounted:
         return Step.MOUNT
     if seen.needs_repair:
+        # A person can run e2fsck only on a file system that is not mounted.
         return None if attachment.users else Step.UNMOUNT
-    is_idle = seen.device.is_level and seen.device.connection == "Connected"
-    grown = {each.node_name for each in status.copies if each.report.size_bytes >= size}
-    has_no_peer = not seen.device.is_connected and current_nodes(record) == [seen.node]
-    if status.size_bytes < size and seen.device.connection == "VerifyS" and len(grown) == 2:
-        # DRBD cannot grow meanwhile, and a comparison may take hours.
+    return _grow(seen, record) or _compare(seen, record, attachment)
+
+
+def _is_idle(device: Device) -> bool:
+    """Return whether both copies have the same data, and no comparison runs."""
+    return device.is_level and device.connection == "Connected"
+
+
+def _grow(seen: Observed, record: ReplicatedVolume) -> Step | None:
+    """Return the next step towards the size of the spec.
+
+    A volume grows when the files of the copies that get its writes have grown, and DRBD is neither comparing
+    nor resyncing.
+    """
+    device, status = seen.device, record.status
+    if status.size_bytes >= record.spec.size_bytes:
+        return None
+    grown = {each.node_name for each in status.copies if each.report.size_bytes >= record.spec.size_bytes}
+    if len(grown) == 2 and device.connection == "VerifyS":
+        # A comparison may take hours.
         return Step.STOP_COMPARISON
-    if status.size_bytes < size and ((is_idle and len(grown) == 2) or (has_no_peer and seen.node in grown)):
+    if len(grown) == 2 and _is_idle(device):
         return Step.GROW_VOLUME
-    if seen.device.is_connected and seen.device.peer_disk == INCONSISTENT and _is_pressed(seen, record):
-        # Nor can it grow during a resync. That goes on afterwards.
+    has_no_peer = not device.is_connected and current_nodes(record) == [seen.node]
+    if has_no_peer and seen.node in grown:
+        return Step.GROW_VOLUME
+    is_resyncing = device.is_connected and device.peer_disk == INCONSISTENT
+    if is_resyncing and must_grow_soon(seen, record):
+        # The volume grows alone, and the resync goes on afterwards.
         return Step.DISCONNECT
-    return _compare(seen, record, attachment) if is_idle and len(current_nodes(record)) == 2 else None
+    return None
 
 
-def _is_pressed(seen: Observed, record: ReplicatedVolume) -> bool:
+def must_grow_soon(seen: Observed, record: ReplicatedVolume) -> bool:
     """Return whether the volume fills up, and the primary's copy is ready for its next size."""
-    own, status = copy_on(record, seen.node), record.status
+    own = copy_on(record, seen.node)
     if own is None or own.report.problem or not seen.is_mounted or seen.device.is_frozen:
         return False
-    return 0 < own.report.full_at_bytes == status.size_bytes < record.spec.size_bytes <= own.report.size_bytes
+    size, next_size = record.status.size_bytes, record.spec.size_bytes
+    is_filling_up = size > 0 and own.report.full_at_bytes == size
+    return is_filling_up and size < next_size <= own.report.size_bytes
 
 
 def _compare(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> Action:
+    """Return the commit with the result of a comparison that has ended, or else COMPARE if one is due."""
+    if not _is_idle(seen.device) or len(current_nodes(record)) != 2:
+        return None
     last = record.status.comparison
     # In another epoch, the connection may have broken before the comparison was complete.
     if attachment.compared == (record.status.epoch, last.time.seconds):
         changed = copy.deepcopy(record)
         result = changed.status.comparison
         result.differing_bytes, result.requested = seen.device.out_of_sync_bytes, False
+        # The time has to change, or the same result would be stored again.
         result.time.seconds = max(seen.now.seconds, last.time.seconds + 1)
         return _commit(changed)
-    return Step.COMPARE if turns.is_comparison_due(record, seen.now.seconds) and not seen.must_wait else None
+    if turns.is_comparison_due(record, seen.now.seconds) and not seen.must_wait:
+        return Step.COMPARE
+    return None
 
 
 def after(step: Step, record: ReplicatedVolume, size_bytes: int) -> Commit:
@@ -366,81 +638,53 @@ def after(step: Step, record: ReplicatedVolume, size_bytes: int) -> Commit:
     return _commit(changed)
 
 
-# -- its peer
+def keep_up(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> Step | None:
+    """Return the next step of either copy that sets the pace of a resync, or enlarges the copy's file."""
+    device = seen.device
+    should_pause = seen.must_wait and device.connection in _RECEIVING
+    if device.is_paused != should_pause:
+        return Step.PAUSE_RESYNC if should_pause else Step.RESUME_RESYNC
+    if attachment.resync_rate != resync_rate(seen, record):
+        return Step.LIMIT_RATE
+    if seen.files and seen.files.size_bytes < record.spec.size_bytes:
+        return Step.GROW_FILE
+    return None
 
 
-def _follow(seen: Observed, record: ReplicatedVolume, own: VolumeCopy, group: Sequence[Observed]) -> Action:
-    if record.status.successor == seen.node and may_have_asked_to_lead(seen, record, own):
-        return _take_over(seen, record, group)
-    if seen.files and seen.files.size_bytes < record.status.size_bytes:
-        return None
-    if record.status.link != OPEN and record.status.primary in current_nodes(record):
-        return _commit(records.with_link(record, OPEN))
-    return _connect(seen, record)
+def resync_rate(seen: Observed, record: ReplicatedVolume) -> int:
+    """Return the rate that LIMIT_RATE sets, in bytes a second. 0 stands for the volume's own limit.
+
+    DRBD passes a rate on to the peer, so each resync or comparison sets it anew, and takes it back at its
+    end.
+    """
+    if seen.device.connection not in RESYNCING:
+        return 0
+    if seen.must_wait:
+        # DRBD cannot pause a comparison.
+        return 1
+    peer = peer_of(record, seen.node)
+    halvings = max(seen.slowdown, peer.report.slowdown if peer is not None else 0)
+    return max(record.spec.resync_bytes_per_second >> halvings, 1)
 
 
-def may_have_asked_to_lead(seen: Observed, record: ReplicatedVolume, own: VolumeCopy) -> bool:
-    """Return whether a takeover may be on its way, even from before a reboot. A newer report makes that one
-    fail."""
-    assert seen.attachment is not None
-    return is_proven(seen, record) or own.report.attachment != seen.attachment.id
-
-
-def _take_over(seen: Observed, record: ReplicatedVolume, group: Sequence[Observed]) -> Action:
-    """Depose a primary that is lost, for all volumes of its pods at once; or one whose copy has failed."""
-    members, old = [(seen, record)], record.status.primary
-    if old in current_nodes(record):
-        members += [
-            (each, other)
-            for each in group
-            if (other := each.record) is not None
-            if other.status.primary == old and seen.node in current_nodes(other)
-        ]
-        if all(each.device.is_connected for each, _ in members):
-            return None
-    if not all(_can_lead(*member) for member in members):
-        return None
-    if not all(is_disconnected(each) for each, _ in members):
-        return None if is_disconnected(seen) else Step.DISCONNECT
-    changes = tuple(records.taken_over(other, seen.now) for _, other in members)
-    return Commit(changes, f"{seen.node} takes the volume over from {old}")
-
-
-def is_disconnected(seen: Observed) -> bool:
-    """Return whether the peer cannot come back, which would thaw it."""
-    return seen.device.connection == STAND_ALONE
-
-
-def _can_lead(seen: Observed, record: ReplicatedVolume) -> bool:
-    is_asked = seen.is_heard and record.status.successor == seen.node and is_noted(seen, record)
-    return is_asked and is_proven(seen, record) and seen.device.disk == UP_TO_DATE
-
-
-# -- reports, and the handler
+# -- reports
 
 
 def report(seen: Observed, *, problem: str = "", full_at_bytes: int = 0) -> Commit | None:
-    """Return the commit that brings the copy's report up to date; None if it is."""
+    """Return the commit that brings the copy's report up to date, or None if it is."""
     record = seen.record
-    if record is None or not seen.is_heard or (own := copy_on(record, seen.node)) is None:
+    if record is None or not seen.is_heard:
         return None
-    found = CopyReport(problem=(_damage(seen) if own.public_key else "") or problem)
+    own = copy_on(record, seen.node)
+    if own is None:
+        return None
+    # Files that were never created are not missing.
+    damage = _damage(seen) if own.public_key else ""
+    found = CopyReport(problem=damage or problem)
     if seen.copy_id == own.id:
-        found.size_bytes = seen.files.size_bytes if seen.files is not None else 0
-        if seen.attachment is not None:
-            device = seen.device
-            found.attachment, found.mounted = seen.attachment.id, seen.is_mounted
-            found.connection = device.connection if device.is_connected else "Unconnected"
-            found.disk, found.peer_disk = device.disk, device.peer_disk
-            found.percent_done, found.seconds_left = device.percent_done, device.seconds_left
-            found.full_at_bytes, found.waiting = full_at_bytes, seen.must_wait
-            if device.connection in ("SyncTarget", "PausedSyncT"):
-                # In whole mebibytes, so that it seldom changes during a pause.
-                found.bytes_left = device.out_of_sync_bytes >> 20 << 20
-            elif device.connection in FEEDING and device.connection != "PausedSyncS":
-                found.slowdown = seen.slowdown
+        _describe_copy(found, seen, full_at_bytes)
         if own.report.disk == INCONSISTENT and found.disk in ("", *NO_DISK):
-            # A person who promotes it must learn that it is half resynced.
+            # A person who promotes the copy must learn that it is half resynced.
             found.disk = INCONSISTENT
     elif seen.copy_id and not may_remove(seen, record):
         found.problem = "a copy that the cluster does not know is in its place"
@@ -451,23 +695,20 @@ def report(seen: Observed, *, problem: str = "", full_at_bytes: int = 0) -> Comm
     return _commit(changed)
 
 
-def fence(
-    name: str, node: str, stored: Iterable[ReplicatedVolume], devices: Mapping[int, Device], now: Timestamp
-) -> Commit | None:
-    """Return what the handler must store before this volume may go on without its peer; None if it may not.
-    `stored` must have been read after the handler was called, and `devices`, by port, after that."""
-    led = {
-        each.metadata.name: each
-        for each in stored
-        if each.status.primary == node and node in current_nodes(each) and not each.status.restored
-        if devices.get(each.spec.port, Device()).disk not in NO_DISK
-    }
-    if (record := led.pop(name, None)) is None:
-        return None
-    others = [
-        each
-        for each in led.values()
-        if record.spec.group and each.spec.group == record.spec.group
-        if len(current_nodes(each)) == 2 and current_nodes(each) == current_nodes(record)
-    ]
-    return Commit(tuple(records.fenced(each, now) for each in (record, *others)))
+def _describe_copy(found: CopyReport, seen: Observed, full_at_bytes: int) -> None:
+    """Fill a report with the size of the node's copy and, if it is attached, the state of its device."""
+    if seen.files is not None:
+        found.size_bytes = seen.files.size_bytes
+    if seen.attachment is None:
+        return
+    device = seen.device
+    found.attachment, found.mounted = seen.attachment.id, seen.is_mounted
+    found.connection = device.connection if device.is_connected else "Unconnected"
+    found.disk, found.peer_disk = device.disk, device.peer_disk
+    found.percent_done, found.seconds_left = device.percent_done, device.seconds_left
+    found.full_at_bytes, found.waiting = full_at_bytes, seen.must_wait
+    if device.connection in _RECEIVING:
+        # It is rounded down to mebibytes, so that it seldom changes during a pause.
+        found.bytes_left = device.out_of_sync_bytes // _MEBIBYTE * _MEBIBYTE
+    elif device.connection in FEEDING and device.connection != "PausedSyncS":
+        found.slowdown = seen.slowdown
