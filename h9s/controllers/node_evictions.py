@@ -1,12 +1,24 @@
 """Decides which pods of a node are marked not ready, evicted or deleted, and when. Pure.
 
+The invariant: a pod is removed without a grace period only if its node has been deleted. On any other node it
+may still be running, so an eviction only asks it to stop. Each commit also fails if the node has changed, so
+no pod is evicted from a node that has just become ready.
+
+A pod is evicted at the earliest of three times:
+
+- when its toleration of a NoExecute taint of the node ends (`_taint_eviction`),
+- when the node has not been ready for too long (`_not_ready_eviction`; `_Case` lists the exceptions), and
+- when its howbelet has given it up for too long, because the container runtime is away
+  (`_given_up_eviction`). The node's other pods are not affected by that.
+
 A pod that no other node could run is not evicted for its node's state: that would only restart it when the
-node is back. A pod that its howbelet has given up, because the container runtime is away, is evicted alone.
+node is back.
 """
 
 from __future__ import annotations
 
 import copy
+import enum
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
@@ -45,217 +57,286 @@ TaintKey: TypeAlias = tuple[str, str]
 
 @dataclass(frozen=True)
 class ObservedNode:
-    """A node and the pods that are bound to it. `node` is None if it does not exist.
-
-    Times are monotonic seconds. `not_ready_since`: None while the node is ready. `timeout_since`: since
-    when this process leads and any node has been ready; earlier time does not count. `tainted_since`: when
-    each NoExecute taint was first seen. `bound_since`: when each pod, by uid, was first seen bound.
-    """
+    """A node and the pods that are bound to it. Times are monotonic seconds, and pods are named by uid."""
 
     name: str
+    #: None if the node does not exist.
     node: core_pb2.Node | None
     pods: tuple[core_pb2.Pod, ...]
     now: float
+    #: None while the node is ready.
     not_ready_since: float | None
+    #: Since when this process leads and any node has been ready. Earlier time does not count.
     timeout_since: float
     #: Whether any node is ready. If none is, the cause is probably not the nodes, and no node could take
     #: the pods.
     any_ready: bool
     eviction_timeout_seconds: float
+    #: When each NoExecute taint was first seen.
     tainted_since: Mapping[TaintKey, float] = field(default_factory=dict)
+    #: When each pod was first seen bound.
     bound_since: Mapping[str, float] = field(default_factory=dict)
-    #: Uids of pods that were already marked not ready since the node became not ready.
+    #: The pods that were marked not ready since the node became not ready.
     marked: frozenset[str] = frozenset()
-    #: The current time, for conditions.
+    #: The wall clock's time, for conditions.
     time: Timestamp = field(default_factory=Timestamp)
     #: While the node is not ready: the volumes of its pods that no other node can use.
     volumes: tuple[volumes_pb2.PersistentVolume, ...] = ()
-    #: Meanwhile also the uids of the pods whose replicated volume has its primary here: they go when that
-    #: does. And those among them for which a ready peer says that it is still connected.
+    #: While the node is not ready: the pods with a replicated volume that has its primary here.
     with_primary: frozenset[str] = frozenset()
+    #: The pods of `with_primary` whose volumes are still connected, according to their ready peers.
     connected: frozenset[str] = frozenset()
-    #: When each pod, by uid, was first seen given up by its howbelet.
+    #: When each pod was first seen given up by its howbelet.
     given_up_since: Mapping[str, float] = field(default_factory=dict)
-    #: The uids of pods that no other node could run, if that matters; and of those that were told so since
-    #: the node became not ready.
+    #: While the node is not ready, or has pods that were given up: the pods that no other node could run.
     staying: frozenset[str] = frozenset()
+    #: The pods whose status has said that their node is lost, since it became not ready.
     told: frozenset[str] = frozenset()
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the node is not ready while another one is."""
+        return self.not_ready_since is not None and self.any_ready
 
 
 class _Eviction(NamedTuple):
-    """When to evict a pod, in monotonic seconds, and why."""
+    """When to evict a pod, in monotonic seconds, and why. The earliest eviction sorts first."""
 
     due: float
     reason: str
     message: str
-    #: False: the pod only gets the explanation.
+    #: If false, the pod stays, and only its status gets the message.
     deletes: bool = True
     details: Details = NO_DETAILS
 
 
+class _Case(enum.Enum):
+    """The situation of a pod on a lost node. `_case_of` takes the first one that applies."""
+
+    #: It was deleted before, and its status lacks no explanation of why it is not replaced.
+    ALREADY_DELETED = enum.auto()
+    #: The machine shuts down. The pod has not started and has no owner, so it starts when the node is back.
+    AWAITS_REBOOT = enum.auto()
+    #: The machine shuts down, and ends the pod in any case.
+    SHUT_DOWN = enum.auto()
+    #: Its replicated volume has its primary here. The replication controller moves the two together.
+    FOLLOWS_VOLUME = enum.auto()
+    #: No other node could run it, and its status says so already, or must not say so.
+    STAYS_QUIETLY = enum.auto()
+    #: No other node could run it, which its status has yet to say.
+    STAYS = enum.auto()
+    #: Nothing keeps it on the node.
+    MOVES = enum.auto()
+
+
+class _Treatment(enum.Enum):
+    """What happens to a pod on a lost node when its time is up."""
+
+    LEAVE_ALONE = enum.auto()
+    EXPLAIN = enum.auto()
+    EVICT = enum.auto()
+
+
+_TREATMENTS = {
+    _Case.ALREADY_DELETED: _Treatment.LEAVE_ALONE,
+    _Case.AWAITS_REBOOT: _Treatment.LEAVE_ALONE,
+    _Case.SHUT_DOWN: _Treatment.EVICT,
+    _Case.FOLLOWS_VOLUME: _Treatment.LEAVE_ALONE,
+    _Case.STAYS_QUIETLY: _Treatment.LEAVE_ALONE,
+    _Case.STAYS: _Treatment.EXPLAIN,
+    _Case.MOVES: _Treatment.EVICT,
+}
+
+
 def decide(observed: ObservedNode) -> Decision:
-    """One commit for one batch of pods. Its changes enqueue the node again. The commit fails if the node
-    has changed, so no pod is evicted from a node that has just become ready."""
-    if observed.node is None:
+    """Return one commit for one batch of the node's pods. Its changes enqueue the node again."""
+    node = observed.node
+    if node is None:
         return _delete_orphaned_pods(observed)
-    if is_ready(observed.node) and not observed.node.spec.taints and not observed.given_up_since:
+    if is_ready(node) and not node.spec.taints and not observed.given_up_since:
         return NOTHING_TO_DO
-    if observed.not_ready_since is not None and observed.any_ready:
-        unmarked = [
-            pod
-            for pod in observed.pods
-            if _gets_traffic(pod) and pod.metadata.uid not in observed.marked and not pods.is_terminal(pod)
-            if pod.metadata.uid not in observed.connected
-        ]
+
+    # Stop the traffic first. That is due at once, is easily undone, and also concerns the pods that stay.
+    if observed.is_lost:
+        unmarked = [pod for pod in observed.pods if _needs_mark(observed, pod)]
         if unmarked:
-            return _mark_not_ready(observed, observed.node, first_batch(unmarked))
-    evictions = [
-        (eviction, pod)
-        for pod in observed.pods
-        if not pods.is_terminal(pod)
-        if (eviction := _eviction(observed, observed.node, pod)) is not None
-    ]
-    due = [(eviction, pod) for eviction, pod in evictions if eviction.due <= observed.now]
+            return _mark_not_ready(observed, node, first_batch(unmarked))
+
+    # Evict the pods whose time is up, or else come back when that of the next one is.
+    due: list[tuple[_Eviction, core_pb2.Pod]] = []
+    waits: list[float] = []
+    for pod in observed.pods:
+        eviction = _earliest_eviction(observed, node, pod)
+        if eviction is None:
+            continue
+        if eviction.due <= observed.now:
+            due.append((eviction, pod))
+        else:
+            waits.append(eviction.due - observed.now)
     if due:
         batch = first_batch([pod for _, pod in due])
-        return _evict(observed, observed.node, due[: len(batch)])
-    wait = min((eviction.due - observed.now for eviction, _ in evictions), default=None)
-    return Decision(requeue_after=wait) if wait is not None else NOTHING_TO_DO
+        return _evict(observed, node, due[: len(batch)])
+    return Decision(requeue_after=min(waits)) if waits else NOTHING_TO_DO
 
 
 def eviction_order(pod: core_pb2.Pod) -> tuple[int, str, str]:
-    """Pods are replaced in about this order, so that important ones need not preempt those before them."""
+    """Return the key that sorts the most important pods first.
+
+    Pods are replaced in about this order, so that important ones need not preempt those before them.
+    """
     return -pod.spec.priority, *key_of(pod)
 
 
-def no_execute_taints(node: core_pb2.Node) -> list[placement_pb2.Taint]:
-    """Return the node's taints with effect NoExecute."""
-    return [taint for taint in node.spec.taints if taint.effect == taints.NO_EXECUTE]
+def _needs_mark(observed: ObservedNode, pod: core_pb2.Pod) -> bool:
+    """Return whether a pod on a lost node still gets traffic that it should not."""
+    if pods.is_terminal(pod) or pod.metadata.uid in observed.marked:
+        return False
+    if pod.metadata.uid in observed.connected:
+        # The peer of its volume still reaches the machine, so the pod probably runs.
+        return False
+    return pods.is_ready(pod) or pods.is_reached_unready(pod)
 
 
-def _eviction(observed: ObservedNode, node: core_pb2.Node, pod: core_pb2.Pod) -> _Eviction | None:
-    """Return the earliest eviction of the pod; None if it stays."""
-    is_deleted = pod.metadata.HasField("deletion_timestamp")
-    if observed.not_ready_since is not None and pod.status.phase == pods.PENDING and pods.is_pinned(pod):
-        # Its successor would be there at once, and so on without end.
+# -- when a pod is evicted
+
+
+def _earliest_eviction(observed: ObservedNode, node: core_pb2.Node, pod: core_pb2.Pod) -> _Eviction | None:
+    """Return the earliest eviction of the pod, or None if it is left alone."""
+    if pods.is_terminal(pod):
         return None
-    found = [] if is_deleted else [_taint_eviction(observed, taint, pod) for taint in no_execute_taints(node)]
-    # A pod that was deleted before only needs the explanation why no other one takes its place.
-    is_done = is_deleted and (
-        pod.status.reason == pods.NODE_LOST or not lost_pods.obstacle(pod, observed.volumes)
-    )
-    if observed.not_ready_since is not None and observed.any_ready and not is_done:
-        found.append(_not_ready_eviction(observed, node, observed.not_ready_since, pod))
-    if not is_deleted:
+    if observed.not_ready_since is not None and pod.status.phase == pods.PENDING and pods.is_pinned(pod):
+        # Its controller would create the same pod on this node at once, and so on without end.
+        return None
+    found: list[_Eviction | None] = []
+    if not _is_deleted(pod):
+        found += [_taint_eviction(observed, taint, pod) for taint in no_execute_taints(node)]
         found.append(_given_up_eviction(observed, pod))
-    return min((end for end in found if end is not None), default=None)
+    if observed.is_lost:
+        found.append(_not_ready_eviction(observed, node, pod))
+    return min((eviction for eviction in found if eviction is not None), default=None)
 
 
 def _taint_eviction(
     observed: ObservedNode, taint: placement_pb2.Taint, pod: core_pb2.Pod
 ) -> _Eviction | None:
+    """Return the eviction for a NoExecute taint, or None if the pod tolerates it for ever."""
     seconds = taints.seconds_tolerated(pod.spec.tolerations, (taint,))
     if seconds is None:
         return None
-    since = observed.tainted_since.get((taint.key, taint.value), observed.now)
-    # For a pod that was bound after the taint, the time counts from the binding. Otherwise it would be
-    # evicted at once, and so would the pod that replaces it.
-    since = max(since, observed.bound_since.get(pod.metadata.uid, since))
+    tainted_since = observed.tainted_since.get((taint.key, taint.value), observed.now)
     message = f"node {observed.name} has the taint {taints.describe(taint)}, which the pod does not tolerate"
     if seconds:
         message = f"{message} for longer than {seconds:g} s"
-    return _Eviction(since + seconds, "TaintManagerEviction", message)
-
-
-def _not_ready_eviction(
-    observed: ObservedNode, node: core_pb2.Node, not_ready_since: float, pod: core_pb2.Pod
-) -> _Eviction | None:
-    """Pods without a toleration for not-ready nodes are evicted after the timeout; others after
-    `tolerationSeconds`, or never."""
-    ready = conditions.get(node.status.conditions, READY)
-    is_shutdown = ready is not None and ready.reason == NODE_SHUTDOWN
-    if is_shutdown and _waits_for_its_node(pod):
-        return None
-    if not is_shutdown and pod.metadata.uid in observed.with_primary:
-        return None
-    stays = not is_shutdown and pod.metadata.uid in observed.staying
-    if stays and (pod.metadata.uid in observed.told or not _takes_explanations(node)):
-        return None
-    is_silent = ready is not None and ready.status == "Unknown"
-    seconds = observed.eviction_timeout_seconds
-    if ready is not None and ready.reason == HOWBELET_STOPPED:
-        seconds = max(observed.eviction_timeout_seconds, STOPPED_SECONDS)
-    if is_shutdown and pods.is_critical(pod):
-        seconds = max(observed.eviction_timeout_seconds, _SHUTDOWN_SECONDS)
-    due = _due(observed, pod, taints.UNREACHABLE if is_silent else taints.NOT_READY, not_ready_since, seconds)
-    if due is None:
-        return None
-    outlook = (lost_pods.why_it_stays if stays else lost_pods.outlook)(pod, observed.volumes)
-    details = outlook._replace(text=f"node {observed.name} is not ready: {outlook.text}")
-    return _Eviction(due, _NODE_NOT_READY, lost_pods.message_of(details), deletes=not stays, details=details)
-
-
-def _takes_explanations(node: core_pb2.Node) -> bool:
-    """Return whether a pod that stays on the node may say so in its status. A howbelet that runs says it
-    better, and one of an earlier version would not take it out again."""
-    is_older = node.status.node_info.kubelet_version and RUNTIME_READY not in node.status.declared_features
-    return not is_older and why_not_ready(node) != RUNTIME_UNAVAILABLE
+    due = _start_of_toleration(observed, pod, tainted_since) + seconds
+    return _Eviction(due, "TaintManagerEviction", message)
 
 
 def _given_up_eviction(observed: ObservedNode, pod: core_pb2.Pod) -> _Eviction | None:
+    """Return the eviction of a pod that its howbelet has given up, if another node could run it."""
     since = observed.given_up_since.get(pod.metadata.uid)
     if since is None or pod.metadata.uid in observed.staying:
         return None
     due = _due(observed, pod, taints.NOT_READY, since, observed.eviction_timeout_seconds)
+    if due is None:
+        return None
     message = f"the pod has failed, and the container runtime of node {observed.name} is not responding"
-    return None if due is None else _Eviction(due, RUNTIME_UNAVAILABLE, message)
+    return _Eviction(due, RUNTIME_UNAVAILABLE, message)
 
 
-def _due(observed: ObservedNode, pod: core_pb2.Pod, key: str, since: float, seconds: float) -> float | None:
-    """Return the end of `seconds`, or of the pod's own toleration of the taint with this key; None: never."""
-    taint, since = taints.Taint(key, "", taints.NO_EXECUTE), max(since, observed.timeout_since)
+def _not_ready_eviction(observed: ObservedNode, node: core_pb2.Node, pod: core_pb2.Pod) -> _Eviction | None:
+    """Return the eviction of a pod on a lost node, or the explanation of why it stays, or None."""
+    assert observed.not_ready_since is not None
+    ready = conditions.get(node.status.conditions, READY) or meta_pb2.Condition()
+    treatment = _TREATMENTS[_case_of(observed, node, pod, is_shutdown=ready.reason == NODE_SHUTDOWN)]
+    if treatment is _Treatment.LEAVE_ALONE:
+        return None
+
+    taint_key = taints.UNREACHABLE if ready.status == "Unknown" else taints.NOT_READY
+    due = _due(observed, pod, taint_key, observed.not_ready_since, _timeout(observed, pod, ready.reason))
+    if due is None:
+        return None
+
+    deletes = treatment is _Treatment.EVICT
+    if deletes:
+        outlook = lost_pods.outlook(pod, observed.volumes)
+    else:
+        outlook = lost_pods.why_it_stays(pod, observed.volumes)
+    details = outlook._replace(text=f"node {observed.name} is not ready: {outlook.text}")
+    return _Eviction(due, _NODE_NOT_READY, lost_pods.message_of(details), deletes=deletes, details=details)
+
+
+def _case_of(observed: ObservedNode, node: core_pb2.Node, pod: core_pb2.Pod, *, is_shutdown: bool) -> _Case:
+    """Return the situation of a pod on a lost node.
+
+    A shutdown comes before the reasons to stay, because those protect a pod that may still be running. The
+    volume comes before `staying`, because such a pod can move as soon as its volume does.
+    """
+    uid = pod.metadata.uid
+    if _is_deleted(pod):
+        is_explained = pod.status.reason == pods.NODE_LOST
+        if is_explained or not lost_pods.obstacle(pod, observed.volumes):
+            return _Case.ALREADY_DELETED
+    if is_shutdown:
+        has_not_started = pod.status.phase in ("", pods.PENDING)
+        return _Case.AWAITS_REBOOT if has_not_started and controller_of(pod) is None else _Case.SHUT_DOWN
+    if uid in observed.with_primary:
+        return _Case.FOLLOWS_VOLUME
+    if uid in observed.staying:
+        return _Case.STAYS_QUIETLY if uid in observed.told or not _takes_explanations(node) else _Case.STAYS
+    return _Case.MOVES
+
+
+def _takes_explanations(node: core_pb2.Node) -> bool:
+    """Return whether a pod that stays on the node may say so in its status.
+
+    A howbelet that runs says it better, and one of an earlier version would not take it out again.
+    """
+    is_older = node.status.node_info.kubelet_version and RUNTIME_READY not in node.status.declared_features
+    return not is_older and why_not_ready(node) != RUNTIME_UNAVAILABLE
+
+
+def _timeout(observed: ObservedNode, pod: core_pb2.Pod, reason: str) -> float:
+    """Return how many seconds a pod without a toleration stays on a node that is not ready for this
+    reason."""
+    if reason == HOWBELET_STOPPED:
+        return max(observed.eviction_timeout_seconds, STOPPED_SECONDS)
+    if reason == NODE_SHUTDOWN and pods.is_critical(pod):
+        return max(observed.eviction_timeout_seconds, _SHUTDOWN_SECONDS)
+    return observed.eviction_timeout_seconds
+
+
+def _due(
+    observed: ObservedNode, pod: core_pb2.Pod, taint_key: str, since: float, timeout: float
+) -> float | None:
+    """Return when the pod has to go because of a trouble that began at `since`, or None for never.
+
+    If the pod has a toleration of the taint with this key, that replaces the timeout.
+    """
+    taint = taints.Taint(taint_key, "", taints.NO_EXECUTE)
+    since = max(since, observed.timeout_since)
     if taints.untolerated(pod.spec.tolerations, (taint,)) is not None:
-        return since + seconds
-    tolerated = taints.seconds_tolerated(pod.spec.tolerations, (taint,))
-    since = max(since, observed.bound_since.get(pod.metadata.uid, since))
-    return None if tolerated is None else since + tolerated
+        return since + timeout
+    seconds = taints.seconds_tolerated(pod.spec.tolerations, (taint,))
+    return None if seconds is None else _start_of_toleration(observed, pod, since) + seconds
 
 
-def is_given_up(pod: core_pb2.Pod | None) -> bool:
-    ready = None if pod is None else conditions.get(pod.status.conditions, "Ready")
-    return ready is not None and ready.reason == RUNTIME_UNAVAILABLE
+def _start_of_toleration(observed: ObservedNode, pod: core_pb2.Pod, since: float) -> float:
+    """Return the time from which the pod's toleration of a trouble counts.
+
+    For a pod that was bound later, that is its binding. Otherwise it would be evicted at once, and so would
+    the pod that replaces it.
+    """
+    return max(since, observed.bound_since.get(pod.metadata.uid, since))
 
 
-def _waits_for_its_node(pod: core_pb2.Pod) -> bool:
-    """Return whether the pod has not started, and nobody would replace it: it starts when its node is
-    back."""
-    return pod.status.phase in ("", pods.PENDING) and controller_of(pod) is None
-
-
-def why_not_ready(node: core_pb2.Node) -> str:
-    """Return the reason of the condition Ready; "" if the node is ready."""
-    ready = conditions.get(node.status.conditions, READY)
-    return "" if ready is None or ready.status == "True" else ready.reason
-
-
-def is_ready(node: core_pb2.Node) -> bool:
-    """Return whether the node's condition Ready is True."""
-    return conditions.is_true(node.status.conditions, "Ready")
-
-
-def is_marked_not_ready(pod: core_pb2.Pod) -> bool:
-    """Return whether the pod was marked not ready because its node is not ready."""
-    ready = conditions.get(pod.status.conditions, "Ready")
-    return ready is not None and ready.status == "False" and ready.reason == _NODE_NOT_READY
-
-
-def _gets_traffic(pod: core_pb2.Pod) -> bool:
-    return pods.is_ready(pod) or pods.is_reached_unready(pod)
+# -- the commits
 
 
 def _mark_not_ready(observed: ObservedNode, node: core_pb2.Node, members: Sequence[core_pb2.Pod]) -> Decision:
-    """Mark pods not ready, so that Services stop sending them traffic. When the howbelet is back, it
-    reports their real state."""
+    """Mark pods not ready, so that Services stop sending them traffic.
+
+    When the howbelet is back, it reports their real state.
+    """
     guard = operations.unchanged(node)
     message = f"node {observed.name} is not ready"
     marks = (
@@ -267,33 +348,57 @@ def _mark_not_ready(observed: ObservedNode, node: core_pb2.Node, members: Sequen
 def _evict(
     observed: ObservedNode, node: core_pb2.Node, due: Sequence[tuple[_Eviction, core_pb2.Pod]]
 ) -> Decision:
-    """Delete the pods. Owners replace them at once if they can; the objects disappear when the node is
-    back or deleted. The condition DisruptionTarget shows, to Jobs for example, that the pods did not fail by
-    themselves."""
-    guard = operations.unchanged(node)
-    event_notes = tuple(
-        EventNote(pod, "Warning", eviction.reason, eviction.message, details=eviction.details)
-        for eviction, pod in due
-    )
-    targets = (
-        _with_condition(
-            _explained(pod, eviction), "DisruptionTarget", "True", _BY_TAINT, eviction.message, observed.time
+    """Delete the pods with their grace periods, or only write the explanation of those that stay.
+
+    Owners replace them at once if they can. The objects disappear when the node is back or deleted.
+    """
+    event_notes, statuses, deletions = [], [], []
+    for eviction, pod in due:
+        event_notes.append(
+            EventNote(pod, "Warning", eviction.reason, eviction.message, details=eviction.details)
         )
-        if eviction.deletes
-        else operations.update_status(_explained(pod, eviction))
-        for eviction, pod in due
-    )
-    deletions = (operations.delete(pod) for eviction, pod in due if eviction.deletes and pods.is_active(pod))
-    return Decision((guard, *targets, *deletions), event_notes)
+        explained = _explained(pod, eviction)
+        if not eviction.deletes:
+            statuses.append(operations.update_status(explained))
+            continue
+        statuses.append(_as_disrupted(explained, _BY_TAINT, eviction.message, observed.time))
+        if pods.is_active(pod):
+            deletions.append(operations.delete(pod))
+    return Decision((operations.unchanged(node), *statuses, *deletions), tuple(event_notes))
 
 
 def _explained(pod: core_pb2.Pod, eviction: _Eviction) -> core_pb2.Pod:
-    """A pod on a lost node stays in all lists, so its status says why."""
+    """Return the pod with a status that says why it is on a lost node, since it stays in all lists."""
     if eviction.reason != _NODE_NOT_READY:
         return pod
     changed = copy.deepcopy(pod)
     changed.status.reason, changed.status.message = pods.NODE_LOST, eviction.message
     return changed
+
+
+def _delete_orphaned_pods(observed: ObservedNode) -> Decision:
+    """Delete the pods of a deleted node without a grace period, because no howbelet can stop them.
+
+    Pods that only wait for finalizers are skipped.
+    """
+    left = [pod for pod in observed.pods if not pods.is_deleted_for_good(pod)]
+    batch = first_batch(left)
+    if not batch:
+        return NOTHING_TO_DO
+    guard = operations.check(core_pb2.Node, observed.name, mod_revision=0)
+    message = f"node {observed.name} has been deleted, and the pod with it"
+    event_notes = tuple(EventNote(pod, "Warning", "NodeDeleted", message) for pod in batch)
+    statuses = [
+        _as_disrupted(pod, _NODE_GONE, message, observed.time) for pod in batch if not pods.is_terminal(pod)
+    ]
+    deletions = [operations.delete(pod, grace_period_seconds=0) for pod in batch]
+    requeue_after = 0.0 if len(left) > len(batch) else None
+    return Decision((guard, *statuses, *deletions), event_notes, requeue_after)
+
+
+def _as_disrupted(pod: core_pb2.Pod, reason: str, message: str, now: Timestamp) -> api_pb2.Operation:
+    """Return the write that shows, to Jobs for example, that the pod did not fail by itself."""
+    return _with_condition(pod, "DisruptionTarget", "True", reason, message, now)
 
 
 def _with_condition(
@@ -305,24 +410,36 @@ def _with_condition(
     return operations.update_status(changed)
 
 
-def _delete_orphaned_pods(observed: ObservedNode) -> Decision:
-    """Delete the pods of a deleted node without a grace period, because no howbelet can stop them. Pods
-    that only wait for finalizers are skipped."""
-    left = [pod for pod in observed.pods if not pods.is_deleted_for_good(pod)]
-    batch = first_batch(left)
-    if not batch:
-        return NOTHING_TO_DO
-    guard = operations.check(core_pb2.Node, observed.name, mod_revision=0)
-    message = f"node {observed.name} has been deleted, and the pod with it"
-    event_notes = tuple(EventNote(pod, "Warning", "NodeDeleted", message) for pod in batch)
-    targets = (
-        _with_condition(pod, "DisruptionTarget", "True", _NODE_GONE, message, observed.time)
-        for pod in batch
-        if not pods.is_terminal(pod)
-    )
-    requeue_after = 0.0 if len(left) > len(batch) else None
-    return Decision((guard, *targets, *map(_delete_now, batch)), event_notes, requeue_after)
+# -- what the statuses of nodes and pods say
 
 
-def _delete_now(pod: core_pb2.Pod) -> api_pb2.Operation:
-    return operations.delete(pod, grace_period_seconds=0)
+def is_ready(node: core_pb2.Node) -> bool:
+    """Return whether the node's condition Ready is True."""
+    return conditions.is_true(node.status.conditions, "Ready")
+
+
+def why_not_ready(node: core_pb2.Node) -> str:
+    """Return the reason of the node's condition Ready, or "" if the node is ready."""
+    ready = conditions.get(node.status.conditions, READY)
+    return "" if ready is None or ready.status == "True" else ready.reason
+
+
+def no_execute_taints(node: core_pb2.Node) -> list[placement_pb2.Taint]:
+    """Return the node's taints with effect NoExecute."""
+    return [taint for taint in node.spec.taints if taint.effect == taints.NO_EXECUTE]
+
+
+def is_given_up(pod: core_pb2.Pod | None) -> bool:
+    """Return whether the pod has failed while the container runtime is away, according to its howbelet."""
+    ready = None if pod is None else conditions.get(pod.status.conditions, "Ready")
+    return ready is not None and ready.reason == RUNTIME_UNAVAILABLE
+
+
+def is_marked_not_ready(pod: core_pb2.Pod) -> bool:
+    """Return whether the pod was marked not ready because its node is not ready."""
+    ready = conditions.get(pod.status.conditions, "Ready")
+    return ready is not None and ready.status == "False" and ready.reason == _NODE_NOT_READY
+
+
+def _is_deleted(pod: core_pb2.Pod) -> bool:
+    return pod.metadata.HasField("deletion_timestamp")
