@@ -1,10 +1,23 @@
-"""Decides on the next step of a round of reboots or of a drill. Pure."""
+"""Decides on the next step of a Maintenance, which is a round of reboots or a drill. Pure.
+
+The invariant: a Maintenance takes at most one machine out of service at a time, `status.remaining[0]`, and
+begins with it only while the cluster is whole. When it ends, for whatever reason, it removes its cordon.
+
+It goes through these steps, from Planning to Recovering once for each machine:
+
+    reboots:  Checking, Planning, Draining, Rebooting, Recovering
+    a drill:  Checking, Planning, Probing, Cutting, Recovering, Reporting
+
+Checking and Planning change nothing, and come first so that most refusals find the cluster untouched. In some
+steps machines have to act (`asked_machines`), and the step goes on only when they have answered. All state is
+in the status, so any server that leads can take the next decision.
+"""
 
 from __future__ import annotations
 
 import copy
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from h9s._pb.api_pb2 import Operation
@@ -32,53 +45,57 @@ from h9s.syntax.suggestions import suggestion
 
 #: Statuses lag behind the machines, so all must stay whole for this long.
 SETTLE_SECONDS = 10
-#: How long a new order waits for a cluster that is not whole, before it is refused.
+#: How long a new Maintenance waits for a cluster that is not whole, before it is refused.
 PATIENCE_SECONDS = 10
 #: A replacement that has found no node for this long will find none until the machine is back.
 _NO_ROOM_SECONDS = 30
 #: A pod that comes to a node this long after the cordon ignores cordons, and so would its replacement.
 _CORDON_SECONDS = 5
 _MOST_PREDICTIONS = 500
+#: The steps in which the machine whose turn it is goes away.
+_AWAY_STEPS = (words.REBOOTING, words.CUTTING)
+#: The steps in which nothing has happened to that machine yet. A new Maintenance has the step "".
+_HARMLESS_STEPS = ("", words.CHECKING, words.PLANNING, words.PROBING)
 
 
 @dataclass
 class Decision:
-    """The order with its next status, and what is written in the same transaction."""
+    """The Maintenance with its next status, and what is written in the same transaction."""
 
     order: Maintenance
     writes: list[Operation] = field(default_factory=list)
-    #: Each is tried by itself, since a disruption budget may refuse it.
+    #: The pods to evict. Each is tried by itself, since a disruption budget may refuse it.
     evictions: list[Pod] = field(default_factory=list)
 
 
-def decide(order: Maintenance, observed: Observed) -> Decision:
-    """Return the next step of an order that has not ended."""
-    step = _Step(order, observed)
-    step.take()
-    return step.decision
+def decide(maintenance: Maintenance, observed: Observed) -> Decision:
+    """Return the next step of a Maintenance that has not ended."""
+    return _Decider(maintenance, observed).decide()
 
 
-def is_restored(order: Maintenance, cluster_id: str) -> bool:
-    """Return whether the order has come out of a backup or a state snapshot."""
-    if order.status.cluster_id:
-        return order.status.cluster_id != cluster_id
-    return order.metadata.creation_timestamp.ToMilliseconds() < generations.of_cluster(cluster_id)
+def is_restored(maintenance: Maintenance, cluster_id: str) -> bool:
+    """Return whether the Maintenance has come out of a backup or a state snapshot."""
+    if maintenance.status.cluster_id:
+        return maintenance.status.cluster_id != cluster_id
+    return maintenance.metadata.creation_timestamp.ToMilliseconds() < generations.of_cluster(cluster_id)
 
 
-def answer_of(order: Maintenance, machine: str) -> MachineAnswer | None:
+def answer_of(maintenance: Maintenance, machine: str) -> MachineAnswer | None:
     """Return the machine's answer to the present step."""
-    answer = order.status.answers.get(machine)
-    return answer if answer is not None and answer.step == order.status.step else None
+    answer = maintenance.status.answers.get(machine)
+    return answer if answer is not None and answer.step == maintenance.status.step else None
 
 
-def asked_machines(order: Maintenance) -> list[str]:
+def asked_machines(maintenance: Maintenance) -> list[str]:
     """Return the machines that have to answer the present step."""
-    status = order.status
+    status = maintenance.status
     if status.step == words.CHECKING:
-        return list(filter(None, (*status.remaining, status.observer)))
+        return [name for name in (*status.remaining, status.observer) if name]
     if status.step in (words.PROBING, words.REPORTING):
         return [status.observer]
-    return status.remaining[:1] if status.step in (words.REBOOTING, words.CUTTING) else []
+    if status.step in _AWAY_STEPS and status.remaining:
+        return [status.remaining[0]]
+    return []
 
 
 def uncordons(nodes: Iterable[Node]) -> Iterator[Operation]:
@@ -91,103 +108,175 @@ def uncordons(nodes: Iterable[Node]) -> Iterator[Operation]:
             yield operations.update(changed)
 
 
+# -- the pace of a drain
+
+
 def next_evictions(leaving: Sequence[Pod], observed: Observed, status: MaintenanceStatus) -> Iterator[Pod]:
-    """Yield the pods that can go now. Also without a disruption budget, a workload gives up only one ready
-    pod or a quarter of them, and then waits until its pods on other nodes are ready."""
+    """Yield those of the pods that can leave the machine now.
+
+    Even without a disruption budget, a workload gives up only one ready pod or a quarter of them, and then
+    waits until its pods on other nodes are ready.
+    """
     machine = status.remaining[0]
-    stopped = {
-        it.subject for it in status.predictions if (it.machine, it.severity) == (machine, plans.OUTAGE)
-    }
-    # What can run nowhere else goes last: the replacements of the others may need it to start.
-    leaving = [pod for pod in leaving if observed.workloads.get(_owner(pod)) not in stopped] or leaving
+    leaving = _movable_first(leaving, observed, status)
+
+    # Pods that serve no workload go at once. The others go workload by workload.
+    serving: defaultdict[str, list[Pod]] = defaultdict(list)
+    for pod in filter(pods.is_active, leaving):
+        owner = _owner(pod)
+        if pods.is_ready(pod) and owner and observed.workloads.get(owner) not in status.ignored:
+            serving[owner].append(pod)
+        else:
+            yield pod
+
     members: defaultdict[str, list[Pod]] = defaultdict(list)
     for pod in filter(pods.is_active, observed.pods):
         members[_owner(pod)].append(pod)
-    serving: defaultdict[str, list[Pod]] = defaultdict(list)
-    for pod in filter(pods.is_active, leaving):
-        if pods.is_ready(pod) and _owner(pod) and observed.workloads.get(_owner(pod)) not in status.ignored:
-            serving[_owner(pod)].append(pod)
-        else:
-            yield pod
     stopping = {_owner(pod) for pod in leaving if is_deleted(pod)}
-    for uid, own in serving.items():
-        starting = [pod for pod in members[uid] if not pods.is_ready(pod) and pod.spec.node_name != machine]
-        is_short = uid in stopping or len(members[uid]) < observed.replicas.get(uid, 0)
-        if starting and all(
-            pods.is_unschedulable(pod) and observed.now - _created(pod) >= _NO_ROOM_SECONDS
-            for pod in starting
-        ):
-            yield from own
-        elif not starting and not is_short:
-            yield from own[: max(1, len(members[uid]) // 4)]
+    for owner, own in serving.items():
+        is_short = owner in stopping or len(members[owner]) < observed.replicas.get(owner, 0)
+        yield from _next_of_workload(own, members[owner], machine, is_short=is_short, now=observed.now)
+
+
+def _movable_first(leaving: Sequence[Pod], observed: Observed, status: MaintenanceStatus) -> Sequence[Pod]:
+    """Return the pods that can run elsewhere or, when none of those is left, the others.
+
+    What can run nowhere else goes last, because the replacements of the others may need it to start.
+    """
+    stopped = {
+        prediction.subject
+        for prediction in status.predictions
+        if prediction.machine == status.remaining[0] and prediction.severity == plans.OUTAGE
+    }
+    movable = [pod for pod in leaving if observed.workloads.get(_owner(pod)) not in stopped]
+    return movable or leaving
+
+
+def _next_of_workload(
+    serving: Sequence[Pod], members: Sequence[Pod], machine: str, *, is_short: bool, now: float
+) -> Sequence[Pod]:
+    """Return those of a workload's ready pods on the machine that can go now.
+
+    `members` has all its active pods. `is_short` says that it has yet to replace one that was evicted.
+    """
+    starting = [pod for pod in members if not pods.is_ready(pod) and pod.spec.node_name != machine]
+    if starting and all(_finds_no_room(pod, now) for pod in starting):
+        # No replacement can start before the machine is back, so waiting would not help.
+        return serving
+    if starting or is_short:
+        return []
+    return serving[: max(1, len(members) // 4)]
+
+
+def _finds_no_room(pod: Pod, now: float) -> bool:
+    return pods.is_unschedulable(pod) and now - _created(pod) >= _NO_ROOM_SECONDS
 
 
 def _owner(pod: Pod) -> str:
-    return owner.uid if (owner := controller_of(pod)) else ""
+    """Return the uid of the pod's controller, or "" if it has none."""
+    owner = controller_of(pod)
+    return owner.uid if owner is not None else ""
 
 
 def _created(pod: Pod) -> int:
     return pod.metadata.creation_timestamp.seconds
 
 
-class _Step:
-    """Builds one decision."""
+class _Decider:
+    """The maker of one decision. It changes its own copy of the Maintenance, and collects the writes."""
 
-    def __init__(self, order: Maintenance, observed: Observed) -> None:
-        self._order, self._observed = copy.deepcopy(order), observed
-        self.decision = Decision(self._order)
-        self._spec, self._status = self._order.spec, self._order.status
+    def __init__(self, maintenance: Maintenance, observed: Observed) -> None:
+        self._maintenance, self._observed = copy.deepcopy(maintenance), observed
+        self._decision = Decision(self._maintenance)
+        self._spec, self._status = self._maintenance.spec, self._maintenance.status
         self._is_drill = self._spec.action == words.DRILL
+        #: Whether this is a round of the reboot window, which skips the machines that it cannot reboot.
         self._is_window = self._spec.HasField("not_after") and not self._is_drill
-        self._machine = next(iter(self._status.remaining), "")
-        self._elapsed = observed.now - (
-            self._status.since.seconds or order.metadata.creation_timestamp.seconds
-        )
+        #: The machine whose turn it is.
+        self._machine = self._status.remaining[0] if self._status.remaining else ""
+        step_began = self._status.since.seconds or maintenance.metadata.creation_timestamp.seconds
+        self._seconds_in_step = observed.now - step_began
 
-    def take(self) -> None:
-        status = self._status
-        answers = {name: answer_of(self._order, name) for name in asked_machines(self._order)}
-        silent = [name for name, answer in answers.items() if answer is None]
-        is_away = status.step in (words.REBOOTING, words.CUTTING) and not silent
-        refusals = [
-            f"{name} refuses: {answer.refusal}"
-            for name, answer in answers.items()
-            if answer is not None
-            and answer.refusal
-            and not (answer.returned or self._needs_no_reboot(answer))
-        ]
-        if self._is_window and status.step == words.CHECKING:
-            # Each of these machines is left out when its turn comes.
-            refusals = []
-        # Time limits come before progress, so that an order never wakes up after a long standstill.
-        if is_restored(self._order, self._observed.leader.cluster_id):
+    def decide(self) -> Decision:
+        """Return the decision.
+
+        Every reason to end comes before progress, so that a Maintenance never wakes up after a long
+        standstill and reboots a machine. The more specific reasons come first, since the first one is shown.
+        """
+        status, observed = self._status, self._observed
+        silent = [name for name, answer in self._answers().items() if answer is None]
+        # A machine that has agreed to go cannot be called back, so a cancellation waits for its return.
+        is_away = status.step in _AWAY_STEPS and not silent
+        time_limit = self._spec.timeout_seconds + self._spec.cut_seconds
+
+        if is_restored(self._maintenance, observed.leader.cluster_id):
             self._end(words.CANCELLED, "the order is older than the restore of this cluster")
         elif self._spec.cancelled and not is_away:
             self._end(words.CANCELLED, "it was cancelled")
-        elif self._observed.obstacle or refusals:
-            self._stop(self._observed.obstacle or "; ".join(refusals))
-        elif silent and self._elapsed > words.ANSWER_SECONDS:
-            self._stop(
+        elif observed.obstacle:
+            self._give_up(observed.obstacle)
+        elif refusals := self._refusals():
+            self._give_up("; ".join(refusals))
+        elif silent:
+            self._await_answers(silent)
+        elif status.step and self._seconds_in_step > time_limit:
+            self._time_out(is_away=is_away)
+        else:
+            self._go_on()
+        return self._decision
+
+    def _go_on(self) -> None:
+        """Do the work of the present step. All machines that it asks have answered."""
+        steps: dict[str, Callable[[], None]] = {
+            words.CHECKING: self._check,
+            words.PLANNING: self._plan,
+            words.DRAINING: self._drain,
+            words.PROBING: self._begin_cut,
+            words.REBOOTING: self._await_return,
+            words.CUTTING: self._await_return,
+            words.RECOVERING: self._recover,
+            words.REPORTING: self._report,
+        }
+        work = steps.get(self._status.step, self._accept)
+        work()
+
+    # -- the answers of machines
+
+    def _answers(self) -> dict[str, MachineAnswer | None]:
+        """Return the answer of each machine that the present step asks, or None if it has not answered."""
+        return {name: answer_of(self._maintenance, name) for name in asked_machines(self._maintenance)}
+
+    def _refusals(self) -> list[str]:
+        """Return the refusals of the present step that end the whole Maintenance."""
+        if self._is_window and self._status.step == words.CHECKING:
+            # Each machine that refuses is skipped when its turn comes.
+            return []
+        refusals = []
+        for name, answer in self._answers().items():
+            if answer is None or not answer.refusal:
+                continue
+            # `_await_return` notes the complaint of a machine that is back, and `_check` drops a machine that
+            # needs no reboot.
+            if not answer.returned and not self._needs_no_reboot(answer):
+                refusals.append(f"{name} refuses: {answer.refusal}")
+        return refusals
+
+    def _needs_no_reboot(self, answer: MachineAnswer) -> bool:
+        return answer.step == words.CHECKING and self._spec.if_required and not answer.reboot_reason
+
+    def _await_answers(self, silent: Sequence[str]) -> None:
+        if self._seconds_in_step > words.ANSWER_SECONDS:
+            self._give_up(
                 f"there is no response from {listed(silent)}: run `h9s doctor` there, or `h9s upgrade --all` "
                 "on a server if it has an older version"
             )
-        elif silent:
-            status.message = f"waiting for a response from {listed(silent)}"
-        elif self._elapsed > self._spec.timeout_seconds + self._spec.cut_seconds and status.step:
-            self._time_out(is_away=is_away)
         else:
-            {
-                words.CHECKING: self._check,
-                words.PLANNING: self._plan,
-                words.DRAINING: self._drain,
-                words.PROBING: lambda: self._enter(words.CUTTING),
-                words.REBOOTING: self._await_return,
-                words.CUTTING: self._await_return,
-                words.RECOVERING: self._recover,
-                words.REPORTING: self._report,
-            }.get(status.step, self._accept)()
+            self._status.message = f"waiting for a response from {listed(silent)}"
+
+    # -- the steps, in their order
 
     def _accept(self) -> None:
+        """Choose the machines of a new Maintenance and their order, and begin to check them."""
         status, observed = self._status, self._observed
         known = restart_sequence(observed.leader, observed.nodes.values())
         status.remaining[:] = dict.fromkeys(self._spec.machines or known)
@@ -195,116 +284,163 @@ class _Step:
             # Only a node has the rules for Services. Servers come first, and surely have this version.
             others = (name for name in known if name in observed.nodes and name not in status.remaining)
             status.observer = next(others, "")
-        if self._elapsed > words.ANSWER_SECONDS:
-            self._stop("no server accepted the order in time")
+        if self._seconds_in_step > words.ANSWER_SECONDS:
+            self._give_up("no server accepted the order in time")
         elif unknown := [name for name in status.remaining if name not in known]:
-            self._stop(f'no node or server is named "{unknown[0]}"{suggestion(unknown[0], known)}')
+            self._give_up(f'no node or server is named "{unknown[0]}"{suggestion(unknown[0], known)}')
         elif self._is_drill and not status.observer:
-            self._stop("a drill needs another node to probe from")
+            self._give_up("a drill needs another node to probe from")
         else:
             status.phase, status.cluster_id = words.RUNNING, observed.leader.cluster_id
             if self._spec.ignore_unready:
                 status.ignored.extend(str(each) for each in observed.missing if each.kind in WORKLOADS)
             self._enter(words.CHECKING)
 
-    def _needs_no_reboot(self, answer: MachineAnswer) -> bool:
-        return answer.step == words.CHECKING and self._spec.if_required and not answer.reboot_reason
-
     def _check(self) -> None:
+        """Drop the machines that need no reboot, and refuse early if one of the others cannot be drained."""
         status = self._status
         status.remaining[:] = [
             name for name in status.remaining if not self._needs_no_reboot(status.answers[name])
         ]
-        if self._is_drill or self._is_window or all(map(self._require_evictable, status.remaining)):
-            self._next_machine()
+        # A drill drains nothing, and a window skips such a machine when its turn comes.
+        if not self._is_drill and not self._is_window:
+            for machine in status.remaining:
+                if refusal := self._eviction_refusal(machine):
+                    self._give_up(refusal)
+                    return
+        self._next_machine()
 
-    def _require_evictable(self, machine: str) -> bool:
-        if refusal := eviction_refusal(self._spec, machine, self._observed.pods_on(machine)):
-            self._stop(refusal)
-        return not refusal
+    def _eviction_refusal(self, machine: str) -> str:
+        return eviction_refusal(self._spec, machine, self._observed.pods_on(machine))
 
     def _next_machine(self) -> None:
+        """Begin the next machine's turn, or end if there is none."""
         if self._status.remaining:
             self._enter(words.PLANNING)
         elif self._status.skipped:
-            self._stop("")
+            # `_end` names the skipped machines.
+            self._give_up("")
+        elif self._status.done:
+            self._end(words.SUCCEEDED, "the cluster is healthy")
         else:
-            self._end(
-                words.SUCCEEDED,
-                "the cluster is healthy" if self._status.done else "no machine needs a reboot",
-            )
+            self._end(words.SUCCEEDED, "no machine needs a reboot")
 
     def _plan(self) -> None:
+        """Take the machine out of service if the cluster is whole, and the plan of its absence allows it."""
         status, plan = self._status, self._observed.plan
         if self._spec.HasField("not_after") and self._observed.now >= self._spec.not_after.seconds:
-            self._stop(f"the window closed before the turn of {listed(status.remaining)}")
-        elif plan is None:
-            status.message = f"waiting until the cluster is healthy: {self._missing()}"
-            is_attended = not status.done and not self._spec.HasField("not_after")
-            if is_attended and self._elapsed >= PATIENCE_SECONDS:
-                can_ignore = not self._is_drill and all(it.kind in WORKLOADS for it in self._observed.missing)
-                advice = "see `howbectl why`" + ", or add --ignore-unready" * can_ignore
-                self._stop(f"the cluster is degraded ({advice}): {self._missing()}")
-        elif refusal := self._refusal_of_turn(plan):
-            if self._is_window:
-                status.skipped[status.remaining.pop(0)] = one_line(refusal)
-                self._next_machine()
-            else:
-                self._stop(refusal)
+            self._give_up(f"the window closed before the turn of {listed(status.remaining)}")
+            return
+        if plan is None:
+            # There is a plan only while the cluster is whole.
+            self._await_whole_cluster()
+            return
+        refusal = self._refusal_of_turn(plan)
+        if refusal and self._is_window:
+            status.skipped[status.remaining.pop(0)] = one_line(refusal)
+            self._next_machine()
+        elif refusal:
+            self._give_up(refusal)
+        elif self._is_drill:
+            self._note_predictions(plan)
+            self._enter(words.PROBING)
         else:
-            for each in predicted(self._spec, plan)[: _MOST_PREDICTIONS - len(status.predictions)]:
-                key = each.object
-                status.predictions.add(
-                    machine=self._machine,
-                    subject=str(Subject(key.kind, key.namespace, key.name)) if key.name else "",
-                    severity=each.severity,
-                    reason=each.reason,
-                    message=one_line(plans.sentence(each)),
-                )
-            self._enter(words.PROBING if self._is_drill else words.DRAINING)
-            node = copy.deepcopy(self._observed.nodes.get(self._machine))
-            if not self._is_drill and node is not None and not node.spec.unschedulable:
-                node.spec.unschedulable = True
-                node.metadata.annotations[words.CORDONED] = self._order.metadata.name
-                self.decision.writes.append(operations.update(node))
+            self._note_predictions(plan)
+            self._cordon()
+            self._enter(words.DRAINING)
+
+    def _await_whole_cluster(self) -> None:
+        """Wait, but not for long if a person has just asked for the Maintenance and waits for the answer."""
+        self._status.message = f"waiting until the cluster is healthy: {self._missing()}"
+        is_attended = not self._status.done and not self._spec.HasField("not_after")
+        if is_attended and self._seconds_in_step >= PATIENCE_SECONDS:
+            advice = "see `howbectl why`"
+            if not self._is_drill and self._are_machines_and_volumes_whole():
+                advice += ", or add --ignore-unready"
+            self._give_up(f"the cluster is degraded ({advice}): {self._missing()}")
+
+    def _are_machines_and_volumes_whole(self) -> bool:
+        return all(subject.kind in WORKLOADS for subject in self._observed.missing)
 
     def _refusal_of_turn(self, plan: PlanResponse) -> str:
-        machine, observed = self._machine, self._observed
-        if (answer := self._status.answers.get(machine)) and answer.refusal:
+        """Return why the machine whose turn it is cannot go now, or "" if it can."""
+        machine = self._machine
+        answer = self._status.answers.get(machine)
+        if answer is not None and answer.refusal:
             return f"{machine} refuses: {answer.refusal}"
-        refusal = eviction_refusal(self._spec, machine, observed.pods_on(machine))
-        return refusal or plan_refusal(self._spec, plan, observed.nodes.get(machine))
+        node = self._observed.nodes.get(machine)
+        return self._eviction_refusal(machine) or plan_refusal(self._spec, plan, node)
+
+    def _note_predictions(self, plan: PlanResponse) -> None:
+        """Add what the plan predicts to the status, as far as that has room."""
+        room = _MOST_PREDICTIONS - len(self._status.predictions)
+        for each in predicted(self._spec, plan)[:room]:
+            key = each.object
+            self._status.predictions.add(
+                machine=self._machine,
+                subject=str(Subject(key.kind, key.namespace, key.name)) if key.name else "",
+                severity=each.severity,
+                reason=each.reason,
+                message=one_line(plans.sentence(each)),
+            )
+
+    def _cordon(self) -> None:
+        """Cordon the machine's node. Somebody else's cordon gets no annotation, and so outlasts the
+        reboot."""
+        node = self._observed.nodes.get(self._machine)
+        if node is None or node.spec.unschedulable:
+            return
+        changed = copy.deepcopy(node)
+        changed.spec.unschedulable = True
+        changed.metadata.annotations[words.CORDONED] = self._maintenance.metadata.name
+        self._decision.writes.append(operations.update(changed))
 
     def _drain(self) -> None:
-        machine, observed, since = self._machine, self._observed, self._status.since.seconds
+        """Evict the machine's pods a few at a time, and let it reboot when they have gone."""
+        machine, observed, status = self._machine, self._observed, self._status
         if machine in observed.nodes and not observed.nodes[machine].spec.unschedulable:
-            self._stop(f"somebody has uncordoned {machine} during its drain")
+            self._give_up(f"somebody has uncordoned {machine} during its drain")
             return
-        if not self._require_evictable(machine):
+        if refusal := self._eviction_refusal(machine):
+            self._give_up(refusal)
             return
+        # The drain itself makes workloads incomplete. Any other trouble pauses it.
+        if not self._are_machines_and_volumes_whole():
+            status.message = f"the drain of {machine} is waiting: {self._missing()}"
+            return
+
         members = observed.pods_on(machine)
         evictable = evictions_for(self._spec, members).pods_to_evict
-        if any(each.kind not in WORKLOADS for each in observed.missing):
-            self._status.message = f"the drain of {machine} is waiting: {self._missing()}"
-        elif leaving := [pod for pod in evictable if _created(pod) <= since + _CORDON_SECONDS]:
+        leaving = [pod for pod in evictable if _created(pod) <= status.since.seconds + _CORDON_SECONDS]
+        if leaving:
             names = sorted(f"{pod.metadata.namespace}/{pod.metadata.name}" for pod in leaving)
-            self._status.message = f"draining {machine}, which still has {listed(names)}"
-            self.decision.evictions.extend(next_evictions(leaving, observed, self._status))
+            status.message = f"draining {machine}, which still has {listed(names)}"
+            self._decision.evictions.extend(next_evictions(leaving, observed, status))
         else:
             # The apiserver refuses this transaction for as long as a replicated volume needs the machine.
-            self.decision.writes.extend(map(operations.evict, filter(drain_guards.is_drain_guard, members)))
+            self._decision.writes += [
+                operations.evict(pod) for pod in members if drain_guards.is_drain_guard(pod)
+            ]
             self._enter(words.REBOOTING)
 
+    def _begin_cut(self) -> None:
+        """Let the machine cut itself off, now that the observer has begun to probe."""
+        self._enter(words.CUTTING)
+
     def _await_return(self) -> None:
-        if (answer := self._status.answers[self._machine]).returned:
+        """Wait until the machine says that it is back, and then uncordon it."""
+        answer = self._status.answers[self._machine]
+        if answer.returned:
             self._status.failure = answer.refusal
-            self.decision.writes.extend(uncordons(self._observed.nodes.values()))
+            self._decision.writes.extend(uncordons(self._observed.nodes.values()))
             self._enter(words.RECOVERING)
+        elif self._is_drill:
+            self._status.message = f"{self._machine} is cut off for {exact_duration(self._spec.cut_seconds)}"
         else:
-            state = f"cut off for {exact_duration(self._spec.cut_seconds)}" if self._is_drill else "rebooting"
-            self._status.message = f"{self._machine} is {state}"
+            self._status.message = f"{self._machine} is rebooting"
 
     def _recover(self) -> None:
+        """End the machine's turn when the cluster has been whole for `SETTLE_SECONDS` without a break."""
         status, now = self._status, int(self._observed.now)
         if self._observed.missing:
             status.ClearField("whole_since")
@@ -321,46 +457,58 @@ class _Step:
                 self._next_machine()
 
     def _report(self) -> None:
+        """End a drill with the results that its observer has sent."""
         status = self._status
         status.results.extend(status.answers[status.observer].results)
         status.answers[status.observer].ClearField("results")
-        differences = sum(bool(each.difference) for each in status.results)
+        if status.failure:
+            self._end(words.FAILED, status.failure)
+            return
+        differences = sum(1 for each in status.results if each.difference)
         outcome = f"{count(differences, 'result')} differed from the plan" if differences else "the plan held"
         longest = max((each.away_milliseconds for each in status.results), default=0)
         summary = (
             f"{self._spec.machines[0]} was cut off for {exact_duration(self._spec.cut_seconds)}: {outcome}, "
             f"and the longest outage was {longest / 1000:.1f} s"
         )
-        self._end(words.FAILED if status.failure else words.SUCCEEDED, status.failure or summary)
+        self._end(words.SUCCEEDED, summary)
+
+    # -- changes of the step and of the phase
 
     def _time_out(self, *, is_away: bool) -> None:
+        """Give up a step that has taken too long. A drill that has cut its machine off still reports."""
         limit = exact_duration(self._spec.timeout_seconds)
-        why = f"it gave up after {limit}: {self._status.message}"
         if is_away:
             why = (
                 f"{self._machine} did not return within {limit}: check its console, or run `h9s doctor` there"
             )
+        else:
+            why = f"it gave up after {limit}: {self._status.message}"
         if self._is_drill and self._status.step in (words.CUTTING, words.RECOVERING):
             self._status.failure = why
             self._enter(words.REPORTING)
         else:
-            self._stop(why)
+            self._give_up(why)
 
     def _missing(self) -> str:
+        """Return what keeps the cluster from being whole, for a message."""
         return listed([f"{subject} ({why})" for subject, why in self._observed.missing.items()])
 
     def _enter(self, step: str) -> None:
         self._status.step, self._status.since.seconds = step, int(self._observed.now)
 
-    def _stop(self, why: str) -> None:
-        is_early = self._status.step in ("", words.CHECKING, words.PLANNING, words.PROBING)
-        self._end(words.REFUSED if is_early and not self._status.done else words.FAILED, why)
+    def _give_up(self, why: str) -> None:
+        """End as Refused if no machine has been touched yet, and otherwise as Failed."""
+        is_untouched = self._status.step in _HARMLESS_STEPS and not self._status.done
+        self._end(words.REFUSED if is_untouched else words.FAILED, why)
 
     def _end(self, phase: str, message: str) -> None:
+        """End in this phase. The message also says which machines were rebooted, and which were skipped."""
         status = self._status
+        # Without a step, it never ran, and a cordon belongs to another Maintenance.
         if status.step:
             # A machine that returns late then takes pods again without anybody's help.
-            self.decision.writes.extend(uncordons(self._observed.nodes.values()))
+            self._decision.writes.extend(uncordons(self._observed.nodes.values()))
         if names := sorted(status.skipped):
             skipped = f"skipped {listed(names, 8)}: {'; '.join(status.skipped[name] for name in names)}"
             message = f"{message}; {skipped}" if message else skipped
