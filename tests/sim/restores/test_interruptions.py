@@ -12,7 +12,7 @@ import pytest
 from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s.api.volumes import snapshots
 from h9s.api.volumes.snapshots import BINDING, FROM_BACKUP, STOPPING, SUCCEEDED, UNPACKING
-from h9s.backups.restore import Restoration
+from h9s.backups.restore_parts import PartWriter
 from h9s.kubelet.volume_snapshots.jobs import Jobs
 from tests.sim.restores.faults import FAULTS, delete
 from tests.sim.restores.stories import COVERING, ROUTES, Moment, Story, tell
@@ -73,16 +73,16 @@ def test_a_download_that_is_reported_late_counts(monkeypatch: pytest.MonkeyPatch
 
 def test_a_node_that_returns_just_before_the_binding_stops_its_pods() -> None:
     """The coordinator writes the status while that node is at work."""
-    bind = Restoration._bind
+    bind = PartWriter.bind
 
     async def lose_the_node(story: Story) -> None:
         cluster = story.cluster
 
-        async def return_and_bind(restoration: Restoration, orders: list[ClaimRestore]) -> None:
+        async def return_and_bind(parts: PartWriter, orders: list[ClaimRestore]) -> None:
             if orders:
                 await cluster.power_on("n1")
                 await story.until(lambda: stopping, "the node's work")
-            await bind(restoration, orders)
+            await bind(parts, orders)
 
         stop, stopping = Jobs._stop, []
 
@@ -91,7 +91,7 @@ def test_a_node_that_returns_just_before_the_binding_stops_its_pods() -> None:
             await story.until(lambda: story.history["data"][-1].status.backup.may_bind, "the coordinator")
             return await stop(jobs, order, work)
 
-        cluster.patch.setattr(Restoration, "_bind", return_and_bind)
+        cluster.patch.setattr(PartWriter, "bind", return_and_bind)
         cluster.patch.setattr(Jobs, "_stop", slow_stop)
         await cluster.power_off("n1")
         await cluster.rest()
