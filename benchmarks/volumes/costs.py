@@ -21,7 +21,7 @@ from cluster.lab.bare.volume_cluster import TIMEOUT, VolumeCluster
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.clock import SystemClock
 from h9s.errors import H9sError
-from h9s.kubelet.replication import files, stack
+from h9s.kubelet.replication import block_devices, files
 from h9s.kubelet.replication.drbd import run
 from h9s.kubelet.replication.initialization import BUSY_WRITES, Initializer
 
@@ -106,7 +106,7 @@ async def measure_writes() -> list[Result]:
 
 async def _mount_copy(root: Path, cleanup: AsyncExitStack, is_initialized: bool) -> Path:
     store, entries = files.CopyFiles(root), root / "entries"
-    devices = stack.DeviceStack(store, NAME, "0", 0)
+    devices = block_devices.DeviceStack(store, NAME, "0", 0)
     devices.folder.mkdir(parents=True)
     store.allocate(devices.folder, _WRITE_COPY_BYTES, flags=os.O_CREAT)
     if why := files.write_through(devices.folder, kernel=os.uname().release):
@@ -118,9 +118,9 @@ async def _mount_copy(root: Path, cleanup: AsyncExitStack, is_initialized: bool)
         initializer = Initializer(entries, SystemClock())
         while waiting := initializer.waiting():
             initializer.take_turn(*waiting)
-    await run(*stack.MKFS, loop)
+    await run(*block_devices.MKFS, loop)
     devices.mount_point.mkdir(parents=True)
-    await run("mount", "-o", ",".join((*stack.MOUNT_OPTIONS, "nobarrier")), loop, devices.mount_point)
+    await run("mount", "-o", ",".join((*block_devices.MOUNT_OPTIONS, "nobarrier")), loop, devices.mount_point)
     cleanup.push_async_callback(run, "umount", devices.mount_point)
     return devices.mount_point
 

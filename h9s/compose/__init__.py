@@ -9,7 +9,7 @@ refuses valid keys, and compose-pydantic 0.2.2 only models the schema.
 """
 
 from h9s.compose.conversion.builds import Build, builds
-from h9s.compose.conversion.folders import Deployed, Folder
+from h9s.compose.conversion.host_folder_claims import Deployed, Folder
 from h9s.compose.conversion.notes import LOST
 from h9s.compose.conversion.stack import Conversion, convert
 from h9s.compose.project import Project

@@ -16,7 +16,6 @@ from h9s.controllers.controller import Controller, ControlLoop
 from h9s.controllers.cron_job import CronJobController
 from h9s.controllers.custom_resource_definition import DefinitionController
 from h9s.controllers.daemon_set.controller import DaemonSetController
-from h9s.controllers.depends_on import DependsOnController
 from h9s.controllers.deployment.controller import DeploymentController
 from h9s.controllers.disruption import DisruptionController
 from h9s.controllers.drain_guards import DrainGuardController
@@ -40,9 +39,10 @@ from h9s.controllers.rebalance.moves import MoveController
 from h9s.controllers.replica_set.controller import ReplicaSetController, ReplicationControllerController
 from h9s.controllers.replication.controller import ReplicatedVolumeController
 from h9s.controllers.resource_quota import ResourceQuotaController
-from h9s.controllers.rollback import RollbackController
 from h9s.controllers.root_ca import RootCaPublisher
 from h9s.controllers.service_account import ServiceAccountController
+from h9s.controllers.stacks.depends_on import DependsOnController
+from h9s.controllers.stacks.rollback import RollbackController
 from h9s.controllers.state_metrics.exporter import StateExporter
 from h9s.controllers.stateful_set.controller import StatefulSetController
 from h9s.controllers.volumes.claims import ClaimController

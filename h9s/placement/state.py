@@ -27,9 +27,9 @@ from h9s.placement.node import observed_node
 from h9s.placement.plugin import CycleState
 from h9s.placement.preemption import Nomination, Preemption, may_preempt
 from h9s.placement.schedule import NodeChooser, Unschedulable
-from h9s.placement.storage_cache import CLASSES as STORAGE_CLASSES
-from h9s.placement.storage_cache import StorageCache, is_relevant
 from h9s.placement.volume_binding import ClaimBinding, VolumeBinding
+from h9s.placement.volume_cache import CLASSES as STORAGE_CLASSES
+from h9s.placement.volume_cache import StorageCache, is_relevant
 
 #: The kinds that scheduling depends on.
 CLASSES = (core_pb2.Namespace, core_pb2.Node, core_pb2.Pod, policy_pb2.PodDisruptionBudget, *STORAGE_CLASSES)

@@ -32,7 +32,6 @@ from h9s.controllers.config_changes import ConfigChangeController
 from h9s.controllers.controller import Controller, Watch
 from h9s.controllers.daemon_set.controller import DaemonSetController
 from h9s.controllers.decision import Decision
-from h9s.controllers.depends_on import DependsOnController
 from h9s.controllers.deployment.controller import DeploymentController
 from h9s.controllers.disruption import DisruptionController
 from h9s.controllers.garbage_collector.controller import GarbageCollector
@@ -41,6 +40,7 @@ from h9s.controllers.node_evictions import EVICTION_SECONDS
 from h9s.controllers.node_lifecycle import NodeLifecycleController
 from h9s.controllers.replica_set.controller import ReplicaSetController, ReplicationControllerController
 from h9s.controllers.replication.controller import ReplicatedVolumeController
+from h9s.controllers.stacks.depends_on import DependsOnController
 from h9s.controllers.stateful_set.controller import StatefulSetController
 from h9s.controllers.volumes.claims import ClaimController
 from h9s.controllers.volumes.ephemeral import EphemeralVolumeController

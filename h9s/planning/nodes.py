@@ -21,7 +21,7 @@ from h9s.api.volumes.last_copies import can_do_without, ready_names
 from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.clock import now_timestamp
-from h9s.controllers.depends_on import revision_of
+from h9s.controllers.stacks.depends_on import revision_of
 from h9s.planning.cluster_copy import HORIZON_SECONDS, ClusterCopy
 
 #: A pod of the real cluster that is not ready is expected to get ready if it is younger, and has not failed.

@@ -190,7 +190,7 @@ AREAS_OF_SUBJECT: Mapping[str, str] = {
     "backup snapshot restore restored": "backups",
     "client_address": "network firewalls",
     "cluster_network load_balancer virtual_ip path_probe": "network",
-    "docker_view docker_socket": "access own-proxy",
+    "docker_view": "access own-proxy",
     "drain": "controllers reboots",
     "hang supervisor": "local-hangs hangs",
     "haproxy_watch virtual_ip": "hangs",

@@ -34,7 +34,7 @@
 17. With `call-local-io-error`, which h9s does not use, a side whose disk fails sends neither its state nor
     later writes while that handler runs. It answers its peer's writes, and confirms those that it had sent.
 
-It has no flushes, which h9s keeps from DRBD: see `h9s.kubelet.replication.stack`.
+It has no flushes, which h9s keeps from DRBD: see `h9s.kubelet.replication.block_devices`.
 """
 
 from __future__ import annotations

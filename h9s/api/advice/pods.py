@@ -8,7 +8,7 @@ from itertools import chain, islice, pairwise
 from h9s._pb import core_pb2, volumes_pb2
 from h9s.api.advice import values
 from h9s.api.images.image_pins import has_claim
-from h9s.api.rules.volumes import item_paths
+from h9s.api.rules.pod_volumes import item_paths
 from h9s.api.scheduling.label_keys import pod_affinity_terms
 from h9s.syntax.caches import bounded_cache
 

@@ -274,9 +274,10 @@ BUILT_IN = (
           created_on_update=True,
           description="Defaults and bounds for the resources of each container, pod or claim in a"
           " namespace."),
-    _kind(volumes_pb2.PersistentVolume, "v1", "persistentvolumes pv", namespaced=False, rules="storage",
+    _kind(volumes_pb2.PersistentVolume, "v1", "persistentvolumes pv", namespaced=False,
+          rules="persistent_volumes",
           description="Storage that outlives pods."),
-    _kind(volumes_pb2.PersistentVolumeClaim, "v1", "persistentvolumeclaims pvc", rules="storage",
+    _kind(volumes_pb2.PersistentVolumeClaim, "v1", "persistentvolumeclaims pvc", rules="persistent_volumes",
           access="edit",
           description="A request for storage, which pods mount once a volume is bound to it."),
     _kind(services_pb2.Service, "v1", "services svc", rules="services", access="edit", name_format="label",
@@ -318,7 +319,7 @@ BUILT_IN = (
           description="Sets the number of replicas of a workload based on the CPU or memory that its pods "
           "use."),
     _kind(volumes_pb2.StorageClass, "storage.k8s.io/v1", "storageclasses sc", namespaced=False,
-          rules="storage",
+          rules="persistent_volumes",
           description="Defines how volumes are provisioned for the claims that use this class."),
     _kind(services_pb2.EndpointSlice, "discovery.k8s.io/v1", "endpointslices", rules="networking",
           access="view",

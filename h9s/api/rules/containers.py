@@ -9,9 +9,9 @@ from h9s._pb import core_pb2, meta_pb2
 from h9s.api.nodes import devices
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
+from h9s.api.rules.pod_volumes import RESOURCE_FIELDS, divisor_errors, mount_errors
 from h9s.api.rules.probes import probe_and_hook_errors
 from h9s.api.rules.security import security_errors
-from h9s.api.rules.volumes import RESOURCE_FIELDS, divisor_errors, mount_errors
 from h9s.api.workloads import pods
 from h9s.errors import FieldCode, FieldError
 from h9s.syntax import names, quantity

@@ -21,6 +21,7 @@ from h9s.api.rules.pod_defaults import (
     request_what_is_limited,
     use_ports_of_the_host,
 )
+from h9s.api.rules.pod_volumes import volume_errors
 from h9s.api.rules.probes import sleep_errors
 from h9s.api.rules.scheduling import (
     affinity_errors,
@@ -30,7 +31,6 @@ from h9s.api.rules.scheduling import (
     toleration_errors,
 )
 from h9s.api.rules.security import pod_security_errors
-from h9s.api.rules.volumes import volume_errors
 from h9s.api.workloads import pods
 from h9s.errors import FieldCode, FieldError
 from h9s.syntax import names

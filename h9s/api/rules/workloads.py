@@ -144,7 +144,7 @@ def stateful_set_errors(stateful_set: apps_pb2.StatefulSet) -> FieldErrors:
     retention = spec.persistent_volume_claim_retention_policy
     for name, value in (("whenDeleted", retention.when_deleted), ("whenScaled", retention.when_scaled)):
         errors += check.enum(f"spec.persistentVolumeClaimRetentionPolicy.{name}", value, _RETENTION)
-    from h9s.api.rules.storage import claim_spec_errors
+    from h9s.api.rules.persistent_volumes import claim_spec_errors
 
     claims = [claim.metadata.name for claim in spec.volume_claim_templates]
     errors += check.unique("spec.volumeClaimTemplates", "metadata.name", claims)

@@ -32,7 +32,7 @@ from h9s.cli.describe import (
     pods,
     rbac,
     services,
-    storage,
+    volumes,
     workloads,
 )
 from h9s.cli.describe.description import Description, Section
@@ -142,7 +142,7 @@ _DESCRIBERS: dict[type[Any], _Describer] = {
     rbac_pb2.ClusterRole: _Describer(rbac.describe_role),
     rbac_pb2.RoleBinding: _Describer(rbac.describe_binding),
     rbac_pb2.ClusterRoleBinding: _Describer(rbac.describe_binding),
-    volumes_pb2.PersistentVolume: _Describer(storage.describe_volume),
-    volumes_pb2.PersistentVolumeClaim: _Describer(storage.describe_claim, metadata=()),
-    volumes_pb2.StorageClass: _Describer(storage.describe_class, metadata=()),
+    volumes_pb2.PersistentVolume: _Describer(volumes.describe_volume),
+    volumes_pb2.PersistentVolumeClaim: _Describer(volumes.describe_claim, metadata=()),
+    volumes_pb2.StorageClass: _Describer(volumes.describe_class, metadata=()),
 }

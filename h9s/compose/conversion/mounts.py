@@ -16,8 +16,8 @@ from h9s.compose import files
 from h9s.compose.conversion import tmpfs, volumes
 from h9s.compose.conversion.borrowed_volumes import Holdings, Loan
 from h9s.compose.conversion.context import Service, metadata_of
-from h9s.compose.conversion.docker_socket import convert_socket
-from h9s.compose.conversion.folders import DATA_ENDINGS, Folder, Folders, shared_ending
+from h9s.compose.conversion.docker_view_mounts import convert_socket
+from h9s.compose.conversion.host_folder_claims import DATA_ENDINGS, Folder, Folders, shared_ending
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.traefik.proxy import is_socket
 from h9s.compose.project import Model

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from h9s._pb.docker_view_pb2 import FindProxiesResponse, StackProxy, StackRecord
 from h9s.api.stacks import docker_view
 from h9s.compose.conversion.context import Service, Stack
-from h9s.compose.conversion.folders import Deployed
+from h9s.compose.conversion.host_folder_claims import Deployed
 from h9s.compose.conversion.networks import docker_name
 from h9s.compose.conversion.routing import RUN_TRAEFIK
 from h9s.compose.conversion.shared_network import host_of

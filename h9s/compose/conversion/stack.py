@@ -17,8 +17,8 @@ from h9s.compose.conversion.builds import build_of
 from h9s.compose.conversion.container import convert_container
 from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.descriptions import add_description, outlast_proxies
-from h9s.compose.conversion.docker_socket import add_grant, note_remote_engine
-from h9s.compose.conversion.folders import Deployed, Folder, Folders
+from h9s.compose.conversion.docker_view_mounts import add_grant, note_remote_engine
+from h9s.compose.conversion.host_folder_claims import Deployed, Folder, Folders
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.mounts import convert_mounts
 from h9s.compose.conversion.networks import convert_networking

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from h9s.api.stacks.stack_names import object_name
 from h9s.compose.conversion.context import Service, Stack
-from h9s.compose.conversion.folders import Deployed
+from h9s.compose.conversion.host_folder_claims import Deployed
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.volume_shares import SHARE_TYPES
 from h9s.compose.conversion.volumes import flags_of, is_bind, per_machine_path

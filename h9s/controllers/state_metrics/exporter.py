@@ -24,7 +24,7 @@ from h9s._pb import (
     volumes_pb2,
 )
 from h9s.client.caches.cache import Cache
-from h9s.controllers.state_metrics import batch, namespaces, networking, nodes, pods, storage, workloads
+from h9s.controllers.state_metrics import batch, namespaces, networking, nodes, pods, volumes, workloads
 from h9s.errors import InvalidError
 from h9s.monitoring.exposition import Exposition
 
@@ -45,11 +45,11 @@ KINDS: Mapping[type[Any], Callable[[Exposition, Any], None]] = {
     policy_pb2.PodDisruptionBudget: workloads.add_disruption_budget,
     batch_pb2.Job: batch.add_job,
     batch_pb2.CronJob: batch.add_cron_job,
-    volumes_pb2.PersistentVolumeClaim: storage.add_claim,
-    volumes_pb2.PersistentVolume: storage.add_volume,
-    replication_pb2.ReplicatedVolume: storage.add_replicated_volume,
-    volumes_pb2.StorageClass: storage.add_storage_class,
-    cluster_backups_pb2.BackupTarget: storage.add_backup_target,
+    volumes_pb2.PersistentVolumeClaim: volumes.add_claim,
+    volumes_pb2.PersistentVolume: volumes.add_volume,
+    replication_pb2.ReplicatedVolume: volumes.add_replicated_volume,
+    volumes_pb2.StorageClass: volumes.add_storage_class,
+    cluster_backups_pb2.BackupTarget: volumes.add_backup_target,
     services_pb2.Service: networking.add_service,
     services_pb2.Endpoints: networking.add_endpoints,
     networking_pb2.Ingress: networking.add_ingress,

@@ -53,7 +53,7 @@ from h9s.kubelet.runtime.interface import (
 )
 from h9s.kubelet.runtime.observed import ObservedContainer
 from h9s.kubelet.status.termination_messages import TerminationMessages
-from h9s.kubelet.volumes import unnamed
+from h9s.kubelet.volumes import stack_volume_mounts
 from h9s.syntax import quantity
 
 #: How long to wait for an image before other news of the pod is handled, and until the pod is reconciled in
@@ -232,7 +232,7 @@ class ActionExecutor:
         except RuntimeFailureError as error:
             failed_at, reason, message = self._context.clock.wall(), error.waiting_reason, error.message
             text = f"{reason}: {message}" if error.event_reason == "Failed" else message
-            is_planned = isinstance(error, unnamed.NeedsClaimError)
+            is_planned = isinstance(error, stack_volume_mounts.NeedsClaimError)
             self._recorder.record(
                 pod,
                 "Normal" if is_planned else "Warning",
@@ -320,8 +320,10 @@ class ActionExecutor:
     async def _create_container(
         self, pod: core_pb2.Pod, container: core_pb2.Container, action: RunContainer, image: Image
     ) -> str:
-        pod, mounting = unnamed.with_image_volumes(pod, container, image.volumes)
-        if STACK_LABEL in pod.metadata.labels and (paths := unnamed.without_volume(mounting, image.volumes)):
+        pod, mounting = stack_volume_mounts.with_image_volumes(pod, container, image.volumes)
+        if STACK_LABEL in pod.metadata.labels and (
+            paths := stack_volume_mounts.without_volume(mounting, image.volumes)
+        ):
             text = f"what container {container.name} writes to {', '.join(paths)} ends with it: name a volume"
             self._recorder.record(pod, "Warning", "VolumeNotKept", text)
         options = await self._context.run_options.generate(pod, mounting, pod_ip=action.sandbox.address)

@@ -37,7 +37,7 @@ from h9s.kubelet.context import PodEventRecorder
 from h9s.kubelet.devices.manager import DeviceManager, Grant
 from h9s.kubelet.docker_view.sockets import DockerSockets
 from h9s.kubelet.runtime.configs import Login, Mount
-from h9s.kubelet.volumes import claims, payload, unnamed, volume_manager
+from h9s.kubelet.volumes import claims, payload, stack_volume_mounts, volume_manager
 from h9s.kubelet.volumes.tokens import TokenReader
 from h9s.kubelet.volumes.volume_manager import VolumeManager
 from h9s.network import own_name_servers
@@ -117,10 +117,12 @@ class RunOptionsGenerator:
                 text = f"{path} is gone from this machine, so the pod gets an empty folder"
                 self._recorder.record(pod, "Warning", FOLDER_MISSING, text)
             volume_paths = await self._prepare(pod, no_token)
-            if any(unnamed.lenders(pod, container.name)):
+            if any(stack_volume_mounts.lenders(pod, container.name)):
                 # Not those of an NFS server, which could keep a thread forever.
                 places = {name: each.path for name, each in volume_paths.items() if each.export is None}
-                container = await asyncio.to_thread(unnamed.with_lent_volumes, pod, container, places)
+                container = await asyncio.to_thread(
+                    stack_volume_mounts.with_lent_volumes, pod, container, places
+                )
             found = env.environment(
                 pod,
                 container,

@@ -17,18 +17,18 @@ from pathlib import Path
 
 from h9s.api.volumes import replication
 from h9s.kubelet.kernel import linux_mounts
-from h9s.kubelet.replication import drbd, fencing, metadata, stack
+from h9s.kubelet.replication import block_devices, drbd, fencing, metadata
 from h9s.kubelet.replication.drbd import StepError, run
 from h9s.kubelet.replication.files import MIB
 from h9s.kubelet.replication.kernel_modules import read_if_present
 
 logger = logging.getLogger(__name__)
 
-_FOLDER = stack.RUN / "trial"
+_FOLDER = block_devices.RUN / "trial"
 _DATA, _META = _FOLDER / "data", _FOLDER / "meta"
 _FILE_BYTES = 2 * MIB
 _RESOURCE = drbd.PREFIX + fencing.TRIAL
-_LOG = stack.RUN / "handler.log"
+_LOG = block_devices.RUN / "handler.log"
 _ENFORCE = Path("/sys/fs/selinux/enforce")
 _UDEV_SECONDS = 2.0
 
@@ -63,7 +63,7 @@ async def clean_up() -> None:
         # udev opens a new device for a moment.
         await asyncio.sleep(_UDEV_SECONDS)
         await run("drbdsetup", "down", _RESOURCE)
-    if loops := stack.loops_in(_FOLDER):
+    if loops := block_devices.loops_in(_FOLDER):
         await run("losetup", "--detach", *loops)
     shutil.rmtree(_FOLDER)
 

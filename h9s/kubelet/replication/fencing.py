@@ -25,7 +25,7 @@ from h9s.clock import SystemClock, now_timestamp, system_random
 from h9s.config import ClientConfig
 from h9s.errors import ConflictError, H9sError
 from h9s.files.durable import replace_file
-from h9s.kubelet.replication import decide, drbd, handler, stack
+from h9s.kubelet.replication import block_devices, decide, drbd, handler
 from h9s.kubelet.replication.observed import Device
 
 logger = logging.getLogger(__name__)
@@ -36,7 +36,7 @@ TRIAL = "TRIAL"
 
 _PARAMETER = Path("/sys/module/drbd/parameters/usermode_helper")
 _LONGEST_PATH = 79
-_EARLIER = stack.RUN / "earlier-helper"
+_EARLIER = block_devices.RUN / "earlier-helper"
 _RETRY_SECONDS = 0.3
 _LEAVE = "leave-"
 _SCRIPT = """\
@@ -77,7 +77,7 @@ def helper_script(*, run: Path, earlier: str, client_config: Path, node: str) ->
     )
 
 
-def leave_file(resource: str, run: Path = stack.RUN) -> Path:
+def leave_file(resource: str, run: Path = block_devices.RUN) -> Path:
     """While it exists, the helper lets the resource go on without asking, which saves a takeover the start of
     a handler and a commit. It must be gone before the resource connects."""
     return run / f"{_LEAVE}{resource}"
@@ -88,11 +88,13 @@ def install_helper(folder: Path, *, client_config: Path, node: str) -> None:
     path, present = folder / HELPER, _PARAMETER.read_text().strip()
     if len(bytes(path)) > _LONGEST_PATH:
         raise drbd.StepError(f"the kernel cannot call {path}: use a data directory with a shorter path")
-    for each in (folder, stack.RUN):
+    for each in (folder, block_devices.RUN):
         each.mkdir(exist_ok=True, mode=0o700)
     if Path(present).name != path.name:
         replace_file(_EARLIER, present.encode(), sync="nothing")
-    text = helper_script(run=stack.RUN, earlier=_earlier_helper(), client_config=client_config, node=node)
+    text = helper_script(
+        run=block_devices.RUN, earlier=_earlier_helper(), client_config=client_config, node=node
+    )
     # A full disk must not keep volumes from starting.
     if not path.exists() or path.read_text() != text:
         replace_file(path, text.encode(), mode=0o700)
@@ -124,7 +126,7 @@ def _earlier_helper() -> str:
 
 def attached_devices() -> dict[str, tuple[int, Device]]:
     """Return the port and the present state of each attached copy, by volume."""
-    attached, devices = stack.attachments(), drbd.devices()
+    attached, devices = block_devices.attachments(), drbd.devices()
     return {each.volume: (each.port, devices.get(each.port, Device())) for each in attached}
 
 
@@ -182,7 +184,7 @@ class Arbiter:
 class FenceServer:
     """Answers handlers in the howbelet. Those that ask at the same time share a commit."""
 
-    def __init__(self, arbiter: Arbiter, folder: Path = stack.RUN) -> None:
+    def __init__(self, arbiter: Arbiter, folder: Path = block_devices.RUN) -> None:
         self._arbiter, self._folder = arbiter, folder
         self._waiting: dict[asyncio.Future[int], str] = {}
         self._asked = asyncio.Event()

@@ -16,7 +16,7 @@ from h9s.api.volumes.replication import Offer
 from h9s.clock import system_random
 from h9s.concurrency.time_limit import is_set_within
 from h9s.kubelet.context import NodeContext
-from h9s.kubelet.replication import drbd, fence_trial, fencing, firewall, stack, support
+from h9s.kubelet.replication import block_devices, drbd, fence_trial, fencing, firewall, support
 from h9s.kubelet.replication.files import MIB, CopyFiles
 from h9s.kubelet.replication.initialization import Initializer
 from h9s.kubelet.replication.observed import Device, Step
@@ -94,7 +94,9 @@ class ReplicationHost:
         readable = sorted(filter(None, found.values()), key=lambda note: note.record.status.epoch)
         notes = {note.record.metadata.name: note for note in readable}
         self._unreadable = [folder for folder, note in found.items() if note not in notes.values()]
-        attached = {each.volume: each for each in stack.attachments()} if self._store.root.exists() else {}
+        attached = (
+            {each.volume: each for each in block_devices.attachments()} if self._store.root.exists() else {}
+        )
         copies = {name: self.new_copy(name) for name in notes.keys() | attached.keys()}
         for name, copy in copies.items():
             await asyncio.to_thread(copy.adopt, notes.get(name), attached.get(name))
@@ -115,7 +117,9 @@ class ReplicationHost:
             group.create_task(self._keep_handler_proven(), name="trials of the fence handler")
             await self._has_copies.wait()
             group.create_task(drbd.follow_events(on_event), name="events of DRBD")
-            group.create_task(Initializer(stack.LOOPS, self._context.clock).run(), name="initialization")
+            group.create_task(
+                Initializer(block_devices.LOOPS, self._context.clock).run(), name="initialization"
+            )
             try:
                 await self._install_helper()
             except (OSError, drbd.StepError) as error:
@@ -259,7 +263,7 @@ async def detach_all(data_dir: Path) -> None:
     async def spare(_: Collection[str]) -> None:
         """No pod is left to kill."""
 
-    for attachment in stack.attachments():
+    for attachment in block_devices.attachments():
         copy = LocalCopy(attachment.volume, store, rng=system_random(), kill=spare)
         copy.adopt(None, attachment)
         if copy.stack.state().is_frozen:
@@ -268,7 +272,9 @@ async def detach_all(data_dir: Path) -> None:
     # A howbelet that ends while it detaches leaves devices without an attachment.
     for note in filter(None, store.notes().values()):
         record = note.record
-        await stack.DeviceStack(store, record.metadata.name, note.copy_id, record.spec.port).remove_devices()
+        await block_devices.DeviceStack(
+            store, record.metadata.name, note.copy_id, record.spec.port
+        ).remove_devices()
     await fence_trial.clean_up()
     fencing.remove_helper(store.root)
     with closing(Nftables()) as nftables:

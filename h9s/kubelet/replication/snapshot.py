@@ -15,9 +15,9 @@ from pathlib import Path
 from h9s.api.volumes.replication import UP_TO_DATE
 from h9s.errors import H9sError, RefusedError, UnsupportedError
 from h9s.kubelet.replication import support
+from h9s.kubelet.replication.block_devices import DeviceStack
 from h9s.kubelet.replication.files import DATA
 from h9s.kubelet.replication.observed import Device
-from h9s.kubelet.replication.stack import DeviceStack
 from h9s.syntax.quantity import format_bytes
 
 

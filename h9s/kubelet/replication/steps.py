@@ -14,10 +14,10 @@ from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
 from h9s.api.volumes.replication import CURRENT, copy_on, peer_of
 from h9s.api.volumes.replication_records import ROLLED_BACK
 from h9s.kubelet.replication import decide, drbd, fencing, files, metadata
+from h9s.kubelet.replication.block_devices import DeviceStack, remove_attachment, save_attachment
 from h9s.kubelet.replication.drbd import StepError, run
 from h9s.kubelet.replication.files import CopyFiles
 from h9s.kubelet.replication.observed import Attachment, Files, Observed, Step, endpoints_of
-from h9s.kubelet.replication.stack import DeviceStack, remove_attachment, save_attachment
 
 #: How a user begins that is no pod.
 JOB = "job-"

@@ -46,7 +46,7 @@ from h9s.kubelet.runtime.interface import (
 )
 from h9s.kubelet.runtime.observed import ObservedContainer, State
 from h9s.kubelet.saved_logs.saver import LogSaver
-from h9s.kubelet.server.folders import FoldersServer
+from h9s.kubelet.server.host_folder_service import FoldersServer
 from h9s.kubelet.server.streaming import drain_requests, relay, relay_exec, whole_input
 from h9s.kubelet.stats.reports import NodeReports
 from h9s.kubelet.stats.usage import UsageMeter

@@ -31,7 +31,7 @@ from h9s.kubelet.containers.run_options import ContainerConfigError, PodWarning,
 from h9s.kubelet.kernel import linux_mounts
 from h9s.kubelet.kernel.remove_tree import remove_tree
 from h9s.kubelet.runtime.configs import Mount
-from h9s.kubelet.volumes import payload, sub_paths, unnamed
+from h9s.kubelet.volumes import payload, stack_volume_mounts, sub_paths
 from h9s.kubelet.volumes.atomic_writer import write_payload
 from h9s.kubelet.volumes.claims import ReplicatedVolumes, claimed_path, require_open_folders
 from h9s.kubelet.volumes.empty_dirs import EmptyDirs
@@ -411,7 +411,9 @@ def _make_mount_points(outer: Mount, mounts: Sequence[Mount], container: core_pb
 def used_volumes(pod: core_pb2.Pod) -> list[volumes_pb2.Volume]:
     """Return the volumes that a container mounts; the others are not created."""
     names = {mount.name for container in pods.all_containers(pod) for mount in container.volume_mounts}
-    names |= {name for each in pods.all_containers(pod) for name, *_ in unnamed.lenders(pod, each.name)}
+    names |= {
+        name for each in pods.all_containers(pod) for name, *_ in stack_volume_mounts.lenders(pod, each.name)
+    }
     return [volume for volume in pod.spec.volumes if volume.name in names]
 
 

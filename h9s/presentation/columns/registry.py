@@ -21,8 +21,8 @@ from h9s.presentation.columns import (
     pods,
     rbac,
     snapshots,
-    storage,
     syncs,
+    volumes,
     workloads,
 )
 from h9s.presentation.columns.column import AGE, NAME, NONE, Cell, Column, Program, joined
@@ -38,7 +38,7 @@ _COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     **rbac.COLUMNS,
     **snapshots.COLUMNS,
     **batch.COLUMNS,
-    **storage.COLUMNS,
+    **volumes.COLUMNS,
     **networking.COLUMNS,
     **extensions.COLUMNS,
     **images.COLUMNS,

@@ -28,7 +28,7 @@ from h9s.proxy.dns import metrics
 from h9s.proxy.dns.records import as_headless, service_records, slice_records
 from h9s.proxy.dns.resolver import Resolver
 from h9s.proxy.dns.server import DnsServer
-from h9s.proxy.dns.shared_names import SharedNames
+from h9s.proxy.dns.stack_networks import SharedNames
 from h9s.proxy.dns.upstream import Exchange, ResolvConfServers, Server, Upstream, parse_server
 from h9s.proxy.dns.zone import Zone
 

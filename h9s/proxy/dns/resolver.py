@@ -23,7 +23,7 @@ from dns.rdatatype import AAAA, ANY, CNAME, SOA, SRV, A, RdataType
 from h9s.proxy.dns.answer_cache import Answer, Question
 from h9s.proxy.dns.messages import record_set, reply_to
 from h9s.proxy.dns.records import services_domain
-from h9s.proxy.dns.shared_names import SharedNames
+from h9s.proxy.dns.stack_networks import SharedNames
 from h9s.proxy.dns.upstream import Upstream, UpstreamError
 from h9s.proxy.dns.zone import TTL_SECONDS, LookupResult, Outcome, Zone
 

@@ -13,7 +13,7 @@ from h9s._pb.services_pb2 import Service
 from h9s.api.stacks import stack_labels
 from h9s.api.stacks.stack_names import SHARED_NETWORK
 from h9s.compose import Conversion, Deployed, Project, convert
-from h9s.compose.conversion.docker_socket import only_reads_labels
+from h9s.compose.conversion.docker_view_mounts import only_reads_labels
 from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy, has_socket
 from h9s.compose.files import shown
 from h9s.errors import InvalidError, UsageError

@@ -16,9 +16,9 @@ import pytest
 
 from h9s.clock import SystemClock
 from h9s.kubelet.replication import files, initialization
+from h9s.kubelet.replication.block_devices import DeviceStack
 from h9s.kubelet.replication.files import BLOCK_BYTES, DATA, MIB
 from h9s.kubelet.replication.initialization import BUSY_WRITES, Initializer
-from h9s.kubelet.replication.stack import DeviceStack
 
 SIZE = 64 * MIB
 

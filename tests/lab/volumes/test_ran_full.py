@@ -7,14 +7,14 @@ import subprocess
 
 import pytest
 
-from h9s.kubelet.replication import filling, stack
+from h9s.kubelet.replication import block_devices, filling
 
 
 @pytest.mark.parametrize(("size", "was_full"), [("200M", False), ("1G", True)])
 def test_a_failed_allocation_leaves_a_trace_until_the_journal_is_committed(tmp_path, size, was_full):
     image, folder = tmp_path / "image", tmp_path / "mounted"
     folder.mkdir()
-    subprocess.run([*stack.MKFS, image, "300M"], check=True)
+    subprocess.run([*block_devices.MKFS, image, "300M"], check=True)
     subprocess.run(["mount", "-o", "loop,commit=600", image, folder], check=True)
     try:
         device = f"loop{os.minor(folder.stat().st_dev)}"

@@ -14,7 +14,7 @@ from h9s._pb.volumes_pb2 import PersistentVolume, StorageClass
 from h9s.api.volumes import replication
 from h9s.api.volumes import replication_records as records
 from h9s.api.volumes.replication import Offer
-from h9s.controllers.state_metrics.storage import add_replicated_volume
+from h9s.controllers.state_metrics.volumes import add_replicated_volume
 from h9s.errors import ForbiddenError, InvalidError
 from h9s.machine.checks.cluster_objects import object_checks
 from h9s.monitoring.exposition import Exposition

@@ -9,7 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.controllers.state_metrics.storage import add_backup_target, add_replicated_volume
+from h9s.controllers.state_metrics.volumes import add_backup_target, add_replicated_volume
 from h9s.monitoring.exposition import Exposition
 from h9s.monitoring.metrics import REGISTRY
 

@@ -15,7 +15,7 @@ from h9s.api.volumes import host_folders
 from h9s.api.volumes.host_folders import EMPTY, FILLED, MISSING, ON_NETWORK, UNKNOWN
 from h9s.compose import convert, read_pasted
 from h9s.errors import RefusedError
-from h9s.kubelet.server.folders import look_at
+from h9s.kubelet.server.host_folder_service import look_at
 from h9s.placement import node_affinity
 from h9s.stacks.host_folders import HostFolders
 from h9s.stacks.members import Stack, Workload, service_of

@@ -15,7 +15,7 @@ from h9s.api.stacks import stack_labels, stack_volumes
 from h9s.cli.errors import CommandError
 from h9s.cli.stacks.volumes import StackVolumes
 from h9s.errors import ForbiddenError, RefusedError
-from h9s.kubelet.volumes.unnamed import NeedsClaimError, with_image_volumes
+from h9s.kubelet.volumes.stack_volume_mounts import NeedsClaimError, with_image_volumes
 from h9s.stacks.data import maybe_hidden
 from h9s.stacks.deploy_plan import Present, plan_deploy
 from h9s.stacks.new_images import with_new_images

@@ -7,7 +7,7 @@ import pytest
 from h9s._pb import apps_pb2, batch_pb2, core_pb2
 from h9s.api.objects import from_any
 from h9s.api.stacks.stack_labels import COMPLETED, DEPENDS_ON, HEALTHY, SERVICE_LABEL, STARTED
-from h9s.controllers.depends_on import ObservedStack, decide
+from h9s.controllers.stacks.depends_on import ObservedStack, decide
 from tests.builders.pods import pod
 
 

@@ -7,7 +7,7 @@ import pytest
 from h9s._pb import apps_pb2, core_pb2
 from h9s.api.objects import new_controller_ref
 from h9s.controllers.deployment import revisions
-from h9s.controllers.rollback import decide
+from h9s.controllers.stacks.rollback import decide
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from h9s._pb import api_pb2, meta_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec
 from h9s.api.revisions import REVISION_GAP, may_be_restored
-from h9s.api.rules.storage import claim_update_errors
+from h9s.api.rules.persistent_volumes import claim_update_errors
 from h9s.api.volumes import snapshots, storage
 from h9s.controllers.decision import Decision
 from h9s.controllers.volumes import moved_claims, restores, volumes

@@ -13,7 +13,7 @@ from h9s.api.volumes import storage
 from h9s.controllers.volumes.classes import decide, local_path_class, replicated_class
 from h9s.machine.default_storage import apply_once
 from h9s.machine_parts.layout import Layout
-from h9s.presentation.columns.storage import is_default
+from h9s.presentation.columns.volumes import is_default
 from h9s.testing.fake_api import FakeApi
 from tests.unit.client.virtual import new_client, virtual
 

@@ -6,8 +6,8 @@ from h9s._pb import core_pb2, volumes_pb2
 from h9s.api.volumes import storage
 from h9s.placement.node import ObservedNode
 from h9s.placement.pod_requirements import PodRequirements
-from h9s.placement.storage_cache import StorageCache
 from h9s.placement.volume_binding import ClaimBinding, PodClaims, StorageObjects, VolumeBinding, claims_of_pod
+from h9s.placement.volume_cache import StorageCache
 from tests.unit.placement.batches import ScheduleResult, placement_node, schedule_pods
 
 GI = 1024**3

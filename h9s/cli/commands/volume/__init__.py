@@ -326,19 +326,19 @@ def promote(
     Use this when the machine with the current copy is permanently lost. The command shows which data you
     would lose, and asks for confirmation.
     """
-    from h9s.cli.commands.volume import record_changes, records
+    from h9s.cli.commands.volume import replication_changes, replication_commit
 
     if bool(claim) == bool(lost_node) or (lost_node and node):
         raise click.UsageError("name a claim, or give --lost-node without --node")
     if not claim:
-        records.promote_all(session, lost_node, yes=yes, timeout=timeout)
+        replication_commit.promote_all(session, lost_node, yes=yes, timeout=timeout)
         return
     claim, plan = (
         _claim_name(claim),
-        partial(record_changes.promotion, node=node, now=now_timestamp(session.clock)),
+        partial(replication_changes.promotion, node=node, now=now_timestamp(session.clock)),
     )
-    promoted = records.change(session, claim, plan, "" if yes else "Promote it?")
-    records.wait_until_mounted(session, promoted, timeout)
+    promoted = replication_commit.change(session, claim, plan, "" if yes else "Promote it?")
+    replication_commit.wait_until_mounted(session, promoted, timeout)
     click.echo(f"persistentvolumeclaim/{claim} promoted on {promoted.status.primary}")
 
 
@@ -351,11 +351,11 @@ def compare(session: Session, claim: str, timeout: float) -> None:
 
     The exit code is 1 if the copies differ. `howbectl volume ls` shows the progress.
     """
-    from h9s.cli.commands.volume import record_changes, records, views
+    from h9s.cli.commands.volume import replication_changes, replication_commit, views
 
     claim = _claim_name(claim)
-    asked = records.change(session, claim, record_changes.comparison)
-    result = records.wait_until_compared(session, asked, timeout).status.comparison
+    asked = replication_commit.change(session, claim, replication_changes.comparison)
+    result = replication_commit.wait_until_compared(session, asked, timeout).status.comparison
     if result.differing_bytes:
         command = f"howbectl volume discard -n {session.namespace} {claim} --node NODE"
         raise CommandError(f"{views.outcome(result)}: find the bad disk, then run `{command}`")
@@ -369,13 +369,13 @@ def compare(session: Session, claim: str, timeout: float) -> None:
 @pass_session
 def discard(session: Session, claim: str, node: str, yes: bool) -> None:
     """Discard one of two copies that differ. A new copy is made from the other one."""
-    from h9s.cli.commands.volume import record_changes, records
+    from h9s.cli.commands.volume import replication_changes, replication_commit
 
     claim, plan = (
         _claim_name(claim),
-        partial(record_changes.discarding, node=node, now=now_timestamp(session.clock)),
+        partial(replication_changes.discarding, node=node, now=now_timestamp(session.clock)),
     )
-    records.change(session, claim, plan, "" if yes else "Discard it?")
+    replication_commit.change(session, claim, plan, "" if yes else "Discard it?")
     click.echo(f"persistentvolumeclaim/{claim}: the copy on {node} is discarded")
 
 

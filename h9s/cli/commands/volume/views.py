@@ -20,7 +20,7 @@ from h9s.client.objects.served_objects import list_if_known
 from h9s.errors import ForbiddenError
 from h9s.presentation.columns.column import NONE, UNKNOWN, age, cell_text
 from h9s.presentation.columns.registry import columns_of
-from h9s.presentation.columns.storage import source_of, status_of
+from h9s.presentation.columns.volumes import source_of, status_of
 from h9s.presentation.volume_copies import copies_of, home_of, state_of
 from h9s.syntax.quantity import format_bytes
 

@@ -23,7 +23,7 @@ from h9s.clock import SystemClock
 from h9s.compose import convert, read_pasted
 from h9s.proxy.dns.resolver import Resolver
 from h9s.proxy.dns.server import DnsServer
-from h9s.proxy.dns.shared_names import SharedNames
+from h9s.proxy.dns.stack_networks import SharedNames
 from h9s.proxy.dns.upstream import Server, Upstream
 from h9s.proxy.dns.zone import Zone
 from h9s.proxy.policy.pods import reduce_pod

@@ -14,7 +14,7 @@ from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.volumes import replication
 from h9s.api.volumes.last_copies import ready_names
 from h9s.api.volumes.replication import is_proven
-from h9s.cli.commands.volume.record_changes import RecordChange, RecordChanges, promotions
+from h9s.cli.commands.volume.replication_changes import RecordChange, RecordChanges, promotions
 from h9s.cli.commands.volume.views import bound_volume
 from h9s.cli.errors import CommandError
 from h9s.cli.printers.tables import printable

@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 from h9s._pb import core_pb2, meta_pb2, volumes_pb2
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
-from h9s.api.rules.storage import claim_spec_errors, host_path_type_errors, nfs_errors
+from h9s.api.rules.persistent_volumes import claim_spec_errors, host_path_type_errors, nfs_errors
 from h9s.api.volumes import smb
 from h9s.api.workloads import pods
 from h9s.syntax import quantity

@@ -6,7 +6,7 @@ from h9s._pb import placement_pb2, volumes_pb2
 from h9s.api.volumes import replication, storage
 from h9s.cli.describe.description import Description
 from h9s.presentation.columns.column import NONE, selector_text
-from h9s.presentation.columns.storage import access_modes, claim_of, is_default, status_of
+from h9s.presentation.columns.volumes import access_modes, claim_of, is_default, status_of
 
 
 def describe_claim(description: Description, claim: volumes_pb2.PersistentVolumeClaim) -> None:
