@@ -16,12 +16,13 @@ CLUSTER_IP, NODE_PORT, LOAD_BALANCER, POD_CIDR = "service", "node-port", "load-b
 
 
 def allocation_name(what: str, value: str | int) -> str:
-    """`service-10.96.0.1`, `node-port-30080`, `pods-10.244.3.0-24`, `load-balancer-192.0.2.1`."""
+    """Return the name of an Allocation, such as `service-10.96.0.1`, `node-port-30080`, `pods-10.244.3.0-24`
+    or `load-balancer-192.0.2.1`."""
     return f"{what}-{value}".replace("/", "-")
 
 
 def required_allocations(message: ApiObject) -> dict[str, str]:
-    """Return the Allocations that the object needs: name -> address, port or CIDR."""
+    """Return the address, port or CIDR of each Allocation that the object needs, by the Allocation's name."""
     claims: dict[str, str] = {}
 
     def claim(what: str, value: str | int) -> None:
@@ -62,7 +63,7 @@ def is_owned_by(allocation: network_pb2.Allocation, owner: ApiObject) -> bool:
 
 
 def owner_text(allocation: network_pb2.Allocation) -> str:
-    """`Service "web" in namespace "default"`."""
+    """Return the owner in words, such as `Service "web" in namespace "default"`."""
     owner = allocation.spec.owner
     place = f' in namespace "{owner.namespace}"' if owner.namespace else ""
     return f'{owner.kind} "{owner.name}"{place}'

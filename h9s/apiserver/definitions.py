@@ -20,8 +20,8 @@ class Definitions:
         self._kinds = CustomKinds()
 
     def custom_kinds(self, view: View | None = None) -> CustomKinds:
-        """Return the custom kinds in a view; by default in the latest. The same object while they are the
-        same."""
+        """Return the custom kinds in a view, by default in the latest. The result is the same object for as
+        long as the kinds are the same."""
         definitions = self._definitions.at(self._store.view() if view is None else view)
         if definitions is not self._source:
             self._source, self._kinds = definitions, CustomKinds(definitions)
@@ -38,6 +38,8 @@ class Definitions:
 
 
 class _FixedDefinitions(Definitions):
+    """The definitions at one moment, which another thread may read."""
+
     def __init__(self, kinds: CustomKinds) -> None:
         self._kinds = kinds
 

@@ -28,7 +28,7 @@ _MAX_PROBLEMS = 200
 
 
 def as_h9s_error(error: Exception, *, doing: str) -> H9sError:
-    """`error` itself if it is an H9sError, otherwise an InternalError.
+    """Return `error` itself if it is an H9sError, otherwise an InternalError.
 
     Any other error is a bug: it is logged with its traceback, and the client gets only its type.
     """
@@ -65,7 +65,7 @@ def _failed_precondition(failure: Failure, operations: Sequence[api_pb2.Operatio
 
 
 def invalid(kind: Kind, name: str, field_errors: Sequence[FieldError]) -> InvalidError:
-    """The object is not valid. Of very many problems, the error has the first."""
+    """Return the error for an object that is not valid. Of very many problems, it has only the first ones."""
     first = field_errors[:_MAX_PROBLEMS]
     listed = "; ".join(str(problem) for problem in first)
     if more := len(field_errors) - len(first):
@@ -74,17 +74,18 @@ def invalid(kind: Kind, name: str, field_errors: Sequence[FieldError]) -> Invali
 
 
 def not_found(kind: Kind, namespace: str, name: str) -> NotFoundError:
-    """The object does not exist."""
+    """Return the error for an object that does not exist."""
     return NotFoundError(f"{_describe(kind, namespace, name)} not found")
 
 
 def already_exists(kind: Kind, namespace: str, name: str) -> AlreadyExistsError:
-    """Return an object of that name exists."""
+    """Return the error for a name that another object has."""
     return AlreadyExistsError(f"{_describe(kind, namespace, name)} already exists")
 
 
 def revision_conflict(kind: Kind, namespace: str, name: str, revision: int) -> ConflictError:
-    """The object is at `revision` (0: it does not exist), not at the one that the client has read."""
+    """Return the error for an object that is not at the revision that the client has read. `revision` is its
+    present one, or 0 if it does not exist."""
     now = f"is at resourceVersion {revision}" if revision else "does not exist"
     return ConflictError(
         f"{_describe(kind, namespace, name)} has changed: it {now} now; read it again and repeat the change"
@@ -92,7 +93,7 @@ def revision_conflict(kind: Kind, namespace: str, name: str, revision: int) -> C
 
 
 def uid_conflict(kind: Kind, current: ApiObject, wanted: str) -> ConflictError:
-    """Return an object of that name exists, but with another uid than the client expects."""
+    """Return the error for an object that has another uid than the client expects."""
     metadata = current.metadata
     return ConflictError(
         f"{_describe(kind, metadata.namespace, metadata.name)} is not the expected object: "
@@ -109,12 +110,12 @@ def require_scope(kind: Kind, namespace: str) -> None:
 
 
 def _describe(kind: Kind, namespace: str, name: str) -> str:
-    """`Pod "web" in namespace "default"`."""
+    """Return the object in words, such as `Pod "web" in namespace "default"`."""
     return f'{kind.kind} "{name}"' + (f' in namespace "{namespace}"' if namespace else "")
 
 
 def not_leader(leadership: Leadership) -> NotLeaderError:
-    """Redirects the client to the leader, if it is known."""
+    """Return the error that redirects the client to the leader, if that is known."""
     if leadership.leader_id == leadership.replica_id:
         message = f"replica {leadership.replica_id} is not ready to lead yet: try again"
     elif leadership.leader_id:
@@ -125,7 +126,7 @@ def not_leader(leadership: Leadership) -> NotLeaderError:
 
 
 def require_leading(leadership: Leadership) -> Leadership:
-    """Returns it. Raises `not_leader` unless this replica leads and is ready."""
+    """Return `leadership` if this replica leads and is ready. Otherwise raise the error of `not_leader`."""
     if not leadership.ready:
         raise not_leader(leadership)
     return leadership

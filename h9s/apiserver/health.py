@@ -25,7 +25,7 @@ class Health:
     """The health of one replica."""
 
     def __init__(self, services: Sequence[str]) -> None:
-        """`services`: the full names of those whose health is reported."""
+        """Prepare to report the health of `services`, which are given by their full names."""
         self.servicer = health.aio.HealthServicer()
         self._services = ("", *services)
         self._store: Store | None = None

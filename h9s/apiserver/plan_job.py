@@ -33,7 +33,8 @@ _SECRET = kind_of(config_pb2.Secret)
 
 
 class Snapshot(NamedTuple):
-    """A cluster at one revision. `status`: its leader's, serialized. `now`: seconds since 1970."""
+    """A cluster at one revision. `status` is its leader's status, serialized. `now` is in seconds since
+    1970."""
 
     #: As `KeyValue`. Plain tuples are pickled ten times as fast.
     stored: Sequence[tuple[str, bytes, int, int]]
@@ -45,7 +46,7 @@ class Snapshot(NamedTuple):
 
 
 def copied(view: View) -> Iterator[list[tuple[str, bytes, int, int]]]:
-    """Yield the objects for a `Snapshot`, in parts. Of Secrets, only the names. Raises TooLargeError."""
+    """Yield the objects for a `Snapshot`, in parts. Secrets have only their names. Raises TooLargeError."""
     count = size = 0
     for kind in COPIED_KINDS:
         after = ""
@@ -61,7 +62,8 @@ def copied(view: View) -> Iterator[list[tuple[str, bytes, int, int]]]:
 
 
 class _Unchecked:
-    """In place of an `Authorizer`: the caller's operations were authorized before."""
+    """Stands in for an `Authorizer`, and allows everything, because the caller's operations were authorized
+    before."""
 
     def authorize_operation(self, *_: object, **__: object) -> None:
         pass

@@ -59,7 +59,7 @@ class SecretKey:
 
 
 def load_keys(path: Path) -> tuple[SecretKey, ...]:
-    """Read the file. Raises UsageError; the message never contains a key."""
+    """Return the keys in the file. Raises UsageError; the message never contains a key."""
     try:
         document = yaml.safe_load(path.read_bytes())
     except OSError as error:
@@ -122,7 +122,8 @@ class SecretEncryption:
     """Encrypts and decrypts with a set of keys. Without keys, Secrets cannot be written."""
 
     def __init__(self, keys: Sequence[SecretKey] = (), *, rng: random.Random | None = None) -> None:
-        """`rng` generates the nonces: it must never repeat one."""
+        """Use the first key to encrypt, and all keys to decrypt. `rng` generates the nonces, and must never
+        repeat one."""
         self._ciphers = {key.id: AESGCM(key.key) for key in keys}
         self._current = keys[0].id if keys else ""
         self._rng = rng

@@ -178,8 +178,8 @@ class ApiServer:
         prober: Prober | None = None,
         ask: AskForCertificate | None = None,
     ) -> None:
-        """`transport` reaches other replicas, `prober` silent nodes, and `ask` machines whose name another
-        one claims; by default over the real network."""
+        """Build the parts of the apiserver. `transport` reaches other replicas, `prober` silent nodes, and
+        `ask` machines whose name another one claims. By default, they use the real network."""
         timings = settings.timings
         self._store = store
         self._settings = settings
@@ -263,7 +263,8 @@ class ApiServer:
         self._replicas.use(self._channels.config)
 
     async def run(self, *, on_started: Callable[[], None] = lambda: None) -> None:
-        """Serve; `on_started` is called when the ports are open. Raises UsageError if one is taken."""
+        """Serve until cancelled. `on_started` is called when the ports are open. Raises UsageError if one is
+        taken."""
         servers = [self._api_server()]
         if self._settings.join_address:
             servers.append(self._join_server())
@@ -283,7 +284,7 @@ class ApiServer:
             await self._replicas.close()
 
     async def run_tasks(self) -> None:
-        """The part of `run` that needs no ports."""
+        """Run the background tasks until cancelled. This is the part of `run` that needs no ports."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._audit.run(), name="audit-log")
             tasks.create_task(self._hub.run(), name="watch-hub")

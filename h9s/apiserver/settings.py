@@ -47,7 +47,7 @@ class PkiSettings:
 
 @dataclass(frozen=True)
 class Timings:
-    """Durations in milliseconds."""
+    """The durations that can be configured, in milliseconds."""
 
     #: The shortest and longest time without a message of the leader before an election. The connections of a
     #: killed leader break, so it is replaced at once.
@@ -76,7 +76,8 @@ class AuditSettings:
 
 @dataclass(frozen=True)
 class Settings:
-    """The configuration of one apiserver. `metrics_address` and `join_address` may be empty: not served."""
+    """The configuration of one apiserver. `metrics_address` and `join_address` may be empty, and are then not
+    served."""
 
     cluster_id: str
     replica_id: str
@@ -118,7 +119,7 @@ class Settings:
 
 
 def parse(document: object, *, source: Path) -> Settings:
-    """Settings from a parsed document; `source` is its file. Raises UsageError with all problems."""
+    """Return the settings in a parsed document; `source` is its file. Raises UsageError with all problems."""
     if not isinstance(document, dict):
         found = "nothing" if document is None or document == "" else type(document).__name__
         raise UsageError(f"{source}: expected a mapping, found {found}")
@@ -225,7 +226,7 @@ def _bad_addresses(message: Message, path: str, *names: str) -> Iterator[str]:
 
 
 def _bad_values(message: Message, path: str) -> Iterator[str]:
-    """Optional texts are not empty, sizes are 0 or more, times more than 0."""
+    """Yield a problem for each empty text, negative size, and other number that is not positive."""
     for field_, value in message.ListFields():
         if value == "":
             yield f"{path}{field_.json_name}: is empty"
@@ -269,5 +270,5 @@ def _value(message: Message, name: str, default: int) -> int:
 
 
 def _path(folder: Path, text: str) -> Path:
-    """Relative to the folder of the configuration file."""
+    """Return the path in `text`. A relative one begins at `folder`, the folder of the configuration file."""
     return folder / Path(text).expanduser()

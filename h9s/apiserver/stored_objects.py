@@ -21,14 +21,15 @@ def find(view: View, cls: ClassOrKind[M], namespace: str, name: str) -> M | None
 
 
 def require(view: View, cls: ClassOrKind[M], namespace: str, name: str) -> M:
-    """As `find`, but raises NotFoundError."""
+    """Return the object as `find` does, but raise NotFoundError if there is none."""
     if (found := find(view, cls, namespace, name)) is None:
         raise not_found(kind_of(cls), namespace, name)
     return found
 
 
 class DecodedObjects(Generic[M]):
-    """The objects of a kind in one namespace; "" for a cluster-scoped kind. Not for Secrets."""
+    """The decoded objects of a kind in one namespace, which is "" for a cluster-scoped kind. It does not work
+    for Secrets."""
 
     def __init__(self, cls: type[M], namespace: str = "") -> None:
         self._kind = kind_of(cls)

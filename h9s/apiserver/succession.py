@@ -46,7 +46,7 @@ VIRTUAL = "the virtual address"
 
 
 class Witness(NamedTuple):
-    """What answers at the address of another machine. `has_moved`: it is of a later generation."""
+    """What answers at the address of another machine. `has_moved` says that it is of a later generation."""
 
     name: str
     has_moved: bool
@@ -54,7 +54,8 @@ class Witness(NamedTuple):
 
 
 def evidence(witnesses: Collection[Witness], *, has_leader: bool) -> list[str]:
-    """Return the names of those that show that this cluster was replaced; none if it may be in use. Pure."""
+    """Return the names of the witnesses that show that this cluster was replaced, or none if it may be in
+    use. This does no I/O."""
     moved = {one.name: one for one in witnesses if one.has_moved}
     stayed = {one.name for one in witnesses} - {VIRTUAL, *moved}
     # Somebody may try a restore on a machine that the cluster no longer uses, but still lists.
@@ -133,7 +134,7 @@ class Succession:
                 pause = min(2 * pause, _LONGEST_PAUSE)
 
     async def _catch_up(self) -> bool:
-        """Return whether the state is current within a pause: before, it may lack nodes."""
+        """Return whether the state becomes current within a pause. Until then, it may lack nodes."""
         with suppress(TimeoutError):
             async with time_limit(_FIRST_PAUSE):
                 while True:
@@ -182,6 +183,7 @@ class Succession:
 
 
 async def _generation_at(address: str, name: str, tls: ssl.SSLContext) -> int:
-    """That of the server at "host:port"; -1 if none answers with a certificate for `name`."""
+    """Return the generation of the server at "host:port", or -1 if none answers with a certificate for
+    `name`."""
     certificate = await certificate_at(address, name, tls)
     return generations.of_certificate(certificate) if certificate else -1

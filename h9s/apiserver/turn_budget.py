@@ -7,7 +7,8 @@ from collections import deque
 
 
 class TurnBudget:
-    """A request that pauses by itself does not bound a turn: a hundred of them run in the same one.
+    """A limit on some work in each turn of the event loop, which all requests share. A request that pauses by
+    itself does not bound a turn: a hundred of them run in the same one.
 
     Costs are estimates and no times, so that the work is divided alike on every machine and in virtual time.
     """

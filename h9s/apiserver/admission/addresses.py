@@ -97,7 +97,7 @@ class Addresses:
             raise errors.invalid(kind_of(new), new.metadata.name, allocator.field_errors)
 
     def _report_no_pod_cidr(self, node: core_pb2.Node, index: int) -> None:
-        """Write an event, unless there is one already."""
+        """Write an event that no pod CIDR is free for the node, unless there is one already."""
         message = "no free range for the node's pods was found in the cluster's podCIDR"
         name = f"{node.metadata.name}.no-range"[-253:].lstrip(".-")
         event = warning_event(
@@ -121,7 +121,8 @@ class Addresses:
 
 
 class _Allocator:
-    """Allocates for one object: first the addresses that it asks for, then any for the rest."""
+    """Allocates the addresses of one object: first those that it asks for, then any free ones for the
+    rest."""
 
     def __init__(
         self,
@@ -183,7 +184,7 @@ class _Allocator:
         )
 
     def _claim_node_ports(self, spec: services_pb2.ServiceSpec) -> list[tuple[str, services_pb2.ServicePort]]:
-        """Claim the node ports that the Service asks for. Returns the ports that still need one."""
+        """Claim the node ports that the Service asks for. Return the ports that still need one."""
         left = []
         for number, port in enumerate(spec.ports):
             path = f"spec.ports[{number}].nodePort"
@@ -229,10 +230,11 @@ class _Allocator:
             )
 
     def _claim(self, what: str, value: str, path: str, unfit: str) -> bool:
-        """Claim the address that the owner asks for. Returns false if another must be picked: it asks for
-        none, or for one that belonged to another owner before.
+        """Claim the address that the owner asks for. Return False if another must be picked, because the
+        owner asks for none, or for one that belonged to another owner before.
 
-        An address that is not available is added to `errors`. `unfit`: why nobody can have it.
+        An address that is not available is added to `errors`. `unfit` is the reason why nobody can have it,
+        if there is one.
         """
         if not value:
             return False
@@ -251,10 +253,10 @@ class _Allocator:
         return True
 
     def _pick(self, what: str, choices: Sequence[range], text: Callable[[int], str], *, but: str = "") -> str:
-        """Claim any free address; "" if none was found.
+        """Claim any free address, and return it. Return "" if none was found.
 
-        The steps of a random size that shares no divisor with the number of choices visit each of them
-        once, in a random order, without a list of what was tried.
+        The steps of a random size that shares no divisor with the number of choices visit each of them once,
+        in a random order, without a list of what was tried.
         """
         count = sum(map(len, choices))
         place, step = self._rng.randrange(count), self._rng.randrange(count) + 1

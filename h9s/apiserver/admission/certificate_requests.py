@@ -57,7 +57,7 @@ def admit_update(
     operation: api_pb2.Operation,
     context: Context,
 ) -> list[IgnoredField]:
-    """Keep the spec and complete the status, in place. Returns what the caller should be warned of. Raises
+    """Keep the spec and complete the status, in place. Return what the caller should be warned of. Raises
     ForbiddenError and InvalidError."""
     is_other = any(getattr(new.spec, name) != getattr(old.spec, name) for name in _ASKED)
     new.spec.CopyFrom(old.spec)
@@ -94,7 +94,8 @@ def _admit_status(
 
 
 def _require_permission(context: Context, verb: str, request: CertificateSigningRequest) -> None:
-    """For the signer, or for all of its domain."""
+    """Raise MissingPermissionError unless the caller has the verb for the request's signer, or for all
+    signers of its domain."""
     signer = request.spec.signer_name
     wanted = Attributes(verb, _KIND.group, "signers", name=signer)
     for_domain = wanted._replace(name=f"{signer.partition('/')[0]}/*")

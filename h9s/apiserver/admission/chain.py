@@ -77,7 +77,8 @@ class Admission:
         cluster_level: Callable[[], int] = lambda: 0,
         custom_kinds: Callable[[], CustomKinds] = CustomKinds,
     ) -> None:
-        """`cluster_level`: the feature level that every replica has."""
+        """Begin the admission of a transaction. `cluster_level` returns the feature level that every replica
+        has."""
         self._cluster_level = cluster_level
         self._custom_kinds = custom_kinds
         self._keys = keys
@@ -105,7 +106,8 @@ class Admission:
         """Set a valid new pod's service account, token, priority and defaults of LimitRanges, or a new
         claim's default class, in place.
 
-        Returns whether it must be validated again. Raises ForbiddenError if the service account is missing.
+        Return whether the object must be validated again. Raises ForbiddenError if the service account is
+        missing.
         """
         if isinstance(new, volumes_pb2.PersistentVolumeClaim):
             self._set_default_class(new)
@@ -130,15 +132,16 @@ class Admission:
         return bool(ranges) and limit_ranges.set_resource_defaults(new, ranges)
 
     def _set_default_class(self, claim: volumes_pb2.PersistentVolumeClaim) -> None:
-        """Its controller would set it too, but then the quota of the class could not refuse the claim."""
+        """Give a claim without a class and without a volume the default class, in place. Its controller would
+        set it too, but then the quota of the class could not refuse the claim."""
         if storage.class_of(claim) is None and not claim.spec.volume_name:
             stored = self._keys.scan_unguarded(_CLASS, "")
             if default := storage.default_class(_decode_once(_CLASS, value) for _, value in stored):
                 claim.spec.storage_class_name = default.metadata.name
 
     def restore_labels(self, node: core_pb2.Node) -> None:
-        """Add the labels that a node of this name had before the cluster was restored, in place. So no pod
-        or volume is placed before they are back."""
+        """Add the labels that a node of this name had before the cluster was restored, in place. That way, no
+        pod or volume is placed before the labels are back."""
         stored = self._keys.peek(kind_of(ClusterSettings), "", cluster_settings.NAME)
         for former in ClusterSettings.FromString(stored or b"").status.former_nodes:
             if former.name == node.metadata.name:
@@ -218,8 +221,10 @@ class Admission:
     def _check_move(
         self, claim: volumes_pb2.PersistentVolumeClaim, old: volumes_pb2.PersistentVolumeClaim, index: int
     ) -> None:
-        """The volume that a claim leaves is deleted. So only a restore may move it, which creates the new
-        volume in the same transaction: an undo or an old manifest does not. The same goes for its class."""
+        """Raise ForbiddenError if a claim changes its volume, or the class that it was moved to, outside of a
+        restore or a move. The volume that a claim leaves is deleted. So only a restore may move it, which
+        creates the new volume in the same transaction: an undo or an old manifest does not. The same goes for
+        its class."""
         before, after = old.spec.volume_name, claim.spec.volume_name
         leaves_volume = before not in ("", after)
         if not leaves_volume and storage.moved_class(claim) == storage.moved_class(old):
@@ -237,7 +242,8 @@ class Admission:
     def charge_quota(
         self, before: ApiObject | None, after: ApiObject | None, index: int, *, enforce: bool = True
     ) -> None:
-        """Charge the namespace's quotas for a change; None: the object does not exist.
+        """Charge the namespace's quotas for a change. `before` or `after` is None if the object does not
+        exist then.
 
         Raises ForbiddenError if a quota is exceeded, but not if `enforce` is false: a status only reports
         what has happened already.
@@ -301,8 +307,11 @@ class Admission:
                 yield decode(kind, value, 0)
 
     def finish(self) -> None:
-        """Call after the last operation. Clears the status of quotas that the transaction itself creates or
-        changes: it may lack what others create meanwhile, who do not know the quota yet."""
+        """Clear the status of the quotas that the transaction itself creates or changes. Call this after the
+        last operation.
+
+        Such a status may lack what other writers create meanwhile, because they do not know the quota yet.
+        """
         for key in self._charged_quotas:
             new = key.decode(RESOURCE_QUOTA)
             old = None if key.stored is None else _decode_once(RESOURCE_QUOTA, key.stored.value)
@@ -329,13 +338,14 @@ class Admission:
 
 @bounded_cache(1024)
 def _is_terminating(namespace: bytes) -> bool:
-    """Cached as a whole: it runs for every new object, and reading the field would take most of the time."""
+    """Return whether the stored namespace is being deleted. The answer is cached, because this runs for every
+    new object and reading the field would take most of the time."""
     return core_pb2.Namespace.FromString(namespace).metadata.HasField("deletion_timestamp")
 
 
 @bounded_cache(1024)
 def _decode_once(kind: Kind, value: bytes) -> Any:
-    """Return the object of stored bytes, from a cache: do not change it."""
+    """Return the object in the stored bytes. It comes from a cache, so do not change it."""
     return decode(kind, value, 0)
 
 

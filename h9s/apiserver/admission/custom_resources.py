@@ -38,7 +38,8 @@ _INLINE_JSON_BYTES = 32 * 1024
 
 
 class CustomResources(KindSteps):
-    """Methods raise AnswerPendingError where they need a worker process or a conversion webhook."""
+    """The steps that write custom objects and their definitions in one transaction. Methods raise
+    AnswerPendingError where they need a worker process or a conversion webhook."""
 
     def __init__(
         self,
@@ -103,7 +104,7 @@ class CustomResources(KindSteps):
             raise errors.invalid(DEFINITION, new.metadata.name, field_errors)
 
     def add_definition(self, written: CustomResourceDefinition) -> None:
-        """Later operations use this definition."""
+        """Make later operations of the transaction use this definition."""
         kind = kind_of_definition(written)
         self._written[kind.group, kind.kind] = kind
         self._serialized.clear()
@@ -111,7 +112,7 @@ class CustomResources(KindSteps):
     def require_no_objects(self, removed: CustomResourceDefinition) -> None:
         """Raise RefusedError if the definition has objects. Without it, nobody could read or delete them.
 
-        It is being deleted, so no new ones can come.
+        The definition is being deleted, so no new objects can come.
         """
         if (key := self._keys.any_key(kind_of_definition(removed))) is not None:
             example = "/".join(filter(None, parse_key(key)[1:]))
@@ -123,7 +124,7 @@ class CustomResources(KindSteps):
     # Objects
 
     def require_status(self, kind: Kind) -> None:
-        """That depends on the version, which `accept` checks."""
+        """Do nothing. Whether a custom object has a status depends on its version, which `accept` checks."""
 
     def accept(
         self, kind: Kind, sent: ApiObject, stored: ApiObject | None, index: int, *, status_only: bool = False
@@ -243,18 +244,19 @@ class CustomResources(KindSteps):
         return CustomObject.FromString(renamed)
 
     def _serialize(self, kind: Kind, version: CustomResourceDefinitionVersion | None = None) -> bytes:
-        """Return a version of the kind; without one, its definition."""
+        """Return a version of the kind in serialized form, or the kind's definition if `version` is None."""
         key = kind.resource, "" if version is None else version.name
         if key not in self._serialized:
             self._serialized[key] = (_definition(kind) if version is None else version).SerializeToString()
         return self._serialized[key]
 
     def _status_from(self, kind: Kind, content: bytes, source: bytes) -> bytes:
-        """Return the content with the status of another."""
+        """Return `content` with the status of `source`."""
         return self._on_json(kind, objects.with_status, content, source)
 
     def _on_json(self, kind: Kind, function: Callable[..., T], *arguments: bytes) -> T:
-        """Call a function that only parses and writes its arguments; in a worker if they are large."""
+        """Call a function that only parses and writes its arguments. It runs in a worker if they are
+        large."""
         if sum(map(len, arguments)) <= _INLINE_JSON_BYTES:
             return function(*arguments)
         return self._in_worker(kind.resource, _OBJECT_SECONDS, function, *arguments)

@@ -27,7 +27,8 @@ _FIRST_SECONDS = 4
 
 
 def cordon(node: Node, keys: ReadWriteSet, context: Context, index: int) -> list[api_pb2.Warning]:
-    """Give a node with copies its guard, in the transaction that cordons it: a drain lists the pods next."""
+    """Give a node with copies its drain guard. This happens in the transaction that cordons the node, because
+    a drain lists the pods next."""
     name = node.metadata.name
     if not (records := _kept_on(name, keys)):
         return []
@@ -43,7 +44,7 @@ def cordon(node: Node, keys: ReadWriteSet, context: Context, index: int) -> list
 
 def check_eviction(pod: Pod, keys: ReadWriteSet, context: Context, index: int) -> None:
     """Raise TooManyDisruptionsError if the pod's node has a last copy, and is cordoned or the pod uses that
-    copy. A guard also stays until the other pods have ended and the volumes have switched over."""
+    copy. A drain guard also stays until the other pods have ended and the volumes have switched over."""
     name, is_guard = pod.spec.node_name, drain_guards.is_drain_guard(pod)
     if not (is_guard or pods.is_active(pod)) or not (records := _kept_on(name, keys)):
         return

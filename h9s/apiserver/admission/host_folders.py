@@ -22,7 +22,8 @@ _PLATFORM = {"kubernetes.io/os", "kubernetes.io/arch"}
 
 
 def tie(pod: Pod, keys: ReadWriteSet) -> None:
-    """Change a stack's pod in place. Nothing is guarded: a pod that just misses an adoption is replaced."""
+    """Tie a stack's pod to the claims of its host folders, in place. The reads are not guarded: a pod that
+    just misses the move of a folder is replaced."""
     labels, spec = pod.metadata.labels, pod.spec
     has_data = any(
         each.HasField("host_path") or each.HasField("persistent_volume_claim") for each in spec.volumes
@@ -64,14 +65,16 @@ def _gets_new_volume(pod: Pod, keys: ReadWriteSet) -> bool:
 
 
 def _add(spec: PodSpec, claim: PersistentVolumeClaim) -> None:
-    """No container mounts it, so a howbelet of any version runs the pod."""
+    """Add a volume for the claim, unless the pod has one. No container mounts it, so a howbelet of any
+    version runs the pod."""
     name = claim.metadata.name
     if not volume_of_claim(spec, name):
         spec.volumes.add(name=name).persistent_volume_claim.claim_name = name
 
 
 def warning(new: ApiObject, old: ApiObject | None, keys: ReadWriteSet) -> str:
-    """About data that the object's next pod may not find, unless `old` had the same; "" if there is none."""
+    """Return a warning about data that the object's next pod may not find. Return "" if there is no such
+    data, or `old` had the same."""
     if isinstance(new, StorageClass) and (setting := new.metadata.annotations.get(host_folders.SHARED)):
         if new.metadata.name != storage.LOCAL_PATH_CLASS:
             return f"{host_folders.SHARED} applies only to the class {storage.LOCAL_PATH_CLASS}"
@@ -104,7 +107,8 @@ def _untied(obj: ApiObject, keys: ReadWriteSet) -> set[str]:
 
 
 def _selects_one_node(spec: PodSpec, keys: ReadWriteSet) -> bool:
-    """As a label does that only the machine with the disk has."""
+    """Return whether the pod selects exactly one node, for example by a label that only the machine with the
+    disk has."""
     if node_affinity.required_terms(spec) is None and _PLATFORM.issuperset(spec.node_selector):
         return False
     nodes = (Node.FromString(value) for _, value in keys.scan_unguarded(_NODE, ""))

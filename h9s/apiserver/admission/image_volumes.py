@@ -18,7 +18,8 @@ _LOST = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
 
 
 def add_claim(pod: core_pb2.Pod, keys: ReadWriteSet) -> None:
-    """Change a stack's pod in place. Nothing is guarded: a pod that just misses the claim is replaced."""
+    """Add the claim to a stack's pod, in place. The reads are not guarded: a pod that just misses the claim
+    is replaced."""
     labels, spec = pod.metadata.labels, pod.spec
     if stack_labels.STACK_LABEL not in labels or stack_labels.SERVICE_LABEL not in labels:
         return
@@ -40,7 +41,7 @@ def add_claim(pod: core_pb2.Pod, keys: ReadWriteSet) -> None:
 
 
 def _owner(owned: ApiObject, keys: ReadWriteSet) -> ApiObject:
-    """Its controller, or else the object itself."""
+    """Return the object's controller, or else the object itself."""
     reference = eventual_controller_of(owned)
     if reference is None or (kind := _OWNERS.get(reference.kind)) is None:
         return owned

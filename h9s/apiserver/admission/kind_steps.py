@@ -8,7 +8,8 @@ from h9s.errors import InvalidError
 
 
 class KindSteps:
-    """Those of built-in kinds, whose messages do what a schema does. `CustomResources` has the others."""
+    """The steps for built-in kinds, whose messages do what a schema does. `CustomResources` has the steps for
+    custom kinds."""
 
     def require_status(self, kind: Kind) -> None:
         """Raise InvalidError if no object of the kind can have a status."""

@@ -23,7 +23,8 @@ LimitRanges = Sequence[config_pb2.LimitRange]
 def set_resource_defaults(pod: core_pb2.Pod, ranges: LimitRanges) -> bool:
     """Set the requests and limits that the containers of a valid pod leave open, and its QoS class, in place.
 
-    The first range that has a default wins. Returns whether anything changed: then validate the pod again.
+    The first range that has a default wins. Return whether anything changed, in which case the pod must be
+    validated again.
     """
     before = len(_resource_names(pod))
     fill(pod, ranges)

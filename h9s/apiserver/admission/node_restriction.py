@@ -19,7 +19,8 @@ from h9s.pki import ROLE_NODE, Identity
 
 
 def restrict_node(caller: Identity, new: ApiObject, old: ApiObject | None) -> None:
-    """Raise ForbiddenError if a node changes a protected part of its Node. `old`: None if it is new."""
+    """Raise ForbiddenError if a node changes a protected part of its Node. `old` is None if the Node is
+    new."""
     if caller.role != ROLE_NODE or not isinstance(new, core_pb2.Node):
         return
     before = old if isinstance(old, core_pb2.Node) else core_pb2.Node()
@@ -83,7 +84,7 @@ def restrict_volume_record(caller: Identity, new: ApiObject | None, old: ApiObje
 def _with_part_of(
     node: str, new: ReplicatedVolumeStatus, old: ReplicatedVolumeStatus
 ) -> ReplicatedVolumeStatus:
-    """`old`, with those changes of `new` that the node may make."""
+    """Return a copy of `old` with those changes of `new` that the node may make."""
     status = copy.deepcopy(old)
     if old.restored:
         # Any node: it may have got its copy after the backup.

@@ -29,7 +29,8 @@ _SPEC_PATHS: dict[type, str] = {
 
 
 class _Granted(NamedTuple):
-    """What a pod gets. `unmet`: what becomes of the fields of its spec that ask for something else."""
+    """The priority that a pod gets. `unmet` says what becomes of the fields of its spec that ask for
+    something else."""
 
     class_name: str
     priority: int
@@ -38,7 +39,7 @@ class _Granted(NamedTuple):
 
 
 def system_class(name: str) -> PriorityClass:
-    """One of `SYSTEM_CLASSES`."""
+    """Return the PriorityClass for one of the names in `SYSTEM_CLASSES`."""
     return PriorityClass(
         metadata=meta_pb2.ObjectMeta(name=name),
         value=SYSTEM_CLASSES[name],
@@ -47,7 +48,8 @@ def system_class(name: str) -> PriorityClass:
 
 
 def set_priority(pod: core_pb2.Pod, keys: ReadWriteSet) -> None:
-    """Of a new pod, in place. May be called again after a webhook has changed the class."""
+    """Set the class, the priority and the preemption policy of a new pod, in place. This may be called again
+    after a webhook has changed the class."""
     spec = pod.spec
     spec.priority_class_name, spec.priority, spec.preemption_policy, _ = _grant(
         spec, pod.metadata.namespace, keys
@@ -70,7 +72,8 @@ def keep_priority(new: core_pb2.Pod, old: core_pb2.Pod, keys: ReadWriteSet) -> N
 
 
 def unmet_fields(obj: ApiObject, keys: ReadWriteSet, cluster_level: int) -> Iterator[IgnoredField]:
-    """Yield what will not act as it says: in a class, a workload, or a pod before `set_priority`."""
+    """Yield the fields that will not act as they say, in a class, a workload, or a pod before
+    `set_priority`."""
     if isinstance(obj, PriorityClass) and obj.global_default:
         other = _default_class(keys, but=obj.metadata.name).metadata.name
         if obj.metadata.name in SYSTEM_CLASSES:
@@ -126,7 +129,8 @@ def _grant(spec: core_pb2.PodSpec, namespace: str, keys: ReadWriteSet) -> _Grant
 
 
 def _default_class(keys: ReadWriteSet, *, but: str = "") -> PriorityClass:
-    """Return an empty one if there is none."""
+    """Return the default PriorityClass, without regard to the one called `but`. Return an empty class if
+    there is none."""
     classes = (PriorityClass.FromString(value) for _, value in keys.scan_unguarded(_CLASS, ""))
     return default_class(one for one in classes if one.metadata.name != but)
 

@@ -47,7 +47,8 @@ def require_possible(new: ApiObject, old: ApiObject | None, keys: ReadWriteSet) 
 def warnings(
     new: ApiObject, old: ApiObject | None, keys: ReadWriteSet, cluster_level: Callable[[], int]
 ) -> Iterator[str]:
-    """Say what the first pool means for each load balancer, and when the annotation has no effect."""
+    """Yield warnings that say what the first pool means for each load balancer, and when the annotation has
+    no effect."""
     if isinstance(new, Service) and keeps_client_address(new) and not _keeps_addresses(new):
         yield f"{CLIENT_ADDRESS} applies only to node ports, load balancers and externalIPs"
     if not isinstance(new, ClusterNetwork) or not isinstance(old, ClusterNetwork):

@@ -26,13 +26,14 @@ _GROWING = (core_pb2.Pod, services_pb2.Service, volumes_pb2.PersistentVolumeClai
 
 
 class QuotaExceededError(ForbiddenError):
-    """All else has allowed the write."""
+    """A write exceeds a quota. All other checks have allowed it."""
 
 
 def difference(
     quota: config_pb2.ResourceQuota, before: ApiObject | None, after: ApiObject | None
 ) -> ResourceList:
-    """By how much a change raises or lowers what the quota counts; only amounts that change."""
+    """Return by how much a change raises or lowers what the quota counts. Amounts that do not change are left
+    out."""
     old, new = quotas.charged(quota, before), quotas.charged(quota, after)
     changes = {name: new.get(name, _NOTHING) - old.get(name, _NOTHING) for name in old | new}
     return {name: amount for name, amount in changes.items() if amount}

@@ -43,7 +43,7 @@ _MAX_NAME_LENGTH = 64
 
 def role_warnings(obj: ApiObject, keys: ReadWriteSet) -> list[FieldError]:
     """Return the first warnings about a valid role or binding, after all operations of its transaction. If
-    there are more, the last one says so."""
+    there are more, the last warning says so."""
     found: Iterator[FieldError] = iter(())
     if isinstance(obj, rbac_pb2.RoleBinding | rbac_pb2.ClusterRoleBinding):
         found = _of_binding(obj, keys)

@@ -44,14 +44,15 @@ def mount_token(pod: core_pb2.Pod, account: config_pb2.ServiceAccount | None) ->
 
 def fit_token_to_node(pod: core_pb2.Pod, node: bytes | None) -> None:
     """Remove the token's volume from a pod that is being bound, in place, if it could keep the pod from
-    starting there. `node`: as it is stored."""
+    starting there. `node` is the stored Node."""
     if node is not None and _may_refuse_volumes(node):
         token_volume.remove(pod.spec)
 
 
 @bounded_cache(1024)
 def _may_refuse_volumes(node: bytes) -> bool:
-    """Without root, the process runtime of earlier versions refuses every container that mounts a volume."""
+    """Return whether the node may refuse a container because of its volumes. Without root, the process
+    runtime of earlier versions refuses every container that mounts a volume."""
     status = core_pb2.Node.FromString(node).status
     is_process = status.node_info.container_runtime_version.startswith("process://")
     return is_process and token_volume.NODE_FEATURE not in status.declared_features

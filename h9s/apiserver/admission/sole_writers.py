@@ -23,7 +23,7 @@ _MEANT_FOR_ONE = (
 
 
 def warnings(new: ApiObject, old: ApiObject | None, keys: ReadWriteSet) -> Iterator[str]:
-    """Return what to tell the caller who writes `new` in place of `old`."""
+    """Yield the warnings for the caller who writes `new` in place of `old`."""
     if isinstance(new, Deployment):
         yield from _of_deployment(new, old if isinstance(old, Deployment) else Deployment(), keys)
     elif isinstance(new, HorizontalPodAutoscaler):
@@ -59,8 +59,8 @@ def _of_autoscaler(
 
 
 def _is_sole_writer(deployment: Deployment, keys: ReadWriteSet) -> bool:
-    """Return whether its pods keep each other off a machine: by their template, or because admission gives
-    them the claim for the VOLUMEs of their image."""
+    """Return whether the Deployment's pods keep each other off a machine: by their template, or because
+    admission gives them the claim for the VOLUMEs of their image."""
     if has_writer_label(deployment.spec.template.metadata.labels):
         return True
     claim = deployment.metadata.annotations.get(IMAGE_VOLUMES)
@@ -74,7 +74,8 @@ def _keeps_data(new: Deployment, old: Deployment) -> bool:
 
 
 def _place(volume: Volume) -> bytes | None:
-    """The names of a stack's volumes are positions, so only their sources can be compared."""
+    """Return the serialized source of a volume that keeps data, or None. The names of a stack's volumes are
+    positions, so only their sources can be compared."""
     for source in (volume.persistent_volume_claim, volume.host_path, volume.csi):
         if source.ByteSize():
             return source.SerializeToString(deterministic=True)

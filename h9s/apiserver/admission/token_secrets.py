@@ -31,7 +31,7 @@ _CREATE, _UPDATE = api_pb2.Operation.CREATE, api_pb2.Operation.UPDATE
 
 
 def fill_token_secrets(draft: Draft, operations: Sequence[api_pb2.Operation]) -> Iterator[None]:
-    """Fill those that the operations write, or warn why not. Yields after each.
+    """Fill the token Secrets that the operations write, or warn why not. Yield after each Secret.
 
     Raises InvalidError if a filled one changes its account, and in place of a warning if the request is
     strict.
@@ -49,7 +49,7 @@ def fill_token_secrets(draft: Draft, operations: Sequence[api_pb2.Operation]) ->
 
 
 def _fill(draft: Draft, index: int, key: TrackedKey, secret: Secret) -> str:
-    """Store the Secret with a token if it needs one. Returns a warning, or ""."""
+    """Store the Secret with a token if it needs one. Return a warning, or ""."""
     context, metadata = draft.context, secret.metadata
     old = None if key.stored is None else Secret.FromString(key.stored.value)
     if old is not None and old.metadata.uid != metadata.uid:
@@ -117,8 +117,8 @@ def _invalid(secret: Secret, index: int, problem: FieldError) -> InvalidError:
 
 
 def _belong_to(secret: Secret, account: ApiObject) -> None:
-    """Let the garbage collector delete the Secret with the account, in place. Not if it has another owner:
-    then it would outlive that one."""
+    """Let the garbage collector delete the Secret with the account, in place. A Secret with another owner
+    stays as it is, because it would outlive that owner otherwise."""
     metadata = secret.metadata
     owners = metadata.owner_references
     if [owner.uid for owner in owners] in ([], [metadata.annotations.get(ACCOUNT_UID_ANNOTATION)]):

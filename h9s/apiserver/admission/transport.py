@@ -18,8 +18,8 @@ from h9s.errors import RefusedError
 
 
 def keep(new: ClusterNetworkSpec, old: ClusterNetworkSpec) -> None:
-    """An update without a transport, as older programs and manifests send it, keeps that of `old`, and its
-    trusted networks unless it names some. In place."""
+    """Keep the transport of `old` in an update that has none, in place. Older programs and manifests send
+    such updates. The trusted networks are then kept too, unless the update names some."""
     if not new.transport:
         new.transport = old.transport
         if not new.trusted_networks:
@@ -47,7 +47,8 @@ def require_possible(
 
 
 def _shared_machines(nodes: Iterable[core_pb2.Node]) -> list[str]:
-    """Two howbelets cannot both have WireGuard's port. A cluster of one machine needs no tunnel."""
+    """Return a problem for each machine that has several nodes. Two howbelets cannot both have WireGuard's
+    port. A cluster of one machine needs no tunnel."""
     machines = defaultdict(list)
     for node in nodes:
         address = next((each.address for each in node.status.addresses if each.type == "InternalIP"), "")

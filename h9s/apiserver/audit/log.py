@@ -53,6 +53,8 @@ LOST_LINES = Counter(
 
 
 class _Committed(Protocol):
+    """The part of a commit's result that the audit log reads."""
+
     @property
     def revision(self) -> int: ...
     @property
@@ -101,14 +103,15 @@ class AuditLog:
         error: H9sError | None = None,
         **details: str | int | bool,
     ) -> None:
-        """One line. `caller`: None if unknown. `details`: further fields, of which empty ones are left out;
-        never a credential."""
+        """Write one line. `caller` is None if it is unknown. `details` are further fields, of which empty
+        ones are left out; never pass a credential."""
         if self._writer is not None:
             fields = b"" if attributes is None else _fields(dict(zip(_FIELDS, attributes, strict=True)))
             self._writer.append(b"%b%b%b}\n" % (self._head(caller, error), fields, _fields(details)))
 
     def record_refusal(self, caller: Identity | None, error: H9sError, *, method: str, peer: str) -> None:
-        """A call that was forbidden, or whose caller is not authenticated. `peer`: as gRPC names it."""
+        """Write a line for a call that was forbidden, or whose caller is not authenticated. `peer` is the
+        caller's address as gRPC names it."""
         attributes = error.attributes if isinstance(error, MissingPermissionError) else None
         if attributes is None and caller is not None and caller.request is not None:
             attributes = Attributes.of_request(caller.request)
@@ -123,9 +126,9 @@ class AuditLog:
         of_operations: AuditAnnotations | None = None,
         annotations: Mapping[str, str] | None = None,
     ) -> None:
-        """A line for each operation of a commit; for only the one that has failed, if there is one.
+        """Write a line for each operation of a commit, or only for the one that has failed, if there is one.
 
-        `annotations`: what admission policies and webhooks add to each line; `of_operations`: what Pod
+        `annotations` is what admission policies and webhooks add to each line. `of_operations` is what Pod
         Security adds to some.
         """
         if self._writer is None or isinstance(result, NotLeaderError):
@@ -217,7 +220,8 @@ def _caller_fields(*values: object) -> bytes:
 
 
 def _fields(values: Mapping[str, object]) -> bytes:
-    """`,"a":1,"b":2`, without empty values and with long texts cut."""
+    """Return the values as a part of a JSON object, such as `,"a":1,"b":2`. Empty values are left out, and
+    long texts are cut."""
     kept = {
         key: each[:_MAX_LENGTH] if isinstance(each, str) else each for key, each in values.items() if each
     }

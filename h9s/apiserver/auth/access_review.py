@@ -41,8 +41,8 @@ _KINDS = {(kind.group, kind.plural): kind for kind in KINDS} | {
 
 
 def denial_of(caller: Identity, access: Attributes, view: View, definitions: Definitions) -> str:
-    """Return why the caller does not have this access; "" if it has. With "*", all that it stands for is
-    needed."""
+    """Return why the caller does not have this access; "" if it has. For a "*", the caller needs all that it
+    stands for."""
     if caller.role == ROLE_ADMIN and access.group != OWN_GROUP:
         return ""
     # The group "*" does not stand for h9s' own kinds.

@@ -18,7 +18,7 @@ _ON_ONE_OBJECT = frozenset({"get", "update", "patch", "delete"})
 
 
 class Attributes(NamedTuple):
-    """A verb and a resource, or a verb and a `path`. Without a namespace: all of them, or none."""
+    """A verb and a resource, or a verb and a `path`. An empty namespace means all namespaces, or none."""
 
     verb: str
     group: str = ""
@@ -33,14 +33,14 @@ class Attributes(NamedTuple):
     def of_kind(
         cls, verb: str, kind: Kind, namespace: str = "", name: str = "", subresource: str = ""
     ) -> Attributes:
-        """Return a verb on the objects of a kind."""
+        """Return the attributes of a verb on the objects of a kind."""
         if not kind.namespaced:
             namespace = _own_namespace(verb, kind.group, kind.plural, name)
         return cls(verb, kind.group, kind.plural, subresource, namespace, name)
 
     @classmethod
     def of_request(cls, request: RequestInfo) -> Attributes:
-        """Return a REST request."""
+        """Return the attributes of a REST request."""
         verb, group, resource, name = request.verb, request.api_group, request.resource, request.name
         if not resource:
             return cls(verb, path=request.path)
@@ -49,7 +49,7 @@ class Attributes(NamedTuple):
 
     @property
     def full_resource(self) -> str:
-        """`pods`, `pods/log`: as rules name it."""
+        """The resource as rules name it, such as `pods` or `pods/log`."""
         return f"{self.resource}/{self.subresource}" if self.subresource else self.resource
 
 
@@ -62,7 +62,8 @@ class MissingPermissionError(ForbiddenError):
 
 
 def _own_namespace(verb: str, group: str, resource: str, name: str) -> str:
-    """A Namespace counts as being in itself, so that a RoleBinding can grant access to it."""
+    """Return the name of a Namespace that is accessed as one object, and otherwise "". A Namespace counts as
+    being in itself, so that a RoleBinding can grant access to it."""
     return name if resource == "namespaces" and not group and verb in _ON_ONE_OBJECT else ""
 
 
@@ -78,7 +79,7 @@ def refusal(user: str, attributes: Attributes) -> str:
 
 
 def forbidden(attributes: Attributes, reason: str) -> str:
-    """`deployments.apps "web" is forbidden: <reason>`."""
+    """Return the message of a refusal, such as `deployments.apps "web" is forbidden: <reason>`."""
     resource = f"{attributes.resource}.{attributes.group}" if attributes.group else attributes.resource
     name = f" {quoted(attributes.name)}" if attributes.name else ""
     return f"{resource}{name} is forbidden: {reason}"

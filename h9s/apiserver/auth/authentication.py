@@ -110,7 +110,7 @@ class Authenticator:
         self._authorizer = authorizer
 
     async def authenticate(self, context: _Context) -> Identity:
-        """For whom the call is made.
+        """Return the identity for which the call is made.
 
         Raises UnauthenticatedError; ForbiddenError if the caller may not ask for the user that it names;
         UnavailableError or TimeoutExpiredError if this replica cannot tell whether a user is revoked.
@@ -128,8 +128,8 @@ class Authenticator:
         return caller
 
     def origin(self, context: _Context) -> Identity | None:
-        """For a call that `authenticate` has refused: the gateway and the client behind it, without a name.
-        None if it does not come through a gateway."""
+        """Return the gateway, and the client behind it without a name, for a call that `authenticate` has
+        refused. Return None if the call does not come through a gateway."""
         try:
             gateway = self.holders.identify(context)
             delegation = _delegation_of(context.invocation_metadata() or ())
@@ -151,7 +151,7 @@ class Authenticator:
         return caller if caller.validity is None else await self._users.admit(caller)
 
     async def confirm(self, caller: Identity) -> None:
-        """`require_valid`, by a state that is at most half a second old."""
+        """Check the caller as `require_valid` does, by a state that is at most half a second old."""
         await self._users.confirm(caller)
         self._require_impersonation(caller)
 

@@ -120,7 +120,7 @@ def is_through_gateway(caller: Identity) -> bool:
 
 
 def authorize_keep_alive(caller: Identity, lease: str) -> None:
-    """KeepAlive: for the administrators and components that could as well renew the Lease."""
+    """Allow KeepAlive only to the administrators and components that could as well renew the Lease."""
     permissions = permissions_of(caller)
     may_renew = permissions is None or permissions.may_write(_LEASE_KIND, api_pb2.Operation.UPDATE)
     if caller.role not in (ROLE_ADMIN, ROLE_COMPONENT) or not may_renew:
@@ -130,13 +130,13 @@ def authorize_keep_alive(caller: Identity, lease: str) -> None:
 
 
 def authorize_announcement(caller: Identity) -> None:
-    """AnnounceGateway: the announced address gets requests for the API."""
+    """Check a call of AnnounceGateway. The announced address gets requests for the API."""
     if caller.role != ROLE_GATEWAY:
         raise forbidden(caller, "announce a gateway")
 
 
 def authorize_sign_in_link(caller: Identity) -> None:
-    """CreateSignInLink: for the owner of the certificate, and for nobody else."""
+    """Allow CreateSignInLink for the owner of the certificate, and for nobody else."""
     if caller.impersonator is not None:
         raise forbidden(caller.impersonator, "make a sign-in link for a user whom it impersonates")
     if caller.role not in USER_ROLES:
@@ -146,19 +146,20 @@ def authorize_sign_in_link(caller: Identity) -> None:
 
 
 def authorize_provider_trial(caller: Identity) -> None:
-    """TryProvider: the apiserver calls whatever address the setting has."""
+    """Check a call of TryProvider, which makes the apiserver call whatever address the setting has."""
     if caller.role not in _ADMINISTRATORS:
         raise forbidden(caller, "try an OpenID Connect provider")
 
 
 def authorize_browser_call(caller: Identity) -> None:
-    """SignIn, SignOut and AskProvider: the audit log believes what the caller says about the browser."""
+    """Check a call of SignIn, SignOut or AskProvider. The audit log believes what the caller says about the
+    browser."""
     if caller.role != ROLE_GATEWAY:
         raise forbidden(caller, "sign others in or out: it is not a gateway")
 
 
 def authorize_renewal(caller: Identity, holder: Identity) -> None:
-    """RenewCertificate, with the certificate of `holder`."""
+    """Check a call of RenewCertificate that is made with the certificate of `holder`."""
     if caller.gateway or caller.impersonator or (caller.name, caller.role) != (holder.name, holder.role):
         raise forbidden(holder, "renew a certificate on behalf of a user")
 
@@ -197,7 +198,7 @@ def sees_only_metadata(caller: Identity, kind: Kind | None) -> bool:
 
 
 def authorize_read(caller: Identity, kind: Kind | None) -> None:
-    """Get, List and Watch of a kind; None: of all kinds that the caller may read. See also
+    """Check a Get, List or Watch of a kind. None stands for all kinds that the caller may read. See also
     `authorize_reference`."""
     if caller.role == ROLE_USER or (caller.role == ROLE_GATEWAY and kind not in _API_KINDS):
         raise forbidden(caller, f"read {kind.plural if kind else 'all kinds'} except on behalf of a user")
@@ -212,7 +213,8 @@ def authorize_read(caller: Identity, kind: Kind | None) -> None:
 
 
 def authorize_collection(caller: Identity, kind: Kind | None) -> None:
-    """List, Watch and history of a kind, in contrast to the current version of one object."""
+    """Check a List, a Watch or a read of the history of a kind, which show more than the current version of
+    one object."""
     if needs_reference(caller, kind):
         assert kind is not None
         raise forbidden(caller, f"read {kind.plural} except by name, and only those that its pods refer to")
@@ -224,16 +226,16 @@ def needs_reference(caller: Identity, kind: Kind | None) -> bool:
 
 
 def authorize_history(caller: Identity, kind: Kind | None, *, asked: bool) -> None:
-    """Reading old versions, if the caller has `asked` for them: a reference of a current pod does not cover
-    them."""
+    """Check a read of old versions, if the caller has `asked` for them. A reference of a current pod does not
+    cover them."""
     if asked and needs_reference(caller, kind):
         assert kind is not None
         raise forbidden(caller, f"read old versions of {kind.plural}")
 
 
 def authorize_reference(caller: Identity, kind: Kind, namespace: str, name: str, view: View) -> None:
-    """Reading an object that a pod on the caller's node, or an Ingress, must refer to.
-    Orders to upgrade machines are for all nodes."""
+    """Check a read of an object that a pod on the caller's node, or an Ingress, must refer to. Requests to
+    upgrade machines are for all nodes."""
     if caller.role == ROLE_NODE:
         if namespace == NAMESPACE and is_upgrade_request(kind, name):
             return
@@ -257,8 +259,8 @@ def authorize_reference(caller: Identity, kind: Kind, namespace: str, name: str,
 
 
 def authorize_any_operation(caller: Identity, kind: Kind) -> None:
-    """Any operation on the kind, and a replayed answer, because answers contain the objects. Check this
-    before anything of the kind is read."""
+    """Check that the caller may send any operation on the kind, or get a replayed answer, because answers
+    contain the objects. Call this before anything of the kind is read."""
     permissions = permissions_of(caller)
     is_unreadable = permissions is not None and kind in permissions.unreadable
     if (
@@ -274,7 +276,7 @@ def authorize_any_operation(caller: Identity, kind: Kind) -> None:
 def authorize_write(
     caller: Identity, verb: api_pb2.Operation.Verb.ValueType, kind: Kind, name: str, current: ApiObject | None
 ) -> None:
-    """One operation of a Commit. `current`: the object before it, if it exists."""
+    """Check one operation of a Commit. `current` is the object before the operation, if it exists."""
     authorize_any_operation(caller, kind)
     if verb == api_pb2.Operation.CHECK:
         return
@@ -289,45 +291,45 @@ def authorize_write(
 
 
 def authorize_heartbeat(caller: Identity, node_name: str) -> None:
-    """Heartbeats of a node: only the node itself may send them."""
+    """Check a heartbeat of a node. No other node may send it."""
     if caller.role in _WRITERS or (caller.role == ROLE_NODE and caller.name == node_name):
         return
     raise forbidden(caller, f"send heartbeats for node {node_name!r}")
 
 
 def authorize_docker_view(caller: Identity, node_name: str) -> None:
-    """ReadDockerView: a node asks for its own pods."""
+    """Check a call of ReadDockerView, with which a node asks for its own pods."""
     if caller.role not in _UNRESTRICTED and (caller.role, caller.name) != (ROLE_NODE, node_name):
         raise forbidden(caller, f"read the Docker view of a pod on node {node_name!r}")
 
 
 def authorize_heartbeat_report(caller: Identity) -> None:
-    """ReportHeartbeats: replicas report the nodes that are connected to them."""
+    """Check a call of ReportHeartbeats, with which replicas report the nodes that are connected to them."""
     if caller.role != ROLE_REPLICA and caller.role not in _UNRESTRICTED:
         raise forbidden(caller, "report heartbeats")
 
 
 def authorize_proxies(caller: Identity) -> None:
-    """Reports of proxies, and waiting for them."""
+    """Check a report of a proxy, or a call that waits for such reports."""
     if caller.role not in _WRITERS and caller.role != ROLE_NODE:
         raise forbidden(caller, "use the Proxies service")
 
 
 def authorize_pod_access(caller: Identity, action: str) -> None:
-    """Logs, Exec, PortForward, and the usage of containers."""
+    """Check a call of Logs, Exec or PortForward, or a read of the usage of containers."""
     permissions = permissions_of(caller)
     if caller.role not in _WRITERS or (permissions is not None and action not in permissions.pod_access):
         raise forbidden(caller, f"{action} pods")
 
 
 def authorize_join_tokens(caller: Identity) -> None:
-    """CreateJoinToken."""
+    """Allow CreateJoinToken only to administrators."""
     if caller.role not in _ADMINISTRATORS:
         raise forbidden(caller, "create join tokens")
 
 
 def authorize_image_upload(caller: Identity) -> None:
-    """UploadImage: it takes room on the disks of nodes."""
+    """Check a call of UploadImage, which takes room on the disks of nodes."""
     if caller.role not in _ADMINISTRATORS:
         raise forbidden(caller, "upload images")
 
@@ -338,19 +340,20 @@ def may_see_certificates(caller: Identity) -> bool:
 
 
 def authorize_backup(caller: Identity) -> None:
-    """Backup: it contains everything, also join tokens."""
+    """Check a call of Backup, whose answer contains everything, including join tokens."""
     if caller.role not in _ADMINISTRATORS:
         raise forbidden(caller, "save a state snapshot")
 
 
 def authorize_members(caller: Identity) -> None:
-    """Changes of the cluster's replicas."""
+    """Allow changes of the cluster's replicas only to administrators."""
     if caller.role not in _ADMINISTRATORS:
         raise forbidden(caller, "change the cluster's replicas")
 
 
 def authorize_unknown(caller: Identity, verb: str, resource: str) -> None:
-    """A verb or a resource that is none of a stored kind, such as `impersonate`: admins have them all."""
+    """Check a verb or a resource that belongs to no stored kind, such as `impersonate`. Admins have them
+    all."""
     if caller.role not in _UNRESTRICTED:
         raise forbidden(caller, f"{verb} {resource}")
 

@@ -73,7 +73,7 @@ _MAX_MISSING_ROLES = 3
 
 
 class Authorizer:
-    """The decisions of one replica."""
+    """Decides on one replica what callers may do."""
 
     def __init__(
         self, store: AppliedState, *, roles: RoleIndex | None = None, definitions: Definitions | None = None
@@ -83,7 +83,8 @@ class Authorizer:
         self.definitions = definitions or Definitions(store)
 
     def snapshot(self, state: FixedState) -> Authorizer:
-        """Return an authorizer for another thread, which decides on `state`. That must be the present one."""
+        """Return an authorizer for another thread, which decides on `state`. `state` must be the present
+        state."""
         roles = RoleIndex(state, in_turns=False)
         return Authorizer(state, roles=roles, definitions=self.definitions.snapshot())
 
@@ -106,7 +107,7 @@ class Authorizer:
         return refusal(caller.name, attributes) + (f": RBAC: {', '.join(missing)}" if missing else "")
 
     def grants(self, user: Identity, namespace: str) -> Grants:
-        """Return the rules of a user in a namespace; "": those for the whole cluster."""
+        """Return the rules of a user in a namespace, or for the whole cluster if `namespace` is ""."""
         return self._roles.grants(user, namespace)
 
     def rules_of(self, caller: Identity, namespace: str) -> list[rbac_pb2.PolicyRule]:
@@ -118,8 +119,8 @@ class Authorizer:
         return access_review.rules_of(caller, namespace, self._store.view())
 
     def oldest_revision(self, user: Identity, attributes: Attributes) -> int:
-        """From when on a permission that the user has holds. One for a namespace does not reach an earlier
-        namespace of that name."""
+        """Return the revision from which a permission of the user holds. A permission for a namespace does
+        not reach an earlier namespace of that name."""
         if not attributes.namespace or self.allows(user, attributes._replace(namespace="")):
             return 0
         namespace = self._store.view().get(object_key(_NAMESPACE_KIND, "", attributes.namespace))
@@ -142,16 +143,17 @@ class Authorizer:
     # Calls
 
     def authorize(self, caller: Identity, attributes: Attributes) -> None:
-        """A call that amounts to these attributes. For a user behind a gateway, the permission for the REST
-        request covers the calls that it needs."""
+        """Raise ForbiddenError unless the caller may make a call that amounts to these attributes. For a user
+        behind a gateway, the permission for the REST request covers the calls that it needs."""
         self._require(caller, _permission_for(caller, attributes))
 
     def allows_call(self, caller: Identity, attributes: Attributes) -> bool:
-        """`authorize` as a question."""
+        """Return whether `authorize` would allow the call."""
         return self.allows(caller, _permission_for(caller, attributes))
 
     def authorize_method(self, caller: Identity, name: str) -> None:
-        """Every call, before any other check; with the REST request for which it is made."""
+        """Check the method of a call, and the REST request for which it is made. Every call passes this
+        before any other check."""
         if is_notifier(caller):
             notifier_role.authorize_method(caller, name)
         role = caller.role
@@ -175,7 +177,8 @@ class Authorizer:
     def authorize_read(
         self, caller: Identity, verb: str, kind: Kind | None, key: api_pb2.ObjectKey, *, selected: str = ""
     ) -> None:
-        """`get`, `list` or `watch`; None: of all kinds. `selected`: the name in a field selector.
+        """Check a `get`, `list` or `watch`. `kind` is None for all kinds, and `selected` is the name in a
+        field selector.
 
         Nodes also need `authorize_reference`.
         """
@@ -195,7 +198,7 @@ class Authorizer:
     def authorize_pod_access(
         self, caller: Identity, subresource: str, namespace: str, name: str
     ) -> Attributes:
-        """`log`, `exec`, `attach` or `portforward` of a pod. Returns what was allowed."""
+        """Check a `log`, `exec`, `attach` or `portforward` of a pod, and return what was allowed."""
         verb = "get" if subresource == "log" else "create"
         attributes = Attributes(verb, "", "pods", subresource, namespace, name)
         if caller.role == ROLE_USER:
@@ -205,7 +208,7 @@ class Authorizer:
         return attributes
 
     def authorize_conversion(self, caller: Identity, kind: Kind, namespace: str, name: str = "") -> None:
-        """Converting a custom object: for whoever may read or write it."""
+        """Allow the conversion of a custom object to whoever may read or write it."""
         if caller.role != ROLE_USER:
             authorization.authorize_read(caller, kind)
             return
@@ -224,7 +227,8 @@ class Authorizer:
     def authorize_operation(
         self, caller: Identity, operation: api_pb2.Operation, kind: Kind, namespace: str, name: str
     ) -> None:
-        """One operation of a Commit, before anything is read. Then see `authorize_change`."""
+        """Check one operation of a Commit, before anything is read. `authorize_change` has the checks that
+        follow."""
         if kind is _JOIN_TOKEN:
             _refuse_gateways(caller, "write jointokens")
         if is_notifier(caller):
@@ -271,7 +275,8 @@ class Authorizer:
             self._require_administrator(user, wanted, "order, change or delete reboots and drills")
 
     def _require_administrator(self, user: Identity, wanted: Attributes, action: str) -> None:
-        """A role that merely matches the kind by a wildcard, as those of operators do, is not enough."""
+        """Raise ForbiddenError unless the user has all permissions. A role that merely matches the kind by a
+        wildcard, as those of operators do, is not enough."""
         if not self.allows(user, Attributes(ANY, ANY, ANY)):
             reason = f"only administrators may {action}: that needs all permissions of the role cluster-admin"
             raise ForbiddenError(forbidden(wanted, reason))
@@ -286,8 +291,10 @@ class Authorizer:
         *,
         read: ReadObject | None = None,
     ) -> None:
-        """What an operation does to an object. `new`: None if the operation has only a key; `old`: None if
-        there is no such object. `read` finds the role of a binding; by default among the stored ones.
+        """Check what an operation does to an object.
+
+        `new` is None if the operation has only a key, and `old` if there is no such object. `read` finds the
+        role of a binding, by default among the stored ones.
 
         Raises InvalidError if the update of a subresource changes more than that.
         """
@@ -348,7 +355,8 @@ class Authorizer:
                 self._require(caller, operation_attributes(through, kind, new.metadata.namespace, name))
 
     def _require_use(self, user: Identity, sync: Sync) -> None:
-        """Whoever chooses a sync's URL acts as its account, and can have its token sent anywhere."""
+        """Raise ForbiddenError unless the user may impersonate the sync's account and read its Secret.
+        Whoever chooses a sync's URL acts as its account, and can have its token sent anywhere."""
         namespace, name = syncs.account_of(sync)
         self._require(user, Attributes("impersonate", "", "serviceaccounts", "", namespace, name))
         self._require(user, Attributes("get", "", "secrets", "", namespace, syncs.own_name(sync)))

@@ -71,7 +71,7 @@ _PERMISSIONS = {
 
 
 def permissions_of(caller: Identity) -> Permissions | None:
-    """None if the caller is not one of h9s's own components."""
+    """Return the caller's permissions, or None if it is not one of h9s's own components."""
     if caller.role != ROLE_COMPONENT:
         return None
     return _PERMISSIONS.get(caller.name.rpartition(".")[2].removeprefix("howbe-"))

@@ -45,8 +45,8 @@ _ROLE_METRICS = "h9s:metrics"
 
 
 class Credentials:
-    """Decides by what this replica has applied, and stores nothing. Methods raise ForbiddenError,
-    NotFoundError, InvalidError."""
+    """Issues tokens and certificates. It decides by what this replica has applied, and stores nothing.
+    Methods raise ForbiddenError, NotFoundError, InvalidError."""
 
     def __init__(
         self,
@@ -95,7 +95,7 @@ class Credentials:
     def token(
         self, caller: Identity, request: access_pb2.CreateTokenRequest
     ) -> access_pb2.CreateTokenResponse:
-        """Return a token for a ServiceAccount or User. Also raises ConflictError."""
+        """Return a token for a ServiceAccount or User. This also raises ConflictError."""
         attributes = token_attributes(request)
         others: list[ApiObject] = []
         if not request.namespace:
@@ -170,7 +170,7 @@ class Credentials:
             raise forbidden(caller, f"create {attributes.full_resource}")
 
     def _authorize_node(self, node: Identity, request: access_pb2.CreateTokenRequest) -> None:
-        """A node gets the tokens that the volumes of its pods ask for."""
+        """Raise ForbiddenError unless the node asks for a token that a volume of one of its pods needs."""
         bound = request.bound_object
         if bound.kind != "Pod" or not bound.uid:
             raise forbidden(node, "have a token that is not bound to the name and uid of a pod")
@@ -186,7 +186,7 @@ class Credentials:
             raise forbidden(node, f"have a token for {min(others)!r}: no volume of the pod has this audience")
 
     def _bound_objects(self, request: access_pb2.CreateTokenRequest) -> list[ApiObject]:
-        """Return the bound object; after a pod, its node."""
+        """Return the object that the token is bound to. A pod is followed by its node."""
         bound = request.bound_object
         if bound.kind not in ("Pod", "Secret", "Node"):
             raise _invalid("spec.boundObjectRef.kind", "a token can be bound to a Pod, a Secret or a Node")

@@ -36,8 +36,8 @@ GRANTING = (*_ROLES, *_BINDINGS, access_pb2.User)
 def refuse_escalation(
     user: Identity, held: Grants, new: ApiObject, old: ApiObject | None, *, read: ReadObject
 ) -> None:
-    """Raise ForbiddenError if the object gives permissions that the user may not give. `held`: the user's
-    own, in the object's namespace."""
+    """Raise ForbiddenError if the object gives permissions that the user may not give. `held` are the user's
+    own permissions in the object's namespace."""
     if old is not None and has_same_effect(new, old):
         return
     target = Attributes.of_kind("escalate", kind_of(new), new.metadata.namespace, new.metadata.name)
@@ -107,8 +107,8 @@ def _too_large(user: Identity, limit: int, target: Attributes) -> ForbiddenError
 
 
 def _to_compare(held: Grants, rules: Iterable[rbac_pb2.PolicyRule]) -> Iterator[Rule | None]:
-    """Yield the single permissions in the rules; one None for a rule that is plainly held. Nothing for one
-    that the user has as it is: an aggregated role can have hundreds."""
+    """Yield the single permissions in the rules, and one None for a rule that is plainly held. A rule that
+    the user has as it is yields nothing, because an aggregated role can have hundreds."""
     same = frozenset(held.rules)
     for rule in map(Rule.of, rules):
         if rule in same:

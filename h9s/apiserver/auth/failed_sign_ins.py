@@ -44,7 +44,8 @@ class FailedSignIns:
 
 
 def network_of(source: str) -> str:
-    """One machine may have a whole /64 of IPv6 addresses."""
+    """Return the IPv4 address itself, or the /64 of an IPv6 address, because one machine may have a whole
+    /64."""
     try:
         return str(ip_network(f"{source}/64", strict=False)) if "." not in source else source
     except ValueError:

@@ -55,7 +55,7 @@ class _Collection:
         self._is_continued = False
 
     def follow(self, view: View, in_turns: bool) -> None:
-        """Catch up with the view. `in_turns`: if that is too much for one turn of the event loop, raise
+        """Catch up with the view. With `in_turns`, if that is too much for one turn of the event loop, raise
         UnavailableError and go on in the next turns."""
         stored = view.group(self._prefix)
         if stored is not self._stored:
@@ -104,6 +104,8 @@ class _Collection:
 
 
 class _Roles(_Collection):
+    """The rules of the Roles of one namespace, or of the ClusterRoles."""
+
     def __init__(self, namespace: str) -> None:
         super().__init__(ROLE if namespace else CLUSTER_ROLE, namespace)
         self.rules: dict[str, tuple[Rule, ...]] = {}
@@ -117,6 +119,8 @@ class _Roles(_Collection):
 
 
 class _Bindings(_Collection):
+    """The RoleBindings of one namespace, or the ClusterRoleBindings, indexed by subject."""
+
     def __init__(self, namespace: str) -> None:
         super().__init__(ROLE_BINDING if namespace else CLUSTER_ROLE_BINDING, namespace)
         #: The roles of each subject, by the name of the binding.
@@ -148,7 +152,8 @@ class RoleIndex:
     """The roles and bindings that this replica has applied."""
 
     def __init__(self, store: AppliedState, *, in_turns: bool = True) -> None:
-        """`in_turns`: False for a thread without an event loop, which decodes all that is new at once."""
+        """Begin with an empty index. `in_turns` is False for a thread without an event loop, which decodes
+        all that is new at once."""
         self._store = store
         self._in_turns = in_turns
         self._cluster = (_Roles(""), _Bindings(""))
@@ -156,7 +161,7 @@ class RoleIndex:
         self._grants: dict[tuple[str, tuple[str, ...], str], tuple[list[int], Grants]] = {}
 
     def grants(self, user: Identity, namespace: str) -> Grants:
-        """Return what the user may do in the namespace; "": in the whole cluster.
+        """Return what the user may do in the namespace, or in the whole cluster if `namespace` is "".
 
         Raises UnavailableError for a moment when thousands of roles or bindings are new to this replica.
         """

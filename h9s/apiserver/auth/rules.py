@@ -25,19 +25,19 @@ class Rule(NamedTuple):
 
     @classmethod
     def of(cls, rule: PolicyRule) -> Rule:
-        """Return the sets of a message."""
+        """Return the rule that has the lists of the message as sets."""
         lists = (rule.verbs, rule.api_groups, rule.resources, rule.resource_names, rule.non_resource_urls)
         return cls(*map(frozenset, lists))
 
     def message(self) -> PolicyRule:
-        """Return the message, with sorted lists."""
+        """Return the rule as a message, with sorted lists."""
         verbs, groups, resources, names, paths = map(sorted, self)
         return PolicyRule(
             verbs=verbs, api_groups=groups, resources=resources, resource_names=names, non_resource_urls=paths
         )
 
     def matches(self, verb: str, group: str, resource: str, subresource: str) -> bool:
-        """Return whether the rule allows this for its names."""
+        """Return whether the rule allows the verb on the resource, for the objects that the rule names."""
         if not (verb in self.verbs or ANY in self.verbs) or not (group in self.groups or ANY in self.groups):
             return False
         resources = self.resources
@@ -76,14 +76,14 @@ class Grants:
         self._names: dict[tuple[object, ...], frozenset[str] | None] = {}
 
     def allows(self, attributes: Attributes) -> bool:
-        """Return whether a rule allows it."""
+        """Return whether a rule allows these attributes."""
         if attributes.path:
             return any(rule.matches_path(attributes.verb, attributes.path) for rule in self.rules)
         names = self.allowed_names(attributes)
         return names is None or attributes.name in names
 
     def allowed_names(self, attributes: Attributes) -> frozenset[str] | None:
-        """Return the names of the objects on which the verb is allowed; None: all."""
+        """Return the names of the objects on which the verb is allowed, or None if it is allowed on all."""
         key = attributes[:4]
         try:
             return self._names[key]

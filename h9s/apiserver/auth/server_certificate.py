@@ -67,7 +67,8 @@ class Pki:
 
 
 class ServerIdentity:
-    """The current `Pki` of this process. `settings`: the paths of its files; None: it never changes."""
+    """The current `Pki` of this process. `settings` has the paths of its files; without them, it never
+    changes."""
 
     def __init__(self, pki: Pki, *, settings: PkiSettings | None, clock: Clock) -> None:
         self.current = pki
@@ -83,13 +84,14 @@ class ServerIdentity:
         self._callbacks.append(callback)
 
     def server_credentials(self, *, mutual: bool) -> grpc.ServerCredentials:
-        """TLS credentials for one port of one server, which follow every change. `mutual`: callers need a
-        certificate too."""
+        """Return the TLS credentials for one port of one server, which follow every change. With `mutual`,
+        callers need a certificate too."""
         used = self.current
 
         def changed() -> grpc.ServerCertificateConfiguration | None:
-            """gRPC calls this for every connection. A result makes it build a new TLS context, so return one
-            only after a change. Every server must get it, so each needs its own credentials."""
+            """Return the new certificates, or None if they have not changed. gRPC calls this for every
+            connection. A result makes it build a new TLS context, so return one only after a change. Every
+            server must get it, so each needs its own credentials."""
             nonlocal used
             if self.current is used:
                 return None

@@ -75,8 +75,8 @@ def redeemed(link: Lease, attempt: bytes, *, now: int, expires_at: int) -> Lease
 
 
 def is_unused(view: View, lease: Lease) -> bool:
-    """Return whether the Lease was never changed. So restoring its first content does not make a link new
-    again."""
+    """Return whether the Lease was never changed. Restoring its first content therefore does not make a link
+    new again."""
     found = view.get(object_key(_KIND, NAMESPACE, lease.metadata.name))
     return found is not None and found.mod_revision == found.create_revision
 

@@ -52,7 +52,8 @@ class Issued(NamedTuple):
 
 
 class Sessions:
-    """Whatever writes raises NotLeaderError on a follower. `timeout` is in seconds."""
+    """Makes sign-in links, and starts and ends their sessions. Methods that write raise NotLeaderError on a
+    follower. `timeout` is in seconds."""
 
     def __init__(
         self,
@@ -116,7 +117,7 @@ class Sessions:
         return Issued(code, caller, link.lease_name, link.expires_at)
 
     async def sign_in(self, code: str, attempt: bytes, *, timeout: float) -> Issued:
-        """Return the session of a link. `attempt`: a secret that only the retries of this call have too.
+        """Return the session of a link. `attempt` is a secret that only the retries of this call have too.
 
         Raises UnauthenticatedError with a message for the person who has opened the link.
         """
@@ -145,7 +146,7 @@ class Sessions:
             return Issued(token, owner, link.lease_name, ends_at)
 
     async def sign_out(self, token: str, *, timeout: float) -> tuple[Identity, str] | None:
-        """End a session. Returns its owner and the name of its Lease; None if the token has no session."""
+        """End a session. Return its owner and the name of its Lease, or None if the token has no session."""
         try:
             owner = self._tokens.verify(token).user
         except UnauthenticatedError:
@@ -171,14 +172,15 @@ class Sessions:
                 logger.warning("cannot remove expired sessions yet: %s", error.message)
 
     async def remove_expired(self) -> None:
-        """Delete the Leases of expired links and sessions. Does nothing on a follower."""
+        """Delete the Leases of expired links and sessions. A follower does nothing."""
         if self._store.leadership().ready:
             now, leases = self._clock.wall(), session_leases.all_in(self._store.view())
             expired = [lease for lease in leases if session_leases.end_of(lease) <= now]
             await self._delete(expired, _TIMEOUT_SECONDS)
 
     def _link_in(self, lease: Lease) -> Link:
-        """Raises UnauthenticatedError unless the cluster has made this link, and it has not expired."""
+        """Return the link that the Lease stands for. Raises UnauthenticatedError unless the cluster has made
+        this link, and it has not expired."""
         try:
             link = self._tokens.verify_link(lease.metadata.annotations.get(session_leases.SIGNED_LINK, ""))
         except UnauthenticatedError:

@@ -74,7 +74,7 @@ def _spec_without(obj: Any, field: str) -> object:
 
 
 def _metadata(obj: ApiObject, subresource: str) -> list[object]:
-    """Return the parts that clients write. A Binding brings annotations."""
+    """Return the parts of the metadata that clients write. A Binding brings annotations."""
     metadata = obj.metadata
     annotations = {} if subresource == "binding" else dict(metadata.annotations)
     return [dict(metadata.labels), annotations, list(metadata.finalizers), list(metadata.owner_references)]

@@ -63,7 +63,7 @@ class Link(NamedTuple):
 
 
 class Tokens:
-    """Signs and verifies. `ca` returns the trusted CAs, and the key of the first one."""
+    """Signs and verifies tokens. `ca` returns the trusted CAs, and the key of the first one."""
 
     def __init__(self, ca: Callable[[], Credential], *, clock: Clock, rng: random.Random) -> None:
         self._ca = ca
@@ -72,15 +72,15 @@ class Tokens:
         self._keys = _Keys(ca())
 
     def snapshot(self) -> Tokens:
-        """Tokens with the present CAs, for another thread."""
+        """Return a copy with the present CAs, for another thread."""
         ca = self._ca()
         return Tokens(lambda: ca, clock=self._clock, rng=random.Random(self._rng.getrandbits(256)))
 
     def sign(
         self, owner: ApiObject, others: Sequence[ApiObject], *, audiences: Sequence[str], seconds: int
     ) -> tuple[str, int]:
-        """Return a token for a User or ServiceAccount, and when it expires. `others`: the object that it is
-        bound to, and a pod's node. Raises InvalidError if it would be too long."""
+        """Return a token for a User or ServiceAccount, and when it expires. `others` are the object that it
+        is bound to, and a pod's node. Raises InvalidError if it would be too long."""
         now = int(self._clock.wall())
         claims = {**_subject_claims(owner, others), "aud": list(audiences), "exp": now + seconds}
         return self._sign(claims, now), now + seconds

@@ -14,7 +14,8 @@ SYSTEM = Identity(name="h9s-apiserver", role="h9s:system")
 
 
 def with_implied_groups(name: str, groups: tuple[str, ...]) -> tuple[str, ...]:
-    """Everybody is authenticated but the anonymous user, whom reviews and impersonation can name."""
+    """Return the groups with that of all authenticated users added. Everybody is in it but the anonymous
+    user, whom reviews and impersonation can name."""
     is_anonymous = name == "system:anonymous" or "system:unauthenticated" in groups
     return groups if is_anonymous else (*groups, AUTHENTICATED)
 

@@ -46,7 +46,7 @@ _MAX_CACHED = 32_768
 
 
 class _Facts(NamedTuple):
-    """What matters of an object."""
+    """The parts of a stored object that decide whether a credential still holds."""
 
     mod_revision: int
     uid: str
@@ -82,7 +82,8 @@ class Users:
         return claimed if is_same else replace(claimed, groups=owner.groups or ())
 
     async def confirm(self, caller: Identity) -> None:
-        """`require_valid`, by a state that is at most half a second old. Raises as `admit` does."""
+        """Check the caller as `require_valid` does, by a state that is at most half a second old. Raises as
+        `admit` does."""
         user = caller.impersonator or caller
         if user.validity is not None:
             await self._require_recent_state(user)
@@ -108,7 +109,8 @@ class Users:
             )
 
     def _require_objects(self, user: Identity) -> _Facts:
-        """Return the facts of the first object."""
+        """Check that the objects of the user's credential still exist, and return the facts of the first
+        one."""
         assert user.validity is not None
         view, now = self._store.view(), self._clock.wall()
         found = []

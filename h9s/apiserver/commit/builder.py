@@ -38,7 +38,8 @@ InThread: TypeAlias = Callable[[Callable[[], Any]], Awaitable[Any]]
 
 
 class TransactionBuilder:
-    """Its transactions are encrypted, and their results are those that the caller may see."""
+    """Builds the transactions of commits. They are encrypted, and their results are those that the caller may
+    see."""
 
     def __init__(
         self,
@@ -52,7 +53,8 @@ class TransactionBuilder:
         tokens: Tokens | None,
         in_thread: InThread | None,
     ) -> None:
-        """`in_thread`: None for a loop without threads, such as one on virtual time."""
+        """Keep what builds depend on. `in_thread` is None for a loop without threads, such as one on virtual
+        time."""
         self._in_thread = in_thread
         self._store = store
         self._clock = clock
@@ -66,7 +68,8 @@ class TransactionBuilder:
         self._now = Timestamp()
 
     def weights(self, commit: PendingCommit) -> list[int]:
-        """Of its operations; none if there are too many to be built."""
+        """Return the weights of the commit's operations, or none if there are too many operations to be
+        built."""
         operations, view = commit.request.operations, self._store.view()
         if len(operations) > MAX_OPERATIONS:
             return []
@@ -79,7 +82,8 @@ class TransactionBuilder:
         return run_steps(self._steps(commit.request.operations, view, self._context(commit, view)))
 
     async def build_with_pauses(self, commit: PendingCommit, weights: Sequence[int]) -> Prepared | None:
-        """Build with pauses for the rest of the event loop. None: calls have to be made first."""
+        """Build the transaction with pauses for the rest of the event loop. Return None if calls have to be
+        made first."""
         is_heavy = max(weights, default=0) > HEAVY
         # One at a time: the steps of several would add up to one long pause. A heavy one may take seconds,
         # for which the controllers' batches do not wait.
@@ -97,11 +101,11 @@ class TransactionBuilder:
                 return None
 
     def new_calls(self) -> DeferredCalls:
-        """For a commit whose first build has needed an answer."""
+        """Return the deferred calls for a commit whose first build has needed an answer."""
         return DeferredCalls(now=self._now, seed=self._rng.getrandbits(128))
 
     def _context(self, commit: PendingCommit, view: View) -> Context:
-        """For a new build of the commit on the event loop."""
+        """Return the context for a new build of the commit on the event loop."""
         second = int(self._clock.wall())
         if second != self._now.seconds:
             self._now = Timestamp(seconds=second)
@@ -125,8 +129,8 @@ class TransactionBuilder:
         )
 
     def _steps_on_snapshot(self, commit: PendingCommit) -> BuildSteps:
-        """Steps that another thread can run alone: whatever the event loop changes or caches is replaced by
-        a snapshot, and all snapshots are of this moment."""
+        """Return steps that another thread can run alone. Whatever the event loop changes or caches is
+        replaced by a snapshot, and all snapshots are of this moment."""
         state = FixedState(self._store)
         level, status = self._store.cluster_level(), self._store.status()
         context = self._context(commit, state.view())._replace(

@@ -82,7 +82,8 @@ class PipelinedStore(Store, Protocol):
     def submit(
         self, transaction: log_pb2.Transaction, on_outcome: Callable[[Outcome | H9sError], None]
     ) -> object:
-        """Like `propose`, but without a deadline, and with a callback for the outcome.
+        """Propose a transaction as `propose` does, but without a deadline, and with a callback for the
+        outcome.
 
         The callback gets UnavailableError if the outcome is unknown. Raises errors that mean that nothing was
         done.
@@ -190,7 +191,8 @@ class Committer:
             self._flow_control.run(priority, len(request.operations), partial(self._prepare, commit))
 
     def _queue_renewals(self) -> None:
-        """Prepare them together, so that they share a log entry, its sync, and a revision."""
+        """Prepare the waiting renewals of Leases together, so that they share a log entry, its sync, and a
+        revision."""
         renewals, self._renewals = self._renewals, []
         for commit in renewals:
             self._flow_control.run(Priority.LEASES, 1, partial(self._prepare, commit))
@@ -290,7 +292,8 @@ class Committer:
     def _on_outcome(
         self, commit: PendingCommit, transaction: log_pb2.Transaction, outcome: Outcome | H9sError
     ) -> None:
-        """The transaction was applied, or its outcome is unknown."""
+        """Answer the commit once its transaction was applied or its outcome is unknown. Build it again if a
+        guard of the server has failed."""
         if isinstance(outcome, H9sError):
             self._finish(commit, outcome)
         elif outcome.failure is None:
@@ -305,7 +308,7 @@ class Committer:
             self._prepare_again(commit, outcome.failure.key, transaction)
 
     def _prepare_again(self, commit: PendingCommit, key: str, transaction: log_pb2.Transaction) -> None:
-        """The guard of `key` failed; "": that of `_NEVER`."""
+        """Build the transaction again, because the guard of `key` has failed. "" is the key of `_NEVER`."""
         if key:
             metrics.REDECISIONS.inc()
         if key != commit.queued_key and any(key == mutation.key for mutation in transaction.mutations):
@@ -342,8 +345,8 @@ class Committer:
     def _finish_with(self, commit: PendingCommit, make_result: Callable[[], Committed | H9sError]) -> None:
         """Finish with what `make_result` returns.
 
-        It can fail: the outcome may belong to another commit with the same request id, whose operations
-        were others.
+        `make_result` can fail: the outcome may belong to another commit with the same request id, whose
+        operations were others.
         """
         result: Committed | H9sError
         try:

@@ -25,7 +25,8 @@ AuditAnnotations: TypeAlias = dict[int, dict[str, str]]
 
 
 class OperationResult(NamedTuple):
-    """The stored bytes and revisions of one operation's object. Revision 0: that of the transaction."""
+    """The stored bytes and revisions of one operation's object. A revision of 0 stands for that of the
+    transaction."""
 
     type_url: str
     value: bytes
@@ -43,7 +44,7 @@ class PreparedTransaction(NamedTuple):
 
 
 class Rejection(NamedTuple):
-    """Why there is no transaction. `final`: the error does not depend on the state of the store."""
+    """Why there is no transaction. With `final`, the error does not depend on the state of the store."""
 
     error: H9sError
     final: bool

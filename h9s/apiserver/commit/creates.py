@@ -58,7 +58,7 @@ class Creates:
         draft.results.append((kind, key))
 
     def _new_object(self, index: int, operation: api_pb2.Operation) -> tuple[Kind, ApiObject, bool]:
-        """Return the complete and valid object; and whether its name was generated."""
+        """Return the complete and valid object, and whether its name was generated."""
         draft = self._draft
         new = from_any(operation.object)
         kind = draft.kind_of(new, index)
@@ -120,8 +120,8 @@ class Creates:
         self._draft.authorize_change(index, operation, kind, new, None)
 
     def _mutate_new(self, index: int, operation: api_pb2.Operation, kind: Kind, new: ApiObject) -> ApiObject:
-        """As in Kubernetes, webhooks see the object with its defaults and after the built-in admission, but
-        before it is validated."""
+        """Return the new object after the mutating webhooks and policies. As in Kubernetes, webhooks see the
+        object with its defaults and after the built-in admission, but before it is validated."""
         draft = self._draft
         assert draft.dynamic is not None
         defaults.set_defaults(new)

@@ -46,7 +46,7 @@ class DeferredCalls:
         self._pending: dict[Hashable, Callable[[], Awaitable[Any]]] = {}
 
     def begin_operation(self, index: int) -> None:
-        """From here on, `rng` gives what it gave for this operation in earlier builds."""
+        """Seed `rng` so that it gives what it gave for this operation in earlier builds."""
         self.rng.seed(self._seed + index)
 
     @property

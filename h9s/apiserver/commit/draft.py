@@ -91,7 +91,7 @@ class Draft:
 
     @cached_property
     def custom(self) -> CustomResources:
-        """Custom kinds and their objects. Only transactions that need them pay for this."""
+        """The custom kinds and their objects. Only transactions that need them pay for this."""
         context = self.context
         if context.extensions is None:
             raise InvalidError("this apiserver has no custom resources")
@@ -106,12 +106,12 @@ class Draft:
         )
 
     def kind_of(self, sent: ApiObject, index: int) -> Kind:
-        """Return the kind of an object; a custom one with its definition. Raises InvalidError."""
+        """Return the kind of an object. A custom kind comes with its definition. Raises InvalidError."""
         kind = kind_of(sent)
         return self.custom.kind(kind.group, kind.kind, index) if kind.is_custom else kind
 
     def steps(self, kind: Kind) -> KindSteps:
-        """Return what a write does to an object of this kind and not to all."""
+        """Return the steps of a write that depend on whether the kind is built in or custom."""
         return self.custom if kind.is_custom else _BUILT_IN_STEPS
 
     def generate_name(self, base: str, index: int, attempt: int) -> str:
@@ -164,8 +164,8 @@ class Draft:
     def check_extension(
         self, kind: Kind, new: ApiObject, old: ApiObject | None, index: int, *, status_only: bool = False
     ) -> None:
-        """The checks that may need a worker process: schemas and expressions. A policy gets its status, in
-        place. Raises InvalidError."""
+        """Make the checks that may need a worker process: schemas and expressions. A policy gets its status,
+        in place. Raises InvalidError."""
         self.steps(kind).check_object(kind, new, old, status_only=status_only)
         if isinstance(new, CustomResourceDefinition):
             self.custom.check_definition(new, cast("CustomResourceDefinition | None", old), index)
@@ -215,8 +215,8 @@ class Draft:
         self.warnings += (api_pb2.Warning(operation=index, message=each) for each in notes)
 
     def report_unserved(self, index: int) -> None:
-        """The same for the Ingress of an operation that gets no requests; after the last operation, which may
-        be its IngressClass."""
+        """Warn the caller, as `report_ignored_fields` does, if the Ingress of an operation gets no requests.
+        Call this after the last operation, which may be its IngressClass."""
         new, old = self.ingresses[index]
         self._report(kind_of(new), new, ingress_warnings(new, old, self.keys), index)
         if why := closed_warning(new, old, self.keys):

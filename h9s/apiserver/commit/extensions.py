@@ -41,8 +41,8 @@ class Extensions(NamedTuple):
     converter: Converter
 
     def snapshot(self) -> Extensions:
-        """Return the same for another thread. A build does not call workers and the converter: it notes
-        calls."""
+        """Return a copy for another thread. It shares the workers and the converter, because a build does not
+        call them: it only notes calls."""
         return self._replace(definitions=self.definitions.snapshot(), admission=self.admission.snapshot())
 
 
@@ -60,7 +60,8 @@ class Change:
 
 
 def answer_of(calls: DeferredCalls | None, key: Hashable, call: Callable[[], Awaitable[T]]) -> T:
-    """`DeferredCalls.answer`. A commit has no such calls until its first build has needed one."""
+    """Return what `DeferredCalls.answer` returns. `calls` is None until the commit's first build has needed a
+    call, and then this raises AnswerPendingError."""
     if calls is None:
         raise AnswerPendingError
     return calls.answer(key, call)
@@ -80,7 +81,7 @@ def require_valid_expressions(obj: ApiObject, *, workers: Workers, calls: Deferr
 def type_checking(
     policy: ValidatingAdmissionPolicy, custom: CustomKinds, *, workers: Workers, calls: DeferredCalls | None
 ) -> TypeChecking:
-    """That part of a valid policy's status. Raises AnswerPendingError."""
+    """Return the result of type checking, for the status of a valid policy. Raises AnswerPendingError."""
     result = TypeChecking()
     if subjects := matched_subjects(policy, custom):
         value, params = (
@@ -120,7 +121,7 @@ class AdmissionCalls:
         self._warnings = warnings
 
     def may_mutate(self, change: Change) -> bool:
-        """Return whether the rules of a mutating one match the change."""
+        """Return whether the rules of a mutating webhook or policy match the change."""
         return self._matches(change)[0]
 
     def mutate(self, change: Change) -> ApiObject | None:

@@ -58,6 +58,8 @@ def priority_of(caller: Identity, operations: Sequence[api_pb2.Operation]) -> Pr
 
 
 class _QueuedWrite(NamedTuple):
+    """A write that waits for its transaction to be built."""
+
     queued_at: float
     #: The number of operations, which decides how long it takes.
     size: int
@@ -88,7 +90,7 @@ class _Queue:
 
 
 class FlowControl:
-    """The queues of one replica. Belongs to one event loop."""
+    """The queues of one replica. They belong to one event loop."""
 
     def __init__(self, *, clock: Clock) -> None:
         self._clock = clock

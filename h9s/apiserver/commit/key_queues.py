@@ -35,7 +35,7 @@ class KeyQueues:
             asyncio.get_running_loop().call_soon(start)
 
     def dequeue(self, key: str) -> None:
-        """Remove the first of the queue, which is done, and start the next."""
+        """Remove the first commit of the key's queue, which is done, and start the next one."""
         queue = self._queues[key]
         queue.popleft()
         if queue:

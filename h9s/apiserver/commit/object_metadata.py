@@ -144,7 +144,8 @@ def _keep_created_with_node(new: core_pb2.Pod, old: core_pb2.Pod) -> None:
 
 
 def _keep_managed_fields(metadata: meta_pb2.ObjectMeta, before: meta_pb2.ObjectMeta) -> None:
-    """A client that does not know managed fields sends none, and must not remove them by that."""
+    """Keep the managed fields of `before` if the client sends none, in place. A client that does not know
+    managed fields must not remove them by that."""
     if not metadata.managed_fields:
         metadata.managed_fields.extend(before.managed_fields)
     elif _clears_managed_fields(metadata):
@@ -152,7 +153,7 @@ def _keep_managed_fields(metadata: meta_pb2.ObjectMeta, before: meta_pb2.ObjectM
 
 
 def _clears_managed_fields(metadata: meta_pb2.ObjectMeta) -> bool:
-    """Return whether they are `[{}]`, Kubernetes' way to ask for none."""
+    """Return whether the managed fields are `[{}]`, Kubernetes' way to ask for none."""
     return len(metadata.managed_fields) == 1 and not metadata.managed_fields[0].ByteSize()
 
 
@@ -178,14 +179,16 @@ def count_generation(kind: Kind, new: ApiObject, old: ApiObject) -> None:
 
 
 def count_secret_change(new: ApiObject, old: ApiObject | None) -> None:
-    """The same for a Secret's data, unlike in Kubernetes: controllers may not read the data itself."""
+    """Increase the generation of a Secret if its data changes, in place. Kubernetes does not, but here
+    controllers may not read the data itself."""
     if isinstance(new, config_pb2.Secret) and isinstance(old, config_pb2.Secret):
         new.metadata.generation = old.metadata.generation + (new.data != old.data)
 
 
 def keep_config_versions(new: ApiObject, old: ApiObject | None) -> None:
-    """Undo a change of this annotation, in place: an exported manifest has stale versions, which would cause
-    a rollout, and `replace` has none, which would hide a change."""
+    """Undo a change of the annotation with the versions of ConfigMaps and Secrets, in place. An exported
+    manifest has stale versions, which would cause a rollout, and `replace` has none, which would hide a
+    change."""
     if isinstance(new, Workload):
         new.metadata.annotations.pop(CONFIG_VERSIONS, None)
         if old is not None and (versions := old.metadata.annotations.get(CONFIG_VERSIONS)):
@@ -207,9 +210,9 @@ def note_schedule_change(new: ApiObject, old: ApiObject, now: Timestamp) -> None
 
 
 def with_status(old: ApiObject, new: ApiObject, *, keep_liveness: bool) -> ApiObject:
-    """`old` with the status of `new`. Not for custom objects.
+    """Return a copy of `old` with the status of `new`. This does not work for custom objects.
 
-    `keep_liveness`: a Node keeps the conditions that say which components are alive.
+    With `keep_liveness`, a Node keeps the conditions that say which components are alive.
     """
     merged = cast(Any, type(old)())
     merged.CopyFrom(old)
@@ -223,7 +226,7 @@ def with_status(old: ApiObject, new: ApiObject, *, keep_liveness: bool) -> ApiOb
 
 
 def with_owners(old: ApiObject, new: ApiObject) -> ApiObject:
-    """`old` with the owner references and finalizers of `new`."""
+    """Return a copy of `old` with the owner references and finalizers of `new`."""
     merged = copy.deepcopy(old)
     metadata = merged.metadata
     del metadata.owner_references[:]
@@ -235,7 +238,8 @@ def with_owners(old: ApiObject, new: ApiObject) -> ApiObject:
 def warning_event(
     about: ApiObject, reason: str, message: str, *, name: str, uid: str, now: Timestamp
 ) -> core_pb2.Event:
-    """Return the apiserver's warning about an object. That about a cluster-scoped one is in `default`."""
+    """Return the apiserver's warning about an object. A warning about a cluster-scoped object is in
+    `default`."""
     namespace = about.metadata.namespace or "default"
     return core_pb2.Event(
         metadata=meta_pb2.ObjectMeta(namespace=namespace, name=name, uid=uid, creation_timestamp=now),
@@ -328,13 +332,13 @@ def is_gone(target: ApiObject) -> bool:
 
 
 def lacks_pod_range(target: ApiObject) -> bool:
-    """Return whether it is a Node without a pod CIDR."""
+    """Return whether the object is a Node without a pod CIDR."""
     return isinstance(target, core_pb2.Node) and not target.spec.pod_cidr
 
 
 def _grace_seconds(target: ApiObject, operation: api_pb2.Operation) -> int:
-    """Return the grace period of a deletion: only for a pod on a node that has not ended yet. After that no
-    howbelet is needed to end it, and a lost node would delay the deletion for ever.
+    """Return the grace period of a deletion. Only a pod that is on a node and has not ended yet gets one.
+    After its end, no howbelet is needed to end it, and a lost node would delay the deletion for ever.
 
     0 removes the pod without a word from its node, where it may go on running. So unlike in Kubernetes, a pod
     that may be replaced gets 0 only from a DELETE that asks for it, which kubectl sends only with `--force`.

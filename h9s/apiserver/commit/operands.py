@@ -10,7 +10,8 @@ from h9s.api.objects import from_any
 
 
 class Operand(NamedTuple):
-    """A custom kind comes without its definition. The name is "" if it is to be generated."""
+    """The kind, namespace and name of the object that an operation is about. A custom kind comes without its
+    definition. The name is "" if it is to be generated."""
 
     kind: Kind
     namespace: str
@@ -18,7 +19,7 @@ class Operand(NamedTuple):
 
 
 def operand_of(operation: api_pb2.Operation) -> Operand:
-    """Raises InvalidError if there can be no such kind."""
+    """Return the object that the operation is about. Raises InvalidError if there can be no such kind."""
     if operation.verb in _WITH_OBJECT:
         sent = from_any(operation.object)
         return Operand(kind_of(sent), sent.metadata.namespace, sent.metadata.name)

@@ -98,7 +98,7 @@ class PendingCommits:
         self._timeout_check = loop.call_later(_TIMEOUT_CHECK_SECONDS, self._check_timeouts)
 
     def _check_timeouts(self) -> None:
-        """Answer all waiters whose deadline has passed. One timer for all of them: there are thousands."""
+        """Answer all waiters whose deadline has passed. They share one timer, because there are thousands."""
         now = self._clock.monotonic()
         for commit in list(self.by_seed.values()):
             expired = [on_done for deadline, on_done in commit.waiters if deadline <= now]

@@ -63,8 +63,8 @@ class ReadWriteSet:
         return bool(self._keys)
 
     def read(self, key: str, index: int) -> TrackedKey:
-        """Return the key, guarded from now on; read for operation `index` if it is read for the first
-        time."""
+        """Return the key, which is guarded from now on. If it is read for the first time, its guard is
+        reported for operation `index`."""
         tracked = self._keys.get(key)
         if tracked is None:
             tracked = self._keys[key] = TrackedKey(self._view.get(key), index)
@@ -72,23 +72,23 @@ class ReadWriteSet:
         return tracked
 
     def read_object(self, kind: Kind, namespace: str, name: str, index: int) -> TrackedKey:
-        """`read` for the key of an object."""
+        """Return the key of an object, as `read` does."""
         return self.read(object_key(kind, namespace, name), index)
 
     def peek(self, kind: Kind, namespace: str, name: str) -> bytes | None:
-        """Return the object's value after the operations so far. Adds no guard."""
+        """Return the object's value after the operations so far. This adds no guard."""
         key = object_key(kind, namespace, name)
         tracked = self._keys.get(key) or self._view.get(key)
         return None if tracked is None else tracked.value
 
     def exists(self, kind: Kind, namespace: str, name: str) -> bool:
-        """Return whether there is such an object after the operations so far. Adds no guard."""
+        """Return whether there is such an object after the operations so far. This adds no guard."""
         return self.peek(kind, namespace, name) is not None
 
     def scan_unguarded(self, kind: Kind, namespace: str) -> Iterator[tuple[str, bytes]]:
         """Yield the keys and values of a kind in a namespace after the operations so far.
 
-        Adds no guard: a caller that depends on an object calls `read` for it. Objects that others add
+        This adds no guard: a caller that depends on an object calls `read` for it. Objects that others add
         meanwhile are the caller's problem.
         """
         prefix = f"{kind.key_prefix}{namespace}/"
@@ -101,8 +101,8 @@ class ReadWriteSet:
                 yield key, tracked.value
 
     def any_key(self, kind: Kind) -> str | None:
-        """Return the key of some object of the kind, in any namespace, after the operations so far. Adds no
-        guard."""
+        """Return the key of some object of the kind, in any namespace, after the operations so far. This adds
+        no guard."""
         tracked = {key: each.value for key, each in self._keys.items() if key.startswith(kind.key_prefix)}
         stored = {
             found.key: found.value for found in self._view.scan(kind.key_prefix, limit=len(tracked) + 1)

@@ -56,7 +56,8 @@ class RetryResults:
         return self._visible(commit, revision, _results(commit, revision, changes, as_of))
 
     async def archived(self, commit: PendingCommit, revision: int) -> Committed:
-        """Return the same from the whole history; without objects if the revision is compacted."""
+        """Return the result of a revision from the whole history. It has no objects if the revision is
+        compacted."""
         _authorize(commit.request.operations, commit.caller)
         results = await self._store.read_history(lambda past: self._read_archive(past, commit, revision))
         return self._visible(commit, revision, results)

@@ -67,14 +67,14 @@ BuildSteps: TypeAlias = Generator[None, None, Prepared]
 
 
 def build_transaction(operations: Sequence[api_pb2.Operation], view: View, context: Context) -> Prepared:
-    """One transaction with all of the operations, or the first error."""
+    """Return one transaction with all of the operations, or the first error."""
     return run_steps(build_in_steps(operations, view, context))
 
 
 def needs_pauses(
     operations: Sequence[api_pb2.Operation], weights: Sequence[int] = (), *, has_calls: bool
 ) -> bool:
-    """Return whether building all of them at once could stop the event loop for too long."""
+    """Return whether building all operations at once could stop the event loop for too long."""
     if (weight := sum(weights)) > HEAVY and (weight > STEP_WEIGHT or max(weights) > HEAVY):
         return True
     if len(operations) > (_STEP_OPERATIONS_WITH_CALLS if has_calls else _MAX_UNINTERRUPTED_OPERATIONS):
@@ -104,8 +104,9 @@ def run_steps(steps: BuildSteps) -> Prepared:
 def build_in_steps(
     operations: Sequence[api_pb2.Operation], view: View, context: Context, weights: Sequence[int] = ()
 ) -> BuildSteps:
-    """`build_transaction` with a pause after every few operations. The view does not change meanwhile; the
-    guards show whether the store did. Raises AnswerPendingError if it has to run again after some calls."""
+    """Build the transaction as `build_transaction` does, with a pause after every few operations. The view
+    does not change meanwhile; the guards show whether the store did. Raises AnswerPendingError if it has to
+    run again after some calls."""
     draft = Draft(view, context)
     creates = Creates(draft)
     calls, index, spent = context.calls, 0, 0

@@ -146,8 +146,8 @@ def _updated(
     *,
     has_revision: bool,
 ) -> ApiObject:
-    """Return what the operation takes from `sent`, with the rest of `old` and with defaults. May be
-    `sent`."""
+    """Return what the operation takes from `sent`, with the rest of `old` and with defaults. The result may
+    be `sent` itself."""
     if operation.verb == _UPDATE_STATUS:
         keep_liveness = draft.context.caller.role == ROLE_NODE
         new = draft.steps(kind).with_status(kind, old, sent, keep_liveness)

@@ -37,7 +37,8 @@ def visible_results(
 
     As in Kubernetes, whoever creates or updates an object sees it. Other results need the permission `get`,
     and so do all that are replayed: their operations need not be those that succeeded. For these it raises
-    ForbiddenError if the operations are not allowed. `replayed_in`: the present state, if they are replayed.
+    ForbiddenError if the operations are not allowed. `replayed_in` is the present state, if the results are
+    replayed.
     """
     if len(results) > 1:
         results = _bounded(operations, results)
@@ -68,8 +69,9 @@ def visible_results(
 def _bounded(
     operations: Sequence[api_pb2.Operation], results: Sequence[OperationResult]
 ) -> Sequence[OperationResult]:
-    """Without the custom objects beyond the size of a list's page, unless the caller has sent them. A small
-    commit that deletes a hundred can have an answer of 150 MB, which no client would take."""
+    """Return the results without the custom objects beyond the size of a list's page, unless the caller has
+    sent them. A small commit that deletes a hundred can have an answer of 150 MB, which no client would
+    take."""
     bounded, size = list(results), 0
     for index, result in enumerate(results):
         if result.type_url == CUSTOM_OBJECT_URL and operations[index].verb not in (_Op.CREATE, _Op.UPDATE):

@@ -25,7 +25,7 @@ _SHORT_LENGTHS = bytes(range(_SHORT))
 
 
 def weight_of(operation: api_pb2.Operation, view: View) -> int:
-    """That of the sent or of the stored object, whichever is more."""
+    """Return the weight of the sent or of the stored object, whichever is more."""
     sent = _weight(operation.object.value)
     if sent > HEAVY or operation.verb == api_pb2.Operation.CREATE:
         return sent
@@ -38,13 +38,15 @@ def weight_of(operation: api_pb2.Operation, view: View) -> int:
 
 
 def _weight(value: bytes) -> int:
-    """Counts its texts and messages, and some more: each is long, or has a byte with a short length."""
+    """Estimate the number of texts and messages in a serialized object. Each is long, or has a byte with a
+    short length; some other bytes are counted too."""
     long = len(value) // _SHORT
     return long if long > HEAVY else long + len(value) - len(value.translate(None, _SHORT_LENGTHS))
 
 
 def count_parts(whole: Message, *, enough: float = math.inf) -> int:
-    """Return the messages in its lists, at any depth. Stops counting when they are more than `enough`."""
+    """Return the number of messages in the lists of `whole`, at any depth. Counting stops when they are more
+    than `enough`."""
     count, waiting = 0, [whole]
     while waiting:
         for field, value in waiting.pop().ListFields():

@@ -47,7 +47,7 @@ def new_incarnation(rng: random.Random) -> int:
 def initialize(data_dir: Path, *, cluster_id: str, replica_id: str, incarnation: int = 0) -> None:
     """Mark an empty or missing folder as this replica's. Raises UsageError if it is used already.
 
-    `incarnation`: 0 for a founding member; for one that joins, or comes back without its data, a new one.
+    `incarnation` is 0 for a founding member. One that joins, or comes back without its data, needs a new one.
     """
     require_empty(data_dir)
     create(data_dir)
@@ -143,7 +143,8 @@ def locked(data_dir: Path) -> Iterator[None]:
 
 
 def set_aside(data_dir: Path, *, name: str, but: str = "") -> Path:
-    """Move all but the identity, the audit log and `but` to a subfolder; return that. Raises UsageError."""
+    """Move all but the identity, the audit log and `but` to a subfolder, and return its path. Raises
+    UsageError."""
     target = data_dir / SET_ASIDE / name
     with usage_error_from_os(f"cannot set the content of {data_dir} aside"):
         target.mkdir(parents=True, exist_ok=True)

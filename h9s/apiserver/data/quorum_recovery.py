@@ -53,7 +53,7 @@ def recover(
 ) -> tuple[int, Path]:
     """Replace the replica's data by that of a new cluster with it as the only member, as `identity`.
 
-    Returns the revision at which the new cluster continues, and the place of the old data. If it is
+    Return the revision at which the new cluster continues, and the place of the old data. If it is
     interrupted, the replica has a new incarnation without a vote, and `finish_interrupted` can finish it.
     Raises UsageError.
     """
@@ -84,7 +84,7 @@ def recover(
 
 
 def finish_interrupted(folder: Path, identity: DataIdentity, *, clock: Clock) -> bool:
-    """Finish an interrupted `recover`. Returns whether there was one. Raises UsageError."""
+    """Finish an interrupted `recover`. Return whether there was one. Raises UsageError."""
     snapshots = folder / _NEW / SNAPSHOTS
     if not snapshots.is_dir():
         return False
@@ -103,7 +103,8 @@ def finish_interrupted(folder: Path, identity: DataIdentity, *, clock: Clock) ->
 
 
 def _replace_data(folder: Path, clock: Clock) -> Path:
-    """Move the old data away and the new data to its place; snapshots last, since they have the members."""
+    """Move the old data away and the new data to its place. The snapshots come last, since they have the
+    members."""
     new, aside = folder / _NEW, folder / data_dir.SET_ASIDE
     if (new / JOURNAL).is_dir():
         aside = data_dir.set_aside(folder, name=timestamp(clock), but=_NEW)

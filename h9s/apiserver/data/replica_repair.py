@@ -33,7 +33,7 @@ log = logging.getLogger(__name__)
 def discard_data(
     folder: Path, *, clock: Clock, rng: random.Random, wipe: bool = False, suffix: str = ""
 ) -> tuple[int, Path | None]:
-    """Give the data folder a new incarnation and move its data away. Returns the incarnation and the new
+    """Give the data folder a new incarnation and move its data away. Return the incarnation and the new
     place.
 
     With `wipe` the old data is deleted. `suffix` ends the name of its place. Raises UsageError.
@@ -50,7 +50,7 @@ def discard_data(
 
 
 def timestamp(clock: Clock) -> str:
-    """Now, as a file name that sorts by time."""
+    """Return the present time as a file name that sorts by time."""
     return datetime.datetime.fromtimestamp(clock.wall(), tz=datetime.UTC).strftime("%Y%m%dT%H%M%S.%fZ")
 
 

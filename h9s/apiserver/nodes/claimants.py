@@ -62,7 +62,7 @@ class _Probe:
 
 
 class Claimants:
-    """The check of one replica."""
+    """Checks, on one replica, whether another machine already answers with the name that a daemon claims."""
 
     def __init__(self, store: Store, ask: AskForCertificate, *, cluster_id: str, clock: Clock) -> None:
         self._store, self._ask, self._clock = store, ask, clock
@@ -113,7 +113,8 @@ class Claimants:
         return new.task
 
     def _ports(self, name: str, holder: _Holder) -> list[tuple[str, str]]:
-        """Return a server also answers while its howbelet restarts, or waits for Docker."""
+        """Return the addresses at which the holder may answer, each with the name in its certificate. A
+        server also answers at its peer address while its howbelet restarts, or waits for Docker."""
         ports = {holder.address: holder.server_name}
         for each in self._store.status().replicas:
             if each.id == name and host_of(each.api_address) == host_of(each.peer_address) == holder.host:
@@ -121,7 +122,8 @@ class Claimants:
         return list(ports.items())
 
     def _is_of(self, name: str, certificate: bytes) -> bool:
-        """Return a restored cluster takes over the names of the machines that it replaces."""
+        """Return whether the certificate has this name and is of this cluster's generation. A restored
+        cluster takes over the names of the machines that it replaces."""
         is_own = generations.of_certificate(certificate) == self._generation
         return is_own and pki.Identity.of_certificate(certificate).name == name
 

@@ -34,7 +34,7 @@ _PREFIX = collection_prefix(NODE)
 
 
 class _Component(NamedTuple):
-    """The condition that says whether it reports, and the consequences if it does not."""
+    """The condition that says whether a component reports, and the consequence if it does not."""
 
     condition: str
     consequence: str
@@ -58,7 +58,7 @@ class _Report(NamedTuple):
 
 
 class _Node(NamedTuple):
-    """A stored Node. `states`: by component, the status and message of its condition, if there is one."""
+    """A stored Node. `states` has the status and message of each component's condition, if there is one."""
 
     found: KeyValue
     name: str
@@ -91,10 +91,10 @@ def _without_ingress(found: KeyValue) -> api_pb2.Operation:
 def changed_conditions(
     states: Mapping[str, tuple[str, str]], reported: Mapping[str, _Report], *, now: float, fresh: bool
 ) -> list[meta_pb2.Condition]:
-    """Return the conditions of a node that change. Pure.
+    """Return the conditions of a node that change. This does no I/O.
 
-    `states`: by component, the status and message of its condition. `reported`: by component, its last
-    report. `fresh`: the leader is new, so a missing report means nothing yet.
+    `states` has the status and message of each component's condition, and `reported` its last report. With
+    `fresh`, the leader is new, so a missing report means nothing yet.
     """
     changes = []
     for name, component in _COMPONENTS.items():
@@ -135,13 +135,13 @@ class ComponentMonitor:
         self._found: list[KeyValue] = []
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Check the nodes periodically, until cancelled."""
         while True:
             await self.check()
             await sleep_until_next(_INTERVAL_SECONDS)
 
     async def check(self) -> None:
-        """Commit the conditions that change. Does nothing on a follower."""
+        """Commit the conditions that change. A follower does nothing."""
         now = self._clock.monotonic()
         leadership = self._store.leadership()
         # A leader that was blocked has missed reports, so it starts anew.
@@ -166,7 +166,8 @@ class ComponentMonitor:
                     await self._commit(node.found, _without_ingress(node.found), ())
 
     def _record(self, problems: Mapping[str, str], now: float) -> None:
-        """`problems`: by component and nodes, as in "howbe-proxy/n1,n2". Forgets nodes without reports."""
+        """Record the reports, and forget the nodes without any. The keys of `problems` name a component and
+        its nodes, as in "howbe-proxy/n1,n2"."""
         for name, problem in problems.items():
             component, _, nodes = name.partition("/")
             for node in nodes.split(","):

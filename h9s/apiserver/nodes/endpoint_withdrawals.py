@@ -17,7 +17,7 @@ _MAX_PODS = 20_000
 
 
 class _Proxy(NamedTuple):
-    """The revision up to which it has applied all slices, and the time of its last report."""
+    """The revision up to which a proxy has applied all slices, and the time of its last report."""
 
     applied_revision: int
     reported_at: float
@@ -28,7 +28,7 @@ class EndpointWithdrawals:
     """The ready pods, the revisions at which others ceased to be ready, and the progress of the proxies."""
 
     def __init__(self, *, silence_seconds: float) -> None:
-        """`silence_seconds`: how long a proxy is active after its last report."""
+        """Begin without slices and proxies. A proxy is active for `silence_seconds` after its last report."""
         self._silence_seconds = silence_seconds
         #: By slice: the uids of its ready pods.
         self._slices: dict[str, frozenset[str]] = {}
@@ -56,7 +56,7 @@ class EndpointWithdrawals:
                 self._record_unready(uid, revision)
 
     def update_slice(self, key: str, current: services_pb2.EndpointSlice | None, revision: int) -> None:
-        """A slice has changed to `current` at `revision`; None: it was deleted."""
+        """Record that a slice has changed to `current` at `revision`. `current` is None if it was deleted."""
         before = self._slices.pop(key, frozenset())
         after = frozenset[str]()
         if current is not None:
@@ -81,7 +81,7 @@ class EndpointWithdrawals:
     # -- proxies
 
     def reset_proxies(self, *, now: float) -> None:
-        """This replica has become the leader: proxies report here from now on."""
+        """Forget all proxies, because this replica has become the leader. They report here from now on."""
         self._proxies.clear()
         self._warmed_up_at = now + self._silence_seconds
 
@@ -94,7 +94,7 @@ class EndpointWithdrawals:
         return self._proxies[name].problem
 
     def active_proxies(self, *, now: float) -> Mapping[str, int]:
-        """Return the applied revision of each active proxy. Forgets all others."""
+        """Return the applied revision of each active proxy, and forget all other proxies."""
         for name in [name for name, proxy in self._proxies.items() if now >= self._expires_at(proxy)]:
             del self._proxies[name]
         return {name: proxy.applied_revision for name, proxy in self._proxies.items()}
@@ -102,8 +102,8 @@ class EndpointWithdrawals:
     # -- withdrawn pods
 
     def withdrawn(self, uids: Iterable[str], *, now: float) -> dict[str, int]:
-        """Return those of the pods that are withdrawn, with the revision since which they are not ready; 0:
-        no known slice ever had the pod as ready."""
+        """Return those of the pods that are withdrawn, with the revision since which they are not ready. That
+        is 0 if no known slice ever had the pod as ready."""
         applied = min(self.active_proxies(now=now).values(), default=None)
         found = {}
         for uid in uids:
@@ -115,7 +115,8 @@ class EndpointWithdrawals:
         return found
 
     def next_change(self, *, now: float) -> float | None:
-        """When a pod may become withdrawn although nothing is reported; None: never."""
+        """Return when a pod may become withdrawn although nothing is reported, or None if that cannot
+        happen."""
         times = [self._expires_at(proxy) for proxy in self._proxies.values()]
         if now < self._warmed_up_at:
             times.append(self._warmed_up_at)
@@ -126,7 +127,7 @@ class EndpointWithdrawals:
 
 
 def _pods(slice_: services_pb2.EndpointSlice) -> dict[str, bool]:
-    """By uid: whether the slice has the pod as ready and not terminating."""
+    """Return, by uid, whether the slice has each pod as ready and not terminating."""
     found: dict[str, bool] = {}
     for endpoint in slice_.endpoints:
         if uid := endpoint.target_ref.uid:

@@ -83,7 +83,7 @@ class HeartbeatStreams:
                 self._changed.set()
 
     async def _read(self, node_name: str, requests: AsyncIterator[api_pb2.HeartbeatRequest]) -> str:
-        """Read until the howbelet ends the stream. Returns the field of a report that says why."""
+        """Read until the howbelet ends the stream. Return the field of a report that says why."""
         while True:
             try:
                 async with time_limit(_MAX_MISSED_MESSAGES * self.interval):
@@ -96,7 +96,7 @@ class HeartbeatStreams:
                 return "stopping" if request.stopping else "unhealthy"
 
     async def run(self) -> NoReturn:
-        """Report until cancelled."""
+        """Report the nodes to the leader, until cancelled."""
         while True:
             self._changed.clear()
             await self._report()
@@ -124,7 +124,7 @@ class HeartbeatStreams:
             self._end(name, not_found(NODE, "", name))
 
     async def _deliver(self, report: api_pb2.HeartbeatReport) -> Sequence[str]:
-        """Send the report to the leader, which may be this replica. Returns the nodes without a Node
+        """Send the report to the leader, which may be this replica. Return the nodes without a Node
         object."""
         leadership = self._store.leadership()
         if leadership.leader_id in ("", leadership.replica_id):
@@ -143,7 +143,7 @@ class HeartbeatStreams:
 
     def _follow_leader(self, leadership: Leadership) -> None:
         """Stop waiting for a leader that was replaced. If it hangs, the wait would last for the whole grace
-        period that the new one gives the nodes."""
+        period that the new leader gives the nodes."""
         if self._delivery is None:
             return
         receiver, limit = self._delivery

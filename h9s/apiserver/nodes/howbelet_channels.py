@@ -40,7 +40,7 @@ _Answer = TypeVar("_Answer")
 
 
 class HowbeletChannels:
-    """Channels by address, kept open. Without a CA there is no TLS."""
+    """The channels to howbelets, by address. They are kept open. Without a CA, there is no TLS."""
 
     def __init__(self, *, ca: bytes, credential: Credential) -> None:
         self.config = ClientConfig(servers=(), ca=ca, certificate=credential.certificate, key=credential.key)
@@ -55,8 +55,8 @@ class HowbeletChannels:
         self._retired.add(channels.values())
 
     def to(self, address: str, *, bulk: bool = False) -> grpc.aio.Channel:
-        """Return the channel to "host:port"; it connects when it is used. `bulk`: the one for sending files,
-        which waits longer for a busy machine."""
+        """Return the channel to "host:port"; it connects when it is used. With `bulk`, return the channel for
+        sending files, which waits longer for a busy machine."""
         channel = self._channels.get((address, bulk))
         if channel is None:
             options = BULK_OPTIONS if bulk else ()
@@ -81,8 +81,8 @@ class HowbeletChannels:
 
     @asynccontextmanager
     async def awaiting_answer(self, node: core_pb2.Node, patience: Patience) -> AsyncIterator[None]:
-        """The block waits for a message from the node's howbelet, on the channel for files. Raises
-        UnavailableError in it if the howbelet hangs."""
+        """Watch the node's howbelet while the `with` block waits for a message from it on the channel for
+        files. Raises UnavailableError in the block if the howbelet hangs."""
         address = address_of(node)
         try:
             async with self._hangs.waiting_for(address, patience):
@@ -95,7 +95,8 @@ class HowbeletChannels:
         self._hangs.heard(address)
 
     async def _check_health(self, address: str) -> None:
-        """Howbelets do not have this service, but it is their event loop that says so."""
+        """Call gRPC's health service to see whether the howbelet answers. Howbelets do not have this service,
+        but it is their event loop that says so."""
         health = health_pb2_grpc.HealthStub(self.to(address, bulk=True))
         try:
             await health.Check(health_pb2.HealthCheckRequest(), timeout=QUESTION_SECONDS)
@@ -103,7 +104,7 @@ class HowbeletChannels:
             raise error_of_call(error, address) from error
 
     async def try_connecting(self, address: str, on_handshake: Callable[[], None]) -> None:
-        """Return when a howbelet has answered a call on a new connection. Has no timeout."""
+        """Return when a howbelet has answered a call on a new connection. There is no timeout."""
         async with open_channel(address, self.config, target_name=HOWBELET_NAME) as channel:
             await channel.channel_ready()
             on_handshake()
@@ -112,7 +113,7 @@ class HowbeletChannels:
                 await health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest())
 
     async def close(self) -> None:
-        """Close them all."""
+        """Close all channels."""
         self._hangs.close()
         channels, self._channels = self._channels, {}
         for channel in channels.values():
@@ -125,8 +126,8 @@ def _has_tunnel() -> bool:
 
 
 async def _connect(host: str, port: int) -> asyncio.StreamWriter:
-    """Raises OSError, also after the timeout. Connecting takes several rounds of the event loop, so with a
-    single timer, one pause of this process would make every machine look lost."""
+    """Open a TCP connection. Raises OSError, also after the timeout. Connecting takes several rounds of the
+    event loop, so with a single timer, one pause of this process would make every machine look lost."""
     connecting = asyncio.create_task(asyncio.open_connection(host, port))
     try:
         for _ in range(_WAITS):

@@ -93,12 +93,12 @@ class _Node:
 
     @property
     def awaits_first_result(self) -> bool:
-        """Whether it is being probed, and no probe has ended since its last heartbeat."""
+        """Whether the node is being probed, and no probe has ended since its last heartbeat."""
         return self.last_result < self.last_heartbeat < self.last_probe
 
     @property
     def is_alive(self) -> bool:
-        """Whether it sends heartbeats and its connection is open."""
+        """Whether the node sends heartbeats and its connection is open."""
         return self.has_heartbeat and not self.is_disconnected
 
 
@@ -114,7 +114,7 @@ class NodeHealth:
         self._held_up_at = float("-inf")
 
     def heartbeat(self, name: str, *, now: float) -> bool:
-        """Record a heartbeat. Returns whether the node was not alive before."""
+        """Record a heartbeat, and return whether the node was not alive before."""
         node = self._nodes.get(name)
         if node is not None and node.is_alive:
             node.last_heartbeat = now
@@ -156,7 +156,7 @@ class NodeHealth:
         self._nodes.clear()
 
     def keep_only(self, names: Iterable[str]) -> None:
-        """Forget all other nodes."""
+        """Forget all nodes but these."""
         for gone in self._nodes.keys() - set(names):
             del self._nodes[gone]
 
@@ -203,8 +203,8 @@ class NodeHealth:
             )
 
     def next_condition(self, name: str, ready: tuple[str, str], *, now: float) -> ReadyCondition | None:
-        """Return the new condition Ready of a node, or None if it does not change. `ready`: the status and
-        reason of the stored one, "" if there is none."""
+        """Return the new condition Ready of a node, or None if it does not change. `ready` has the status and
+        reason of the stored condition, which are "" if there is none."""
         node = self._nodes.get(name)
         if ready == _READY and node is not None and node.is_alive and now < node.deadline:
             # Nearly always, of nearly all: quick.
@@ -213,12 +213,13 @@ class NodeHealth:
         return condition if condition is not None and condition[:2] != ready else None
 
     def stable_until(self, now: float) -> float:
-        """Until when `next_condition` and `nodes_to_probe`, both called at `now`, have no new result, unless
-        something is recorded or a stored condition changes."""
+        """Return until when `next_condition` and `nodes_to_probe`, both called at `now`, have no new result,
+        unless something is recorded or a stored condition changes."""
         return min((self._stable_until(node, now) for node in self._nodes.values()), default=now)
 
     def silence(self, name: str, *, now: float) -> float:
-        """Seconds since the node's last heartbeat; without one, since it was first seen."""
+        """Return the seconds since the node's last heartbeat, or since it was first seen if it has sent
+        none."""
         return now - self._node(name, now).last_heartbeat
 
     def count_alive(self) -> int:

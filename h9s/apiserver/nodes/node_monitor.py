@@ -45,7 +45,8 @@ class Prober(Protocol):
     """Finds out whether a node's howbelet or machine is up."""
 
     async def probe(self, node: core_pb2.Node) -> ProbeResult:
-        """Takes two seconds at most, unless this process is held up. Raises nothing."""
+        """Probe the node. The call takes two seconds at most, unless this process is held up, and raises
+        nothing."""
         ...
 
 
@@ -65,7 +66,7 @@ class NodeMonitor:
         grace_period: float,
         prober: Prober | None = None,
     ) -> None:
-        """`prober`: without one, nodes without heartbeats are lost."""
+        """Prepare to watch the nodes. Without a `prober`, nodes without heartbeats are lost."""
         self._store = store
         self._committer = committer
         self._clock = clock
@@ -99,7 +100,7 @@ class NodeMonitor:
         self._check_soon()
 
     def report(self, report: api_pb2.HeartbeatReport) -> list[str]:
-        """Record what a replica has received. Returns the nodes without a Node object. Raises
+        """Record what a replica has received. Return the nodes without a Node object. Raises
         NotLeaderError."""
         require_leading(self._store.leadership())
         metrics.HEARTBEATS.inc(len(report.alive))
@@ -138,7 +139,7 @@ class NodeMonitor:
                 probe.cancel()
 
     async def check(self) -> None:
-        """Check every node and commit the conditions that change. Does nothing on a follower."""
+        """Check every node and commit the conditions that change. A follower does nothing."""
         now = self._now()
         if now - self._listened > _LATE * self._interval:
             self._node_health.held_up(now=now)
@@ -178,7 +179,7 @@ class NodeMonitor:
         )
 
     def _now(self) -> float:
-        """Seconds for which this replica has received heartbeats."""
+        """Return the seconds for which this replica has received heartbeats."""
         since = self._clock.monotonic() - self._checked_at
         return self._listened + min(since, _MAX_PAUSE * self._interval)
 
@@ -214,7 +215,8 @@ class NodeMonitor:
         return known[1]
 
     def _last_heartbeat(self, found: KeyValue, ready: ReadyCondition) -> int:
-        """In seconds since 1970. Of a node that was silent before, an earlier leader may know better."""
+        """Return the time of the node's last heartbeat, in seconds since 1970. If the node was silent before,
+        an earlier leader may know it better."""
         node = core_pb2.Node.FromString(found.value)
         if HOWBELET_READY in (ready.reason, self._ready_condition(found)[1]):
             return int(self._clock.wall() - self._node_health.silence(node.metadata.name, now=self._now()))

@@ -19,11 +19,12 @@ class OtherProxies:
         self._until: dict[str, float] = {}
 
     def note(self, namespaces: Iterable[str], *, now: float) -> None:
-        """A gateway has these watches now."""
+        """Record that a gateway watches the endpoints of these namespaces now."""
         self._until = {name: until for name, until in self._until.items() if now < until}
         self._until |= dict.fromkeys(namespaces, now + _MEMORY_SECONDS)
 
     def lag(self, namespace: str, *, now: float) -> float:
-        """For a pod of this namespace."""
+        """Return for how many seconds such proxies may still send traffic to a withdrawn pod of this
+        namespace."""
         is_watched = any(now < self._until.get(name, now) for name in (namespace, ""))
         return LAG_SECONDS if is_watched else 0.0

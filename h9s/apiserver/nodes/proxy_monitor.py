@@ -63,7 +63,7 @@ class ProxyMonitor:
                 self._timer.cancel()
 
     async def _pause(self) -> None:
-        """While no caller waits, read changes in larger batches."""
+        """Wait a little while no caller waits, so that changes are read in larger batches."""
         if self._waiting:
             return
         self._has_waiter.clear()
@@ -82,11 +82,12 @@ class ProxyMonitor:
         self._answer_waiters()
 
     def note_other_proxies(self, namespaces: Iterable[str]) -> None:
-        """Record that proxies that do not report watch endpoints in these namespaces; "": in all."""
+        """Record that proxies that do not report watch endpoints in these namespaces. "" stands for all."""
         self._others.note(namespaces, now=self._clock.monotonic())
 
     def lag_of_other_proxies(self, namespace: str) -> float:
-        """For how many seconds they may still send traffic to a pod that was just withdrawn."""
+        """Return for how many seconds proxies that do not report may still send traffic to a pod that was
+        just withdrawn."""
         return self._others.lag(namespace, now=self._clock.monotonic())
 
     def active_proxies(self) -> Mapping[str, int]:
@@ -98,8 +99,8 @@ class ProxyMonitor:
         return {name: self._withdrawals.problem(name) for name in self.active_proxies()}
 
     async def wait_until_withdrawn(self, uid: str) -> int:
-        """Wait until no proxy sends traffic to the pod. Returns the revision since which the pod is not
-        ready, or the current one if no slice had it. Raises NotLeaderError, also if the leadership is lost
+        """Wait until no proxy sends traffic to the pod. Return the revision since which the pod is not ready,
+        or the current one if no slice had it. Raises NotLeaderError, also if the leadership is lost
         meanwhile."""
         self.require_leader()
         # The answer must include everything that was stored before the call.
@@ -142,7 +143,8 @@ class ProxyMonitor:
                 self._revision = revision
 
     def _set_leadership(self, leadership: Leadership) -> None:
-        """On a lost leadership, callers must ask the new leader."""
+        """Follow a change of the leadership. If it is lost, tell the waiting callers to ask the new
+        leader."""
         if not leadership.ready:
             self._term = 0
             for future in self._waiting:

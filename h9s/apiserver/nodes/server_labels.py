@@ -36,7 +36,7 @@ _CHECK_SECONDS = 20
 
 
 async def keep_server_labels(store: Store, committer: Committer, clock: Clock) -> NoReturn:
-    """Acts on the leader. Runs until cancelled."""
+    """Label the servers that lack the label, whenever this replica leads, until cancelled."""
     nodes = DecodedObjects(Node)
     while True:
         await sleep_until_next(_CHECK_SECONDS)

@@ -44,7 +44,7 @@ class Grant(NamedTuple):
 async def authorize(
     provider: Provider, redirect_uri: str, *, offline: bool, rng: random.Random
 ) -> AskProviderResponse:
-    """Return where to send the browser. `offline`: ask for a refresh token."""
+    """Return where to send the browser. With `offline`, ask for a refresh token."""
     state, verifier = _text(rng.randbytes(16)), _text(rng.randbytes(32))
     scopes = await scopes_of(provider, offline=offline)
     query = {
@@ -117,14 +117,14 @@ async def poll(provider: Provider, device_code: str, verifier: str = "") -> Gran
 
 
 async def refresh(provider: Provider, refresh_token: str) -> Grant:
-    """New tokens. The refresh token stays unless the provider replaces it."""
+    """Return new tokens. The refresh token stays unless the provider replaces it."""
     form = {"grant_type": "refresh_token", "refresh_token": refresh_token}
     grant = await _grant(provider, await provider.post(_TOKEN_ENDPOINT, form))
     return grant._replace(refresh_token=grant.refresh_token or refresh_token)
 
 
 async def try_client(provider: Provider) -> list[str]:
-    """Check keys, endpoints, client and secret, as far as that goes without a person. Returns warnings."""
+    """Check keys, endpoints, client and secret, as far as that goes without a person. Return the warnings."""
     # A provider checks the client before the code.
     form = {"grant_type": "authorization_code", "code": "trial", "redirect_uri": "http://localhost:8000"}
     answer = await provider.post(_TOKEN_ENDPOINT, form | {"code_verifier": _hash("trial")})
@@ -145,7 +145,8 @@ async def try_client(provider: Provider) -> list[str]:
 
 
 async def scopes_of(provider: Provider, *, offline: bool) -> list[str]:
-    """Return those of the setting, or the usual ones. Some providers refuse a scope that they do not have."""
+    """Return the scopes of the setting, or the usual ones. Some providers refuse a scope that they do not
+    have."""
     supported = (await provider.metadata()).get("scopes_supported")
     supported = supported if isinstance(supported, list) else ["email", "profile", _OFFLINE]
     wanted = provider.setting.scopes or [each for each in _USUAL_SCOPES if each in supported]
@@ -167,7 +168,8 @@ async def _device_problem(provider: Provider) -> str:
 
 
 def _is_entra(metadata: Mapping[str, object]) -> bool:
-    """Only its discovery document has this entry, whichever of Microsoft's clouds it is in."""
+    """Return whether the provider is Microsoft Entra. Only its discovery document has this entry, whichever
+    of Microsoft's clouds it is in."""
     return "cloud_instance_name" in metadata
 
 

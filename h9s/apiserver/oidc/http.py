@@ -29,7 +29,8 @@ class Answer(NamedTuple):
 
     @property
     def refuses_client(self) -> bool:
-        """Whether it objects to the client. Pocket ID has a sentence in place of the standard's codes."""
+        """Whether the answer objects to the client. Pocket ID has a sentence in place of the standard's
+        codes."""
         error = str(self.document.get("error"))
         return error in ("invalid_client", "unauthorized_client") or "secret" in error
 
@@ -40,12 +41,13 @@ class Http(Protocol):
     async def request(
         self, url: str, form: Mapping[str, str] | None = None, *, authorization: str = ""
     ) -> Answer:
-        """Return a GET, or a POST of the form. Raises ProviderError."""
+        """Send a GET, or a POST of the form, and return the answer. Raises ProviderError."""
         ...
 
 
 class Https:
-    """Trusts the authorities in `ca` (PEM), or else the machine's. Follows no redirect."""
+    """Reaches a provider over HTTPS, and follows no redirect. It trusts the authorities in `ca` (PEM), or
+    else the machine's."""
 
     def __init__(self, ca: str) -> None:
         self._ca = ca
@@ -54,7 +56,7 @@ class Https:
     async def request(
         self, url: str, form: Mapping[str, str] | None = None, *, authorization: str = ""
     ) -> Answer:
-        """Return a GET, or a POST of the form. Raises ProviderError."""
+        """Send a GET, or a POST of the form, and return the answer. Raises ProviderError."""
         if self._context is None:
             self._context = await asyncio.to_thread(self._prepare)
         import aiohttp
@@ -96,7 +98,8 @@ class Https:
         return Answer(answer.status, document if isinstance(document, dict) else {})
 
     def _prepare(self) -> ssl.SSLContext:
-        """Takes too long for a turn of the event loop."""
+        """Import the libraries, and return the TLS context. This takes too long for a turn of the event
+        loop."""
         for module in ("aiohttp", "jwt"):
             importlib.import_module(module)
         try:

@@ -32,7 +32,7 @@ _VERIFIED = "email_verified"
 
 
 class UnknownKeyError(UnauthenticatedError):
-    """None of the keys has signed the token. The provider may have new ones."""
+    """The token is not signed by any of the known keys. The provider may have new ones."""
 
 
 class Key(NamedTuple):
@@ -63,7 +63,7 @@ def keys_in(key_set: Mapping[str, Any]) -> list[Key]:
 
 
 def issuer_of(text: str) -> object:
-    """Whose the token claims to be; None if it is no JWT."""
+    """Return the issuer that the token claims to have, or None if it is no JWT."""
     import jwt
 
     if len(text) > MAX_TOKEN_BYTES:
@@ -120,7 +120,8 @@ def _checked(claims: dict[str, Any], setting: Oidc) -> dict[str, Any]:
 
 
 def user_of(claims: Mapping[str, Any], setting: Oidc, *, uid: str) -> Identity:
-    """Return the user of verified claims. `uid`: of the setting's Secret. Raises UnauthenticatedError."""
+    """Return the user of verified claims. `uid` is that of the setting's Secret. Raises
+    UnauthenticatedError."""
     name = claims.get(setting.username_claim)
     if not _is_name(name):
         raise UnauthenticatedError(

@@ -46,7 +46,8 @@ class IdToken(NamedTuple):
 
 
 class Provider:
-    """`uid`: of the setting's Secret."""
+    """One OpenID Connect provider, with its keys and the tokens that they have verified. `uid` is that of the
+    setting's Secret."""
 
     def __init__(self, setting: Oidc, *, uid: str, http: Http, clock: Clock) -> None:
         self.setting = setting
@@ -140,7 +141,8 @@ class Provider:
             self._requests -= 1
 
     async def _claims(self, text: str, *, pause: float) -> dict[str, Any]:
-        """For an unknown key, it fetches the keys again if they are at least `pause` seconds old."""
+        """Return the verified claims of a token. For an unknown key, fetch the keys again if they are at
+        least `pause` seconds old."""
         try:
             return id_tokens.verified_claims(text, self._keys, self.setting)
         except id_tokens.UnknownKeyError:

@@ -25,7 +25,7 @@ _BARRIER_SECONDS = 5.0
 
 
 class CurrentProvider:
-    """Follows the state of one replica."""
+    """The provider that the setting names, in the state that one replica has applied."""
 
     def __init__(self, store: Store, *, encryption: SecretEncryption, tokens: Tokens, clock: Clock) -> None:
         self._tokens = tokens
@@ -35,7 +35,8 @@ class CurrentProvider:
         self._known: tuple[int, Provider] | None = None
 
     def get(self) -> Provider | None:
-        """None if the cluster has none. Raises UnauthenticatedError if the setting is not valid."""
+        """Return the provider, or None if the cluster has none. Raises UnauthenticatedError if the setting is
+        not valid."""
         view = self._store.view()
         stored = view.get(_KEY)
         if stored is None:

@@ -62,7 +62,8 @@ class ReadAccess:
         is_history: bool = False,
         timeout: float,
     ) -> Read:
-        """Raises ForbiddenError, and InvalidError for an unknown kind or a bad field selector."""
+        """Authorize a read, and return it. Raises ForbiddenError, and InvalidError for an unknown kind or a
+        bad field selector."""
         if caller.role == ROLE_USER and key.ByteSize() + len(labels) + len(fields) > _MAX_QUERY_BYTES:
             raise InvalidError(f"names and selectors have more than {_MAX_QUERY_BYTES} bytes together")
         is_custom = is_custom_group(key.group)
@@ -79,8 +80,8 @@ class ReadAccess:
 
     async def begin_history(self, caller: Identity, namespace: str, *, timeout: float) -> list[Read]:
         """Return the reads of the history of each kind that the caller may list in the namespace ("":
-        everywhere); one without a kind if it may list all. Raises ForbiddenError if it may not read the
-        history there."""
+        everywhere). If it may list all kinds, return one read without a kind. Raises ForbiddenError if it may
+        not read the history there."""
         if caller.role != ROLE_USER or caller.request is not None:
             return [await self.begin(caller, "list", api_pb2.ObjectKey(), is_history=True, timeout=timeout)]
         authorizer = self._authorizer

@@ -46,7 +46,7 @@ class CustomObjectReads:
         self._jobs: dict[_CacheKey, asyncio.Task[_Texts]] = {}
 
     async def content_texts(self, found: KeyValue, paths: frozenset[str]) -> _Texts:
-        """These fields of a stored object. Raises the errors of `Workers.run`."""
+        """Return the texts of these fields of a stored object. Raises the errors of `Workers.run`."""
         key = found.key, found.mod_revision, paths
         if key not in self._cached and len(found.value) <= _INLINE_BYTES:
             await self.budget.take(len(found.value))
@@ -122,5 +122,6 @@ def _content_texts(value: bytes, paths: frozenset[str]) -> _Texts:
 
 
 def _shortened(text: str) -> str:
-    """Equal for equal texts only. A field can have a megabyte, which the cache must not hold."""
+    """Return a short text that is equal only for equal texts. A field can have a megabyte, which the cache
+    must not hold."""
     return text if len(text) < _MAX_TEXT_LENGTH else hashlib.sha256(text.encode()).hexdigest()

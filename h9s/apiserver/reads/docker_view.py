@@ -49,7 +49,7 @@ class DockerViewReader:
         self._parts: dict[str, tuple[list[Mapping[str, KeyValue]], DockerViewPart]] = {}
 
     def shown_namespaces(self, view: View) -> list[str]:
-        """Return the names of those that are not confined."""
+        """Return the names of the namespaces that are not confined."""
         return [each.metadata.name for each in self._namespaces.at(view) if not is_confined(each.metadata)]
 
     async def read(self, view: View) -> list[DockerViewPart]:
@@ -155,8 +155,11 @@ def _inferred(
 
 
 def _docker_labels(metadata: ObjectMeta) -> dict[str, str]:
-    """Tools keep whole manifests in annotations. Their names have a prefix, which Docker's labels rarely
-    have."""
+    """Return the labels and annotations that the view shows as Docker's labels.
+
+    Tools keep whole manifests in annotations. Those are left out: their names have a prefix, which Docker's
+    labels rarely have.
+    """
     found = {key: value for key, value in metadata.labels.items() if not _OF_THE_CLUSTER.match(key)}
     return found | {
         key: value

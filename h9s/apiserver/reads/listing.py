@@ -43,7 +43,8 @@ class ContinueToken(NamedTuple):
 
     @classmethod
     def decode(cls, text: str, *, selection: Selection) -> ContinueToken:
-        """Raises InvalidError for a damaged token, or one of another list."""
+        """Return the token that `encode` has made into this text. Raises InvalidError for a damaged token, or
+        one of another list."""
         try:
             plain = base64.b64decode(text, altchars=b"-_", validate=True).decode()
             revision, _, last_key = plain.partition(" ")
@@ -101,7 +102,7 @@ async def fill_page(
 ) -> None:
     """Put the selected objects after the key `after` into `response`, decrypted; at most `limit` (0: all).
 
-    Sets the continue token where there is more. `version_of` gives what to list in place of a stored value.
+    Set the continue token where there is more. `version_of` gives what to list in place of a stored value.
     """
     response.revision = view.revision
     remaining, size = limit or -1, 0
@@ -137,7 +138,7 @@ async def fill_page(
 
 
 def write_object(target: api_pb2.Object, found: KeyValue) -> None:
-    """Copy the stored bytes and their revisions."""
+    """Copy the stored bytes and their revisions into the message."""
     value = target.value
     value.type_url = type_url_of_key(found.key)
     value.value = found.value

@@ -30,7 +30,8 @@ class PresentSecrets:
         return self._store.view().get(found.key) if found.key.startswith(SECRET.key_prefix) else found
 
     def require_present(self, found: KeyValue) -> KeyValue:
-        """For a list at a revision. Raises CompactedError, after which clients list the present."""
+        """Return `found` if it is still the stored version, for a list at a revision. Otherwise raise
+        CompactedError, after which clients list the present."""
         if (present := self.present(found)) is None or present.mod_revision != found.mod_revision:
             raise CompactedError(
                 'Secrets have changed since: their past values need "get" on "secrethistory" in "h9s.io"'
@@ -38,7 +39,7 @@ class PresentSecrets:
         return found
 
     def is_past(self, stored: api_pb2.Object) -> bool:
-        """Return whether it is a version of a Secret that has been replaced or deleted."""
+        """Return whether `stored` is a version of a Secret that has been replaced or deleted."""
         if stored.value.type_url != SECRET.type_url:
             return False
         metadata = _decoded(stored).metadata
@@ -46,9 +47,9 @@ class PresentSecrets:
         return present is None or present.mod_revision != stored.mod_revision
 
     def filter_events(self, response: api_pb2.WatchResponse, *, keep_all: bool = False) -> None:
-        """In place, for a watch that starts in the past. Replaced versions are left out, since a controller
-        would take one without values for the truth; deletions have only the metadata. With `keep_all`,
-        replaced versions stay, without values."""
+        """Remove past values of Secrets from the events of a watch that starts in the past, in place.
+        Replaced versions are left out, since a controller would take one without values for the truth;
+        deletions have only the metadata. With `keep_all`, replaced versions stay, without values."""
         for index in reversed(range(len(response.events))):
             event = response.events[index]
             stored = event.object

@@ -43,7 +43,8 @@ class PermittedReads:
         authorizer: Authorizer,
         access: ReadAccess,
     ) -> None:
-        """`keys` name the kinds. Raises InvalidError, and ForbiddenError for nodes and components."""
+        """Decide what the caller may read of the kinds that `keys` name. Raises InvalidError, and
+        ForbiddenError for nodes and components."""
         if caller.role not in USER_ROLES:
             raise forbidden(caller, "ask for only what it may read")
         if len(keys) > len(KINDS) or any(key.namespace or key.name for key in keys):
@@ -55,8 +56,8 @@ class PermittedReads:
         self._reads = self._permitted()
 
     def for_list(self, revision: int) -> Selection | None:
-        """Return the objects of the one kind that the caller may see at `revision` (0: now). None: its
-        permissions allow none. Writes the audit log."""
+        """Return the objects of the one kind that the caller may see at `revision` (0: now). Return None if
+        its permissions allow none. This writes the audit log."""
         access = self._access
         reads = [read for read in self._reads if not revision or access.may_look_back(read, revision)]
         if not reads:
@@ -66,7 +67,8 @@ class PermittedReads:
         return _Collections(self._kinds[0].key_prefix, visible)
 
     def for_watch(self, after_revision: int) -> Selection:
-        """Return the objects of all kinds. Writes the audit log. Raises CompactedError, UnavailableError."""
+        """Return the objects of all kinds. This writes the audit log. Raises CompactedError,
+        UnavailableError."""
         if after_revision > self._decided_at:
             # The watch would skip the changes of permissions in between.
             raise UnavailableError(f"this replica has not applied revision {after_revision} yet")
@@ -76,8 +78,8 @@ class PermittedReads:
         return _Collections("/", self._reads)
 
     def require_unchanged(self, change: Change) -> None:
-        """For each change that a watch passes. Raises CompactedError if the caller has to list again,
-        because the change may have given it more or less to see."""
+        """Raise CompactedError if the caller has to list again, because the change may have given it more or
+        less to see. Call this for each change that a watch passes."""
         caller = self._caller
         if caller.role != ROLE_USER:
             return
@@ -126,7 +128,7 @@ class PermittedReads:
         return Read(self._caller, self._verb, key, kind, selected="", is_history=False)
 
     def _record(self) -> None:
-        """One line for a kind, however many namespaces it is read in."""
+        """Write one line to the audit log for each kind, however many namespaces it is read in."""
         by_kind: dict[Kind | None, Read] = {}
         for read in self._reads:
             assert read.kind is not None
@@ -136,7 +138,7 @@ class PermittedReads:
 
 
 class _Collections(Selection):
-    """The objects of some reads."""
+    """The selection of the objects that any of several reads covers."""
 
     __slots__ = ("_prefixes",)
 

@@ -58,10 +58,12 @@ class ObjectCache:
 class Selection:
     """What a caller has asked for and may read.
 
-    `prefix`: of all keys; with `exact`, the only key. `selects`: whether a value is selected; None: all are.
-    `node_name`: only pods of this node are selected; "": the node does not matter. `kind`: None for all;
-    a watch of a custom one ends with its definition. `custom`: selects custom objects in place of
-    `selects`; None if there are none, or outside the event loop.
+    - `prefix` begins all keys. With `exact`, it is the only key.
+    - `selects` tells whether a value is selected. If it is None, all are.
+    - `node_name`, unless it is "", is the node whose pods alone are selected.
+    - `kind` is None for all kinds. A watch of a custom kind ends with its definition.
+    - `custom` selects custom objects in place of `selects`. It is None if there are none, and outside the
+      event loop.
     """
 
     __slots__ = (
@@ -91,7 +93,8 @@ class Selection:
         kind: Kind | None = None,
         custom: CustomObjectFilter | None = None,
     ) -> None:
-        """`hidden`: prefixes of keys that the caller may not read. `hides_custom`: nor any custom objects."""
+        """Make the selection. `hidden` has the prefixes of keys that the caller may not read. With
+        `hides_custom`, it may not read any custom objects either."""
         self._hides_custom = hides_custom
         self.metadata_only = metadata_only
         self.for_notifier = for_notifier
@@ -151,7 +154,7 @@ def select(
     kind: Kind | None = None,
     metadata_only: bool = False,
 ) -> Selection:
-    """Return the selection of a List or Watch that is authorized. `kind`: that of the key, if it may be a
+    """Return the selection of a List or Watch that is authorized. `kind` is that of the key, if it may be a
     custom one. Raises InvalidError."""
     label_selector, field_selector = Selector.parse(labels), FieldSelector.parse(fields)
     kind = kind or (kind_by(key.group, key.kind) if key.kind else None)
@@ -194,7 +197,8 @@ def is_custom_key(key: str) -> bool:
 
 
 def key_prefixes(key: str) -> tuple[str, str]:
-    """`/core/Pod/default/web` -> `/core/Pod/`, `/core/Pod/default/`: the prefixes that a watch may have."""
+    """Return the prefixes that a watch of the key may have, such as `/core/Pod/` and `/core/Pod/default/` for
+    `/core/Pod/default/web`."""
     kind_end = key.index("/", key.index("/", 1) + 1) + 1
     return key[:kind_end], key[: key.rindex("/") + 1]
 

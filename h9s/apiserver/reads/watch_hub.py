@@ -52,9 +52,12 @@ class Watcher:
         authorize: Callable[[], None] | None = None,
         check: Callable[[Change], None] | None = None,
     ) -> None:
-        """`bookmark_periods`: after how many of the hub's periods without a response a bookmark is due.
-        `authorize` raises if the permission for the watch is gone. `check` is called with each change that
-        the cursor passes, selected or not, and may raise too."""
+        """Place the cursor after `after_revision`.
+
+        A bookmark is due after `bookmark_periods` of the hub's periods without a response. `authorize` raises
+        if the permission for the watch is gone. `check` is called with each change that the cursor passes,
+        selected or not, and may raise too.
+        """
         self.authorize = authorize
         self._check = check
         kind = selection.kind
@@ -105,13 +108,13 @@ class Watcher:
                 await self._wait()
 
     def notify(self, revision: int) -> None:
-        """Something that the watch may select has changed at `revision`."""
+        """Record that something that the watch may select has changed at `revision`."""
         if not self._next_revision and revision > self.revision:
             self._next_revision = revision
             self.wake()
 
     def request_bookmark(self) -> None:
-        """A period has passed: send a bookmark if one is due and there is no event."""
+        """Count a period that has passed, and have a bookmark sent if one is due and there is no event."""
         self._silent_periods += 1
         if self._silent_periods > self._bookmark_periods:
             self._bookmark_due = True
@@ -173,7 +176,7 @@ class Watcher:
     async def _fill(
         self, response: api_pb2.WatchResponse, records: Sequence[tuple[int, tuple[Change, ...]]]
     ) -> bool:
-        """Add the records to the response until it is full. Returns whether it has all of them."""
+        """Add the records to the response until it is full. Return whether it has all of them."""
         size, selection = 0, self._selection
         custom = selection.custom
         for revision, changes in records:
@@ -210,8 +213,8 @@ class Watcher:
         current: KeyValue | None,
         before: KeyValue | None,
     ) -> int:
-        """Add the event of a change, given those of its two values that are selected. Returns the size of
-        the value in bytes.
+        """Add the event of a change, given those of its two values that are selected. Return the size of the
+        value in bytes.
 
         An object that comes into the selection is ADDED, one that leaves it is DELETED.
         """
@@ -286,7 +289,8 @@ class WatchHub:
         authorize: Callable[[], None] | None = None,
         check: Callable[[Change], None] | None = None,
     ) -> Iterator[Watcher]:
-        """A watcher of the changes after `after_revision`, which this replica need not have applied yet."""
+        """Yield a watcher of the changes after `after_revision`, which this replica need not have applied
+        yet."""
         periods = min_bookmark_seconds / self._bookmark_seconds
         watcher = Watcher(
             self,
@@ -363,7 +367,7 @@ class WatchHub:
                 watcher.notify(revision)
 
     async def _authorize_again(self) -> None:
-        """End also idle watches whose permission is gone."""
+        """Check the permissions of the watches again, so that idle ones also end when theirs is gone."""
         while True:
             await self._roles_changed.wait()
             self._roles_changed.clear()
@@ -375,7 +379,7 @@ class WatchHub:
             await asyncio.sleep(_AUTHORIZE_SECONDS)
 
     async def _send_bookmarks(self) -> None:
-        """One bookmark for every watcher in each period, in batches that are spread over it."""
+        """Request one bookmark of every watcher in each period, in batches that are spread over it."""
         while True:
             self._leaderless_periods = (
                 0 if self.store.leadership().leader_id else self._leaderless_periods + 1
@@ -395,11 +399,11 @@ class WatchHub:
 class CurrentVersionFilter:
     """Filters a watch of one object for a caller that may not read its old versions.
 
-    Also a watch that resumes gets no version from before its start but the current one.
+    Even a watch that resumes gets no version from before its start but the current one.
     """
 
     def __init__(self, view: View, key: str) -> None:
-        """`view`: the state at the start of the watch."""
+        """Note the current version of `key` in `view`, which is the state at the start of the watch."""
         found = view.get(key)
         self._first = view.revision + 1 if found is None else found.mod_revision
 
@@ -428,5 +432,6 @@ def _nodes_of(change: Change) -> set[str]:
 
 @bounded_cache(4096)
 def _node_name(pod: bytes) -> str:
-    """Cached: the current value of a change is the previous value of the next."""
+    """Return the node of a stored pod. The result is cached, because the current value of a change is the
+    previous value of the next."""
     return core_pb2.Pod.FromString(pod).spec.node_name

@@ -36,7 +36,8 @@ _DESCRIPTIONS_PER_TURN = 100
 
 @dataclass(kw_only=True, eq=False)
 class AccessService(Service, access_pb2_grpc.AccessServicer):
-    """Answers for this replica. A read barrier makes new objects count at once."""
+    """Issues credentials, and reviews tokens and permissions, on this replica. A read barrier makes new
+    objects count at once."""
 
     credentials: Credentials
     tokens: Tokens
@@ -115,7 +116,7 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
     async def ReviewScrape(
         self, request: access_pb2.ReviewScrapeRequest, caller: Identity, context: ServicerContext
     ) -> access_pb2.ReviewScrapeResponse:
-        """Whether a token's holder may read the metrics of the calling node."""
+        """Return whether a token's holder may read the metrics of the calling node."""
         authorize_serving(caller)
         await self.store.read_barrier(timeout=self.timeout(context))
         try:
@@ -147,7 +148,7 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
     async def ReviewAccess(
         self, request: access_pb2.ReviewAccessRequest, caller: Identity, context: ServicerContext
     ) -> access_pb2.ReviewAccessResponse:
-        """Whether the caller, or the user of the request, has a permission."""
+        """Return whether the caller, or the user of the request, has a permission."""
         _require_short(request.ByteSize())
         user = caller
         if request.HasField("user"):
@@ -192,7 +193,7 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
         return response
 
     async def _authorize(self, caller: Identity, needed: Attributes, context: ServicerContext) -> None:
-        """For admins, and for users with the permission."""
+        """Raise ForbiddenError unless the caller is an admin, or a user with the permission."""
         if caller.role == ROLE_USER:
             await self.authorize(caller, needed, context)
         elif caller.role != ROLE_ADMIN:

@@ -49,7 +49,7 @@ class CallAuthenticator(Validator, Protocol):
     """Identifies callers."""
 
     async def authenticate(self, context: ServicerContext) -> Identity:
-        """For whom the call is made. Raises UnauthenticatedError, ForbiddenError."""
+        """Return the identity for which the call is made. Raises UnauthenticatedError, ForbiddenError."""
         ...
 
     async def renewed(self, caller: Identity) -> Identity:

@@ -63,7 +63,7 @@ _TOKEN_KIND = kind_of(cluster_pb2.JoinToken)
 
 @dataclass(kw_only=True, eq=False)
 class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
-    """Answers for this replica. Join tokens are created by the leader."""
+    """Answers questions about the cluster as this replica knows it. Join tokens are created by the leader."""
 
     committer: Committer
     hub: WatchHub
@@ -94,7 +94,8 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
         return response
 
     def _add_hangs(self, response: cluster_pb2.ClusterStatusResponse) -> None:
-        """A server without pods has no Node that could show the hangs of its processes."""
+        """Add the hangs of this server's processes to the status. A server without pods has no Node that
+        could show them."""
         supervision = SUPERVISION.get()
         if supervision is None or supervision.has_node:
             return
@@ -106,7 +107,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
     async def Backup(  # type: ignore[override]  # grpc.aio also takes coroutines that write
         self, request: cluster_pb2.BackupRequest, caller: Identity, context: ServicerContext
     ) -> None:
-        """The whole state at one revision, in records."""
+        """Send the whole state at one revision, in records."""
         authorize_backup(caller)
         self.store.require_current()
         if not request.stale_ok:
@@ -125,7 +126,8 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
     async def CreateJoinToken(
         self, request: cluster_pb2.CreateJoinTokenRequest, caller: Identity, context: ServicerContext
     ) -> cluster_pb2.CreateJoinTokenResponse:
-        """Return a new token. Only the answer contains its secret; the store has a hash. Leader only."""
+        """Return a new token. Only the answer contains its secret; the store has a hash. Only the leader
+        serves this."""
         authorize_join_tokens(caller)
         if not self.join_addresses:
             raise UnsupportedError("no apiserver of this cluster has a joinAddress in its configuration")
@@ -190,7 +192,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
     async def AnnounceGateway(
         self, request: cluster_pb2.AnnounceGatewayRequest, caller: Identity, _context: ServicerContext
     ) -> cluster_pb2.AnnounceGatewayResponse:
-        """Return a gateway serves, or stops. Leader only."""
+        """Record that a gateway serves, or stops. Only the leader serves this."""
         authorize_announcement(caller)
         host, _, port = request.address.rpartition(":")
         if not is_address(request.address) or not (address := await resolve(host)):
@@ -203,7 +205,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
     async def KeepAlive(
         self, request: cluster_pb2.KeepAliveRequest, caller: Identity, _context: ServicerContext
     ) -> cluster_pb2.KeepAliveResponse:
-        """Return the holder of an identity lease still runs. Leader only."""
+        """Record that the holder of an identity lease still runs. Only the leader serves this."""
         authorize_keep_alive(caller, request.lease)
         return cluster_pb2.KeepAliveResponse(held=self.identity_leases.keep_alive(request.lease))
 

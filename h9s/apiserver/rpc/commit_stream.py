@@ -42,7 +42,8 @@ Authenticate = Callable[[Identity], Awaitable[Identity]]
 
 
 class CommitStreamSession:
-    """One stream. Every Commit that was read is carried out, even if the stream breaks."""
+    """The server's side of one CommitStream. Every Commit that was read is carried out, even if the stream
+    breaks."""
 
     def __init__(
         self,
@@ -53,8 +54,8 @@ class CommitStreamSession:
         authenticate: Authenticate | None = None,
         admit: Callable[[], None] = lambda: None,
     ) -> None:
-        """`authenticate`: is asked for each Commit of a user or a session. `admit`: is called for each
-        message, and ends the stream if it raises."""
+        """Prepare to serve the stream. `authenticate` is asked for each Commit of a user or a session.
+        `admit` is called for each message, and ends the stream if it raises."""
         self._admit = admit
         self._committer = committer
         self._caller = caller
@@ -102,8 +103,8 @@ class CommitStreamSession:
                     await self._can_read.wait()
 
     def _on_read_all(self, reading: asyncio.Task[None]) -> None:
-        """`run` raises the error of `reading`. If the call is over already, nobody does: retrieve the error
-        here, so that asyncio does not log it."""
+        """Wake `run`, which raises the error of `reading`. If the call is over already, nobody raises it, so
+        retrieve it here to keep asyncio from logging it."""
         if not reading.cancelled():
             reading.exception()
         self._progress.set()

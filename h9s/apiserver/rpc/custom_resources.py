@@ -28,7 +28,8 @@ class CustomResourcesService(Service, extensions_pb2_grpc.CustomResourcesService
     async def Convert(
         self, request: extensions_pb2.ConvertRequest, caller: Identity, context: ServicerContext
     ) -> extensions_pb2.ConvertResponse:
-        """For callers who may read or write the objects. Raises AdmissionError if the webhook fails."""
+        """Return the objects in another version, to callers who may read or write them. Raises AdmissionError
+        if the webhook fails."""
         objects = request.objects
         if not objects:
             return extensions_pb2.ConvertResponse()

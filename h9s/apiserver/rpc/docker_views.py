@@ -36,7 +36,8 @@ _READ_VIEW = Attributes("list", OWN_GROUP, docker_view.RESOURCE)
 
 @dataclass(kw_only=True, eq=False)
 class DockerViewsService(Service, docker_view_pb2_grpc.DockerViewsServicer):
-    """Any replica answers, behind a read barrier: an old state would bring back pods that are gone."""
+    """Shows the stacks as Docker would. Any replica answers, but behind a read barrier, because an old state
+    would bring back pods that are gone."""
 
     reader: DockerViewReader
 
@@ -44,8 +45,8 @@ class DockerViewsService(Service, docker_view_pb2_grpc.DockerViewsServicer):
     async def ReadDockerView(
         self, request: ReadDockerViewRequest, caller: Identity, context: ServicerContext
     ) -> DockerView:
-        """Raises RefusedError if the pod's namespace is confined, or its ServiceAccount may not read the
-        view."""
+        """Return what the docker.sock of a pod shows. Raises RefusedError if the pod's namespace is confined,
+        or its ServiceAccount may not read the view."""
         authorize_docker_view(caller, request.node_name)
         view = await self.current_view(context)
         pod = require(view, Pod, request.namespace, request.pod)
@@ -74,7 +75,8 @@ class DockerViewsService(Service, docker_view_pb2_grpc.DockerViewsServicer):
     async def FindProxies(
         self, request: FindProxiesRequest, caller: Identity, context: ServicerContext
     ) -> FindProxiesResponse:
-        """Editors can write any record, so a proxy counts as running only if its stack may read the view."""
+        """Return the proxies that a deploy of the stack has to know about. Editors can write any record, so a
+        proxy counts as running only if its stack may read the view."""
         # Every deploy needs this right, and viewers lack it.
         await self.authorize(caller, Attributes.of_kind("list", kind_of(Secret), request.namespace), context)
         view = await self.current_view(context)
@@ -105,7 +107,8 @@ class DockerViewsService(Service, docker_view_pb2_grpc.DockerViewsServicer):
         return answer
 
     def _may_read(self, view: View, namespace: str, account: str) -> bool:
-        """No binding gives the view to a confined namespace: it may be left over from an earlier one."""
+        """Return whether the ServiceAccount exists and may read the view. No binding gives the view to a
+        confined namespace, because the binding may be left over from an earlier one."""
         if _is_confined(view, namespace):
             return False
         user = Identity(
@@ -123,7 +126,7 @@ def _is_confined(view: View, namespace: str) -> bool:
 
 
 def _hide_other_stacks(answer: FindProxiesResponse) -> None:
-    """Remove, in place, what a confined stack has no use for. It keeps the guards of the proxies' entry
+    """Remove, in place, what a confined stack has no use for. It keeps the protections of the proxies' entry
     points, because its Ingresses must apply them."""
     answer.has_namesake = False
     for proxy in answer.proxies:

@@ -47,7 +47,8 @@ LOOK_SECONDS = 15.0
 
 @dataclass(kw_only=True, eq=False)
 class HostFoldersService(Service, host_folders_pb2_grpc.HostFoldersServicer):
-    """Whoever may run a pod with a hostPath could look at that path on each node anyway."""
+    """Asks the nodes which host folders they have. Whoever may run a pod with a hostPath could look at that
+    path on each node anyway."""
 
     committer: Committer
     channels: HowbeletChannels
@@ -56,7 +57,8 @@ class HostFoldersService(Service, host_folders_pb2_grpc.HostFoldersServicer):
     async def FindFolders(
         self, request: FindFoldersRequest, caller: Identity, context: ServicerContext
     ) -> FindFoldersResponse:
-        """Raises what the creation of one of the pods would raise."""
+        """Return which nodes have the host folders of a stack's pods. Raises what the creation of one of the
+        pods would raise."""
         await self.authorize(caller, Attributes.of_kind("create", POD, request.namespace), context)
         paths = sorted({path for pod in request.pods for path in host_folders.data_paths(pod.spec)})
         if len(request.pods) > MAX_PODS or len(paths) > MAX_PATHS:
@@ -89,7 +91,8 @@ class HostFoldersService(Service, host_folders_pb2_grpc.HostFoldersServicer):
     async def _require_admitted(
         self, pod: Pod, namespace: str, caller: Identity, view: View, context: ServicerContext
     ) -> None:
-        """A dry run asks roles, pod security, policies and webhooks, as the pod itself would."""
+        """Raise what the creation of the pod would raise, except for an exceeded quota. A dry run asks roles,
+        pod security, policies and webhooks, as the pod itself would."""
         trial = copy.deepcopy(pod)
         trial.metadata.namespace, trial.metadata.name, trial.metadata.generate_name = namespace, "", "look-"
         # With it, a claim could take the place of a hostPath before that is judged.

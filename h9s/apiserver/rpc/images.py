@@ -38,7 +38,7 @@ class _Receiver:
         self._call = images_pb2_grpc.ImagesStub(channels.to(self._address, bulk=True)).UploadImage()
 
     async def exchange(self, request: UploadImageRequest | None) -> UploadImageResponse | H9sError:
-        """Return the answer to a request; to None, the first one."""
+        """Return the howbelet's answer to a request, or its first answer if `request` is None."""
         try:
             async with (
                 time_limit(_CHECK_SECONDS if request and request.end else _CHUNK_SECONDS),
@@ -86,7 +86,8 @@ class _Upload:
         self._require_receivers()
 
     async def send(self, request: UploadImageRequest) -> UploadImageResponse:
-        """Raises InvalidError for a bad archive, and RefusedError when no node is left."""
+        """Send the request to all remaining nodes, and return the first successful answer. Raises
+        InvalidError for a bad archive, and RefusedError when no node is left."""
         receivers = list(self._receivers)
         answers = await asyncio.gather(*(receiver.exchange(request) for receiver in receivers))
         for receiver, answer in zip(receivers, answers, strict=True):
@@ -109,7 +110,7 @@ class _Upload:
 
 @dataclass(kw_only=True, eq=False)
 class ImagesService(Service, images_pb2_grpc.ImagesServicer):
-    """Any replica serves it."""
+    """Passes uploaded image archives on to howbelets. Any replica serves it."""
 
     channels: HowbeletChannels
 

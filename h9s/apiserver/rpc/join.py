@@ -48,7 +48,8 @@ _ANONYMOUS = Identity(name="", role="h9s:joining")
 
 
 class AnonymousAuthenticator:
-    """Callers have no certificate: all get the same identity, which has no rights."""
+    """The authenticator for callers without a certificate. All of them get the same identity, which has no
+    rights."""
 
     async def authenticate(self, _context: ServicerContext) -> Identity:
         """Return the anonymous identity."""
@@ -58,14 +59,14 @@ class AnonymousAuthenticator:
         return None
 
     async def renewed(self, caller: Identity) -> Identity:
-        """It never changes."""
+        """Return the caller as it is, because the anonymous identity never changes."""
         return caller
 
     async def confirm(self, _caller: Identity) -> None:
-        """It never ends."""
+        """Do nothing, because the anonymous identity never ends."""
 
     def require_valid(self, _caller: Identity) -> None:
-        """It never ends."""
+        """Do nothing, because the anonymous identity never ends."""
 
 
 @dataclass(kw_only=True, eq=False)

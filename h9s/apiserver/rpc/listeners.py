@@ -27,7 +27,7 @@ AddServices = Callable[[Any], None]
 
 
 class Listeners:
-    """The servers of one address. `port`: the real one, also if the address has port 0."""
+    """The servers of one address. `port` is the real port, even if the address has port 0."""
 
     def __init__(
         self,
@@ -39,7 +39,8 @@ class Listeners:
         add_services: AddServices,
         servers: int = _SERVERS,
     ) -> None:
-        """`field`: the name of the address in the configuration. `credentials`: creates those of one server.
+        """Open the port for all servers. `field` is the name of the address in the configuration.
+        `credentials` creates the credentials of one server.
 
         Raises UsageError if the address is not available.
         """
@@ -76,7 +77,7 @@ class _Unregistered:
         self.add_generic_rpc_handlers = server.add_generic_rpc_handlers
 
     def add_registered_method_handlers(self, service: str, handlers: object) -> None:
-        """Ignored: generated code adds generic handlers too."""
+        """Ignore the handlers, because generated code adds generic handlers too."""
 
 
 def _require_free(address: str) -> None:

@@ -37,13 +37,14 @@ class MemberAdministration(Protocol):
         ...
 
     async def transfer(self, replica_id: str = "") -> None:
-        """Transfer the leadership; "": to any other replica."""
+        """Transfer the leadership to that replica, or to any other if `replica_id` is ""."""
         ...
 
 
 @dataclass(kw_only=True, eq=False)
 class MembersService(Service, cluster_pb2_grpc.MembersServicer):
-    """Without `administration` (a store in memory) every change raises UnsupportedError."""
+    """Adds, promotes and removes replicas. Without `administration`, as for a store in memory, every change
+    raises UnsupportedError."""
 
     administration: MemberAdministration | None
 
@@ -108,7 +109,8 @@ class MembersService(Service, cluster_pb2_grpc.MembersServicer):
 
     @contextmanager
     def _for(self, caller: Identity, method: str, replica_id: str) -> Iterator[MemberAdministration]:
-        """Authorizes a change, and writes its outcome to the audit log."""
+        """Authorize a change, yield the administration that makes it, and write the outcome to the audit
+        log."""
         authorize_members(caller)
         if self.administration is None:
             raise UnsupportedError("this apiserver's store has no other members")

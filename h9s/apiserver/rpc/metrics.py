@@ -23,7 +23,8 @@ _TIMEOUT_SECONDS = 4.0
 
 @dataclass(kw_only=True, eq=False)
 class MetricsService(Service, api_pb2_grpc.MetricsServicer):
-    """Asks all howbelets at once. One that does not answer does not hold up the others."""
+    """Asks all howbelets at once for what they measure. One that does not answer does not hold up the
+    others."""
 
     channels: HowbeletChannels
 
@@ -31,9 +32,9 @@ class MetricsService(Service, api_pb2_grpc.MetricsServicer):
     async def Usage(
         self, request: api_pb2.UsageRequest, caller: Identity, context: ServicerContext
     ) -> api_pb2.UsageResponse:
-        """Return what nodes and pods use. Raises NotFoundError for a node that there is not.
+        """Return what nodes and pods use. Raises NotFoundError for a node that does not exist.
 
-        A user gets the pods, the nodes or both, as its permissions are.
+        A user gets the pods, the nodes or both, as its permissions allow.
         """
         decide = partial(self._authorize, caller, request)
         sees_pods, sees_nodes = await self.authorizer.confirmed(caller, decide, timeout=self.timeout(context))
@@ -65,7 +66,8 @@ class MetricsService(Service, api_pb2_grpc.MetricsServicer):
         return response
 
     def _authorize(self, caller: Identity, request: api_pb2.UsageRequest) -> tuple[bool, bool]:
-        """Whether the caller may see pods, and nodes. Raises ForbiddenError if neither."""
+        """Return whether the caller may see pods, and whether it may see nodes. Raises ForbiddenError if it
+        may see neither."""
         if caller.role != ROLE_USER:
             authorize_pod_access(caller, "measure")
             return True, True

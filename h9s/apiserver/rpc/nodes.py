@@ -34,8 +34,8 @@ class NodesService(Service, api_pb2_grpc.NodesServicer):
     async def Heartbeat(
         self, request: api_pb2.HeartbeatRequest, caller: Identity, _context: ServicerContext
     ) -> api_pb2.HeartbeatResponse:
-        """One heartbeat, or the news that the node shuts down. Raises NotFoundError if there is no Node
-        object yet."""
+        """Record one heartbeat, or the news that the node shuts down. Raises NotFoundError if there is no
+        Node object yet."""
         authorize_heartbeat(caller, request.node_name)
         if request.shutting_down:
             self.monitor.shutting_down(request.node_name)
@@ -47,7 +47,8 @@ class NodesService(Service, api_pb2_grpc.NodesServicer):
     async def HeartbeatStream(  # type: ignore[override]  # grpc.aio also takes coroutines that write
         self, requests: AsyncIterator[api_pb2.HeartbeatRequest], caller: Identity, context: ServicerContext
     ) -> None:
-        """A node is alive while this lasts. Raises the errors of `HeartbeatStreams.serve`."""
+        """Report the node as alive for as long as the stream lasts. Raises the errors of
+        `HeartbeatStreams.serve`."""
         first = await anext(requests, None)
         if first is None:
             return
@@ -59,6 +60,6 @@ class NodesService(Service, api_pb2_grpc.NodesServicer):
     async def ReportHeartbeats(
         self, request: api_pb2.HeartbeatReport, caller: Identity, _context: ServicerContext
     ) -> api_pb2.HeartbeatReportResponse:
-        """Return the heartbeats that another replica has received. Raises NotLeaderError."""
+        """Record the heartbeats that another replica has received. Raises NotLeaderError."""
         authorize_heartbeat_report(caller)
         return api_pb2.HeartbeatReportResponse(missing=self.monitor.report(request))

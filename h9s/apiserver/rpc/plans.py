@@ -43,7 +43,8 @@ _KINDS = {(kind.group, kind.kind): kind for kind in KINDS}
 
 @dataclass(kw_only=True, eq=False)
 class PlansService(Service, plans_pb2_grpc.PlansServicer):
-    """A plan sees the whole cluster. Its caller learns only of objects that it may list."""
+    """Predicts what changes and the loss of machines would cause. A plan sees the whole cluster, but its
+    caller learns only of objects that it may list."""
 
     #: Not those of admission, which must not wait for a plan.
     workers: Workers
@@ -52,7 +53,8 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
 
     @grpc_method
     async def Plan(self, request: PlanRequest, caller: Identity, context: ServicerContext) -> PlanResponse:
-        """The loss of machines needs the permission to list nodes. Leader only: it knows who follows."""
+        """Return a plan. One for the loss of machines needs the permission to list nodes. Only the leader
+        serves this, because it knows who follows."""
         has_losses = request.any_node or bool(request.without_nodes)
         if has_losses:
             await self.authorize(caller, Attributes.of_kind("list", NODE, ""), context)
@@ -86,7 +88,7 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
     async def _make(
         self, request: PlanRequest, view: View, caller: Identity, nodes: int
     ) -> list[PlanResponse]:
-        """Return the answer of each process that shares the losses of so many nodes."""
+        """Return the answers of the worker processes among which the losses of the nodes are divided."""
         stored = []
         for part in copied(view):
             stored += part
@@ -105,7 +107,8 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
         return list(map(PlanResponse.FromString, await asyncio.gather(*jobs)))
 
     async def _relevant(self, request: PlanRequest, caller: Identity) -> PlanRequest:
-        """Return the request without operations on what no copy has. Raises ForbiddenError, InvalidError."""
+        """Return the request without operations on objects that the plan's copy of the cluster does not have.
+        Raises ForbiddenError, InvalidError."""
         if len(request.operations) > MAX_OPERATIONS or len(request.without_nodes) > MAX_NODES:
             raise TooLargeError(f"a plan takes at most {MAX_OPERATIONS:,} operations and {MAX_NODES} nodes")
         if request.any_node and request.without_nodes:

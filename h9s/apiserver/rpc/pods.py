@@ -46,7 +46,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
     async def Logs(  # type: ignore[override]  # grpc.aio also takes coroutines that write
         self, request: api_pb2.LogsRequest, caller: Identity, context: ServicerContext
     ) -> None:
-        """The logs of a container. Raises InvalidError if it has not run yet."""
+        """Send the logs of a container. Raises InvalidError if it has not run yet."""
         await self._authorize(caller, "log", request.namespace, request.pod, context)
         view = await self.current_view(context)
         pod = require(view, core_pb2.Pod, request.namespace, request.pod)
@@ -86,8 +86,8 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         caller: Identity,
         context: ServicerContext,
     ) -> None:
-        """One TCP connection to a port of a pod. Raises RefusedError if the pod does not run, or nothing
-        listens."""
+        """Forward one TCP connection to a port of a pod. Raises RefusedError if the pod does not run, or
+        nothing listens."""
         first = await self._first_request(requests, caller, "portforward", context)
         if first is None or not first.HasField("start"):
             raise InvalidError("the first message of a port-forward must have start")
@@ -136,7 +136,8 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         *,
         must_run: bool,
     ) -> None:
-        """`exec` or `attach`. Without `must_run`, it is enough that the container has run."""
+        """Forward an `exec` or an `attach` to the pod's howbelet. Without `must_run`, it is enough that the
+        container has run."""
         view, start = await self.current_view(context), first.start
         pod = require(view, core_pb2.Pod, start.namespace, start.pod)
         start.container = choose_container(pod, start.container)
@@ -153,7 +154,8 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
     async def _first_request(
         self, requests: AsyncIterator[_Starting], caller: Identity, subresource: str, context: ServicerContext
     ) -> _Starting | None:
-        """Raises ForbiddenError, but reads first: a caller that is still writing would not get the error."""
+        """Return the first request of the stream, once it is authorized. ForbiddenError is raised only after
+        reading it, because a caller that is still writing would not get the error."""
         first = await anext(aiter(requests), None)
         start = api_pb2.ExecRequest.Start() if first is None else first.start
         allowed = await self._authorize(caller, subresource, start.namespace, start.pod, context)
@@ -173,7 +175,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         subresource: str,
         start: api_pb2.ExecRequest.Start | api_pb2.PortForwardRequest.Start,
     ) -> None:
-        """Raises AdmissionError if a webhook or policy is against the connection."""
+        """Raise AdmissionError if a webhook or policy is against the connection."""
         options: dict[str, object]
         if isinstance(start, api_pb2.PortForwardRequest.Start):
             options = {"ports": [start.port] if start.port else []}
@@ -187,8 +189,8 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
     async def _forward(
         self, view: View, pod: core_pb2.Pod, context: ServicerContext, ask: Callable[[Any], Any]
     ) -> None:
-        """Everything that the pod's howbelet answers, and its errors as they are. `ask`: makes the call, on
-        the stub that it is given. Raises UnavailableError if the howbelet hangs."""
+        """Pass on everything that the pod's howbelet answers, and its errors as they are. `ask` makes the
+        call, on the stub that it is given. Raises UnavailableError if the howbelet hangs."""
         node = _node(view, pod)
         address = address_of(node)
         call = ask(api_pb2_grpc.PodsStub(self.channels.to(address, bulk=True)))
@@ -216,7 +218,8 @@ class EvictionsService(Service, api_pb2_grpc.EvictionsServicer):
     async def Evict(
         self, request: api_pb2.EvictRequest, caller: Identity, context: ServicerContext
     ) -> api_pb2.EvictResponse:
-        """Delete a pod if its PodDisruptionBudget allows it. Leader only. Raises TooManyDisruptionsError."""
+        """Delete a pod if its PodDisruptionBudget allows it. Only the leader serves this. Raises
+        TooManyDisruptionsError."""
         if not request.namespace or not request.pod:
             raise InvalidError("an eviction needs the namespace and the name of a pod")
         operation = api_pb2.Operation(
@@ -235,7 +238,8 @@ class EvictionsService(Service, api_pb2_grpc.EvictionsServicer):
 
 
 def _needed_to_inspect(request: api_pb2.InspectNodeRequest) -> Attributes:
-    """Whoever may run pods in a namespace learns by that which image a name means, and has it pulled."""
+    """Return the permission that the request needs. Asking for an image needs only that to create pods:
+    whoever may run pods in a namespace learns by that which image a name means, and has it pulled."""
     if request.path.startswith(IMAGE_ID_PATH) and not (request.metrics or request.pods):
         return Attributes("create", "", "pods", "", request.path.split("/")[1])
     return Attributes("get", "", "nodes", "proxy", "", request.node_name)

@@ -42,7 +42,8 @@ MAX_STEPS_OF_A_NETWORK = 4
 
 @dataclass(kw_only=True, eq=False)
 class IdentityProvidersService(Service, access_pb2_grpc.IdentityProvidersServicer):
-    """Any replica answers, but only the leader starts a session of the web page."""
+    """Signs people in at the cluster's provider, and tries settings for one. Any replica answers, but only
+    the leader starts a session of the web page."""
 
     provider: CurrentProvider
     sessions: Sessions
@@ -58,7 +59,8 @@ class IdentityProvidersService(Service, access_pb2_grpc.IdentityProvidersService
     async def TryProvider(
         self, request: access_pb2.TryProviderRequest, caller: Identity, context: ServicerContext
     ) -> access_pb2.TryProviderResponse:
-        """Raises InvalidError, or RefusedError with what is wrong at the provider."""
+        """Try a setting at its provider, and return the warnings and the scopes. Raises InvalidError, or
+        RefusedError with what is wrong at the provider."""
         authorize_provider_trial(caller)
         setting = Oidc.from_data(request.setting)
         await self.current_view(context)
@@ -76,7 +78,8 @@ class IdentityProvidersService(Service, access_pb2_grpc.IdentityProvidersService
     async def AskProvider(
         self, request: AskProviderRequest, caller: Identity, context: ServicerContext
     ) -> AskProviderResponse:
-        """One step of signing in. Raises RefusedError if there is no provider, or it cannot be reached."""
+        """Carry out one step of signing in. Raises RefusedError if there is no provider, or it cannot be
+        reached."""
         authorize_browser_call(caller)
         try:
             if request.step == "describe":

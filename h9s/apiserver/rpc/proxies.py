@@ -17,7 +17,7 @@ from h9s.pki import Identity
 
 @dataclass(kw_only=True, eq=False)
 class ProxiesService(Service, network_pb2_grpc.ProxiesServicer):
-    """Passes calls to the monitor. Leader only."""
+    """Passes calls to the `ProxyMonitor`. Only the leader serves them."""
 
     monitor: ProxyMonitor
 
@@ -25,7 +25,7 @@ class ProxiesService(Service, network_pb2_grpc.ProxiesServicer):
     async def Report(
         self, requests: AsyncIterator[network_pb2.ProxyReport], caller: Identity, _context: ServicerContext
     ) -> network_pb2.ProxyReportResponse:
-        """Return the reports of one proxy. Raises NotLeaderError, also in the middle of the stream."""
+        """Record the reports of one proxy. Raises NotLeaderError, also in the middle of the stream."""
         authorize_proxies(caller)
         self.monitor.require_leader()
         async for report in requests:
@@ -38,7 +38,7 @@ class ProxiesService(Service, network_pb2_grpc.ProxiesServicer):
     async def AwaitWithdrawal(
         self, request: network_pb2.AwaitWithdrawalRequest, caller: Identity, context: ServicerContext
     ) -> network_pb2.AwaitWithdrawalResponse:
-        """Returns when no proxy sends traffic to the pod any more. Raises TimeoutExpiredError."""
+        """Return when no proxy sends traffic to the pod any more. Raises TimeoutExpiredError."""
         authorize_proxies(caller)
         if not request.uid:
             raise InvalidError("the uid of a pod is missing")

@@ -40,7 +40,8 @@ _NAMESPACE = kind_of(core_pb2.Namespace)
 
 @dataclass(kw_only=True, eq=False)
 class SavedLogsService(Service, saved_logs_pb2_grpc.SavedLogsServicer):
-    """Whoever may read the logs of a namespace's pods may read these too."""
+    """Reads saved logs from the howbelets. Whoever may read the logs of a namespace's pods may read these
+    too."""
 
     channels: HowbeletChannels
 

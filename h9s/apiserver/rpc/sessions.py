@@ -25,7 +25,8 @@ _SIGN_OUT = Attributes("delete", OWN_GROUP, "sessions")
 
 @dataclass(kw_only=True, eq=False)
 class SessionsService(Service, access_pb2_grpc.SessionsServicer):
-    """Leader only. The audit log names a link and its session by their Lease."""
+    """Makes sign-in links, and starts and ends sessions, on the leader. The audit log names a link and its
+    session by their Lease."""
 
     sessions: Sessions
 

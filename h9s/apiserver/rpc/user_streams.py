@@ -25,11 +25,11 @@ class Validator(Protocol):
     """Tells whether a caller's credential still holds; see `Authenticator`."""
 
     async def confirm(self, caller: Identity) -> None:
-        """Raises H9sError."""
+        """Raise H9sError if the credential has ended, by a state that is confirmed to be recent."""
         ...
 
     def require_valid(self, caller: Identity) -> None:
-        """Raises H9sError."""
+        """Raise H9sError if the credential has ended, by the state that this replica has applied."""
         ...
 
 
@@ -41,7 +41,7 @@ async def serve_while_valid(
     *,
     validator: Validator,
 ) -> T:
-    """Run the handler of a stream. Cancels it, and raises the reason, when the caller is no longer valid."""
+    """Run the handler of a stream. Cancel it, and raise the reason, when the caller is no longer valid."""
     confirm = partial(validator.confirm, caller)
     loop = asyncio.get_running_loop()
     reason: H9sError | None = None

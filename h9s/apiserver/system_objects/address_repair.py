@@ -39,7 +39,8 @@ _SLICE = 100
 
 
 def lacks_addresses(message: ApiObject, ranges: Ranges, uid_of: Callable[[str], str]) -> bool:
-    """Return whether a Service or Node lacks an address. `uid_of`: the uid of an Allocation's owner."""
+    """Return whether a Service or Node lacks an address. `uid_of` returns the uid of an Allocation's
+    owner."""
     claims = required_allocations(message)
     if isinstance(message, core_pb2.Node):
         empty = not message.spec.pod_cidr
@@ -77,7 +78,7 @@ class AddressRepair:
             await sleep_until_next(_LOOK_SECONDS)
 
     async def repair(self) -> bool:
-        """Check all objects once. Returns whether no pass is necessary any more."""
+        """Check all objects once. Return whether no pass is necessary any more."""
         view = self._store.view()
         found = view.get(cluster_network.KEY)
         if found is None:
@@ -103,7 +104,7 @@ class AddressRepair:
         return complete
 
     async def _commit(self, *wanted: api_pb2.Operation) -> bool:
-        """Returns whether it need not be tried again."""
+        """Commit the operations, and return whether they need not be tried again."""
         try:
             await self._committer.commit_own(*wanted)
         except InvalidError as error:
@@ -142,7 +143,7 @@ def _is_claimed(allocation: network_pb2.Allocation, view: View) -> bool:
 
 
 def _release(stored: KeyValue, view: View) -> Iterator[api_pb2.Operation]:
-    """Delete the allocation, if it and its owner have not changed."""
+    """Yield the operations that delete the allocation if it and its owner have not changed."""
     allocation = _allocation(stored)
     kind, owner = _owner(allocation, view)
     yield operations.delete(allocation, mod_revision=stored.mod_revision)

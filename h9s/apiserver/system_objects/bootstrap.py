@@ -30,7 +30,7 @@ _LOOK_SECONDS, _UPGRADE_LOOK_SECONDS = 0.05, 2.0
 async def create_system_objects(
     store: Store, committer: Committer, *, network: network_pb2.ClusterNetwork
 ) -> None:
-    """Return once they all exist, as seen from here; create them if this replica leads.
+    """Return once all system objects exist, as seen from here. Create them if this replica leads.
 
     The network comes first: objects in the namespaces need it.
     """
@@ -89,7 +89,7 @@ def _missing(store: Store, wanted: Sequence[ApiObject]) -> list[ApiObject]:
 
 
 async def _create(message: ApiObject, committer: Committer) -> bool:
-    """Returns whether it exists now."""
+    """Create the object, and return whether it exists now."""
     what = f"{kind_of(message).singular} {message.metadata.name}"
     try:
         await committer.commit_own(operations.create(message))

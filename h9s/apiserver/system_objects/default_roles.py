@@ -36,7 +36,7 @@ _PUBLIC_PATHS = "/healthz /livez /readyz /version /version/"
 
 
 def default_objects() -> list[DefaultObject]:
-    """New messages of all of them. The aggregated roles have no rules yet."""
+    """Return new messages of all default roles and bindings. The aggregated roles have no rules yet."""
     reader = Role(rules=[_rule(_READ, "", "configmaps", names=["extension-apiserver-authentication"])])
     reader.metadata.namespace, reader.metadata.name = (
         "kube-system",
@@ -59,7 +59,7 @@ def default_objects() -> list[DefaultObject]:
 
 
 def _resources_of_kinds() -> tuple[dict[str, list[str]], dict[str, list[str]]]:
-    """By group: what `edit` writes, and what it only reads. `view` reads both."""
+    """Return, by group, the resources that `edit` writes, and those that it only reads. `view` reads both."""
     editable, read_only = (defaultdict(list, deepcopy(each)) for each in (_OTHER_EDITABLE, _OTHER_READ_ONLY))
     for kind in KINDS:
         if kind.access:
@@ -138,7 +138,7 @@ def _roles_for_programs() -> Iterator[ClusterRole]:
 
 
 def _schedulers() -> Iterator[ClusterRole]:
-    """Yield the manifests of other schedulers bind these."""
+    """Yield the roles that the manifests of other schedulers bind."""
     yield _role(
         "system:kube-scheduler",
         _rule(_READ, "", "namespaces nodes persistentvolumeclaims persistentvolumes pods"),

@@ -18,7 +18,8 @@ _SLICES = collection_prefix(kind_of(services_pb2.EndpointSlice), API_NAMESPACE) 
 
 
 class GatewayMonitor:
-    """A new leader continues with the endpoints that are stored."""
+    """Tracks which gateways announce themselves. A new leader continues with the endpoints that are
+    stored."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -27,7 +28,7 @@ class GatewayMonitor:
         self._silent_checks: dict[tuple[str, int], int] = {}
 
     def announce(self, address: str, port: int, *, stopping: bool = False) -> None:
-        """A gateway serves at this IP address and port, or stops. Raises NotLeaderError."""
+        """Record that a gateway serves at this IP address and port, or stops. Raises NotLeaderError."""
         require_leading(self._store.leadership())
         self._follow_term()
         if stopping:
@@ -36,7 +37,7 @@ class GatewayMonitor:
             self._silent_checks[address, port] = 0
 
     def check(self) -> list[ApiEndpoint]:
-        """Count one check, and return the gateways. For the leader."""
+        """Count one check, and return the gateways. Call this only on the leader."""
         self._follow_term()
         self._silent_checks = {
             gateway: checks + 1

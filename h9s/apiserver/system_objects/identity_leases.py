@@ -32,7 +32,8 @@ _PREFIX = collection_prefix(kind_of(Lease), NAMESPACE)
 
 
 class IdentityLeases:
-    """Acts on the leader. A new leader gives every process the full time to find it."""
+    """Ends the identity leases of silent processes while this replica leads. A new leader gives every process
+    the full time to find it."""
 
     def __init__(self, store: Store, committer: Committer, *, clock: Clock) -> None:
         self._store = store
@@ -43,7 +44,7 @@ class IdentityLeases:
         store.on_leadership_change(lambda _: self._silent_checks.clear())
 
     def keep_alive(self, name: str) -> bool:
-        """Record that the holder of this Lease runs. Returns False if it has to write the Lease again.
+        """Record that the holder of this Lease runs. Return False if it has to write the Lease again.
 
         Raises NotLeaderError, and UnsupportedError while an older replica may become the leader.
         """
@@ -57,7 +58,7 @@ class IdentityLeases:
         return Lease.FromString(found.value).spec.lease_duration_seconds == WATCHED_SECONDS
 
     async def run(self) -> NoReturn:
-        """Run until cancelled."""
+        """Check the leases periodically, until cancelled."""
         while True:
             await sleep_until_next(_CHECK_SECONDS)
             if not self._store.leadership().ready:

@@ -39,7 +39,8 @@ _SLICE = 200
 
 
 class SystemRoles:
-    """Does nothing on a follower, or until all replicas know roles that act."""
+    """Keeps the default roles and the aggregated ClusterRoles. It does nothing on a follower, or until all
+    replicas know roles that act."""
 
     def __init__(self, store: Store, committer: Committer) -> None:
         self._store = store
@@ -72,7 +73,7 @@ class SystemRoles:
             self._aggregated = stored if all(done) else None
 
     async def _commit(self, due: Sequence[api_pb2.Operation]) -> bool:
-        """Returns whether it is done, or can never be."""
+        """Commit the operations. Return whether that is done, or can never be done."""
         try:
             if due:
                 await self._committer.commit_own(*due)
@@ -87,8 +88,8 @@ class SystemRoles:
 
 
 def _restorations(view: View) -> Iterator[api_pb2.Operation]:
-    """Creates the default objects that are missing, and gives the others the rules and subjects that they
-    lack. An object of the same name that somebody else has created stays as it is."""
+    """Yield the operations that create the missing default objects, and give the others the rules and
+    subjects that they lack. An object of the same name that somebody else has created stays as it is."""
     for wanted in default_objects():
         found = find(view, type(wanted), wanted.metadata.namespace, wanted.metadata.name)
         current = cast("DefaultObject | None", found)
@@ -147,8 +148,8 @@ async def _selected_by(role: ClusterRole, roles: Mapping[str, ClusterRole]) -> s
 
 
 def _parts_of(name: str, selected: Mapping[str, set[str]]) -> list[str]:
-    """Return the roles with rules of their own that an aggregated role selects, also through others. So roles
-    that select each other do not keep a rule alive."""
+    """Return the roles with rules of their own that an aggregated role selects, also through others. That
+    way, roles that select each other do not keep a rule alive."""
     reached, pending = {name}, [name]
     while pending:
         new = selected.get(pending.pop(), set()) - reached

@@ -54,7 +54,7 @@ _CHECKS_UNTIL_UNREADY = 3
 def desired(
     network: network_pb2.ClusterNetwork, *, replicas: Sequence[ApiEndpoint], gateways: Sequence[ApiEndpoint]
 ) -> list[ApiObject]:
-    """Return all objects that should exist, with their defaults. Pure."""
+    """Return all objects that should exist, with their defaults. This does no I/O."""
     by_name = {HTTPS_PORT_NAME: gateways, GRPC_PORT_NAME: replicas}
     objects = [_api_service(network, by_name), _dns_service(network)]
     by_port = {
@@ -185,7 +185,7 @@ class SystemServices:
             await sleep_until_next(_LOOK_SECONDS)
 
     async def check(self) -> None:
-        """Correct the objects. Does nothing on a follower, or before the ClusterNetwork exists."""
+        """Correct the objects. Do nothing on a follower, or before the ClusterNetwork exists."""
         stored = self._store.view().get(cluster_network.KEY)
         if stored is None or not self._store.leadership().ready:
             self._failed_checks.clear()

@@ -52,7 +52,7 @@ _SLICE = 200
 
 
 class Signer:
-    """Does nothing on a follower."""
+    """Answers approved CertificateSigningRequests and deletes old ones, while this replica leads."""
 
     def __init__(
         self, store: Store, committer: Committer, *, identity: ServerIdentity, audit: AuditLog, clock: Clock
@@ -141,7 +141,7 @@ def _awaits_answer(request: CertificateSigningRequest) -> bool:
 
 
 def _end_of(request: CertificateSigningRequest) -> float:
-    """When it is deleted."""
+    """Return when the request is to be deleted, in seconds since 1970."""
     status = request.status
     if request.metadata.HasField("deletion_timestamp"):
         return math.inf

@@ -50,8 +50,8 @@ class _Link:
 
 
 class _PacedStream:
-    """While it has a budget, what it has read waits for that. The costly step of a handshake is the one
-    after the server's answer, and many answers can come at once."""
+    """A connection whose reads wait for a turn of the budget, as long as it has one. The costly step of a
+    handshake is the one after the server's answer, and many answers can come at once."""
 
     def __init__(self, connection: Connection, budget: TurnBudget) -> None:
         self._connection = connection
@@ -179,7 +179,8 @@ class WebhookClient:
     async def _connect_to_any(
         self, pool: _Pool, endpoints: list[Endpoint], ca_bundle: bytes, host: str, seconds: int
     ) -> _Link:
-        """Return those that have failed come last. Raises the error of the last one."""
+        """Connect to one of the endpoints. Those that have failed before are tried last. If all fail, raise
+        the error of the last one."""
         if pool.tls is None:
             pool.tls = await asyncio.to_thread(TlsClient, ca_bundle)
         tls = pool.tls
@@ -209,7 +210,7 @@ class WebhookClient:
 
 
 async def _exchange(pool: _Pool, link: _Link, location: Location, body: bytes) -> bytes:
-    """One request. Afterwards the connection is idle or closed."""
+    """Send one request, and return the body of the answer. Afterwards the connection is idle or closed."""
     try:
         await _send(link.exchange, location, body)
         answer = await _receive(link.exchange)

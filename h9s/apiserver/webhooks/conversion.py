@@ -22,7 +22,7 @@ _OBJECT_BYTES = 1024
 
 
 class Converter:
-    """By the definition's strategy: None or Webhook."""
+    """Converts custom objects by the strategy of their definition, which is None or Webhook."""
 
     def __init__(self, *, client: WebhookClient, workers: Workers, rng: random.Random) -> None:
         self._client = client

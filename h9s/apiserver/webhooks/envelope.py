@@ -34,13 +34,13 @@ class Envelope(NamedTuple):
 
     @classmethod
     def new(cls, group: str, kind: str, accepted: Iterable[str], rng: random.Random) -> Envelope:
-        """In the first version that the webhook accepts and h9s knows."""
+        """Return an envelope with a new uid, in the first version that the webhook accepts and h9s knows."""
         version = next(each for each in accepted if each in REVIEW_VERSIONS)
         return cls(f"{group}/{version}", kind, str(uuid.UUID(int=rng.getrandbits(128), version=4)))
 
     @property
     def is_beta(self) -> bool:
-        """Whether it is of v1beta1, whose answers Kubernetes checks less."""
+        """Whether the review is of v1beta1, whose answers Kubernetes checks less."""
         return self.api_version.endswith("/v1beta1")
 
     def wrap(self, request: bytes) -> bytes:

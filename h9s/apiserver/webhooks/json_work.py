@@ -29,7 +29,7 @@ class JsonWork:
     async def run(
         self, queue: str, size: int, function: Callable[[*Arguments], T], *arguments: *Arguments
     ) -> T:
-        """Call a function whose time grows with `size`, in bytes. `queue`: see `WorkerProcesses.run`."""
+        """Call a function whose time grows with `size`, in bytes. `WorkerProcesses.run` explains `queue`."""
         if size > INLINE_BYTES:
             return await self._workers.run(function, *arguments, seconds=_WORKER_SECONDS, queue=queue)
         await self._budget.take(size + _JOB_BYTES)

@@ -35,7 +35,7 @@ class Location(NamedTuple):
 
 
 def location_of(config: webhooks_pb2.WebhookClientConfig) -> Location:
-    """For a valid configuration."""
+    """Return the location of the webhook with this valid configuration."""
     if config.url:
         url = urlsplit(config.url)
         return Location(url.hostname or "", url.port or _HTTPS_PORT, url.netloc, url.path or "/")
@@ -53,7 +53,7 @@ class Routes:
         self._clock = clock
 
     def endpoints(self, config: webhooks_pb2.WebhookClientConfig) -> list[Endpoint]:
-        """At least one. Raises UnavailableError."""
+        """Return the webhook's endpoints, of which there is at least one. Raises UnavailableError."""
         if config.url:
             location = location_of(config)
             return [Endpoint(location.host, location.port)]
@@ -66,7 +66,7 @@ class Routes:
         )
 
     async def connect(self, endpoint: Endpoint) -> Connection:
-        """Has no timeout. Raises H9sError."""
+        """Connect to the endpoint, without a timeout. Raises H9sError."""
         if not endpoint.pod:
             return await SocketConnection.open(endpoint.ip, endpoint.port)
         view = self._store.view()

@@ -31,7 +31,8 @@ _SERVICE = kind_of(services_pb2.Service)
 
 
 class DynamicAdmission:
-    """A denial, and a failure that counts, raise AdmissionError."""
+    """Admits requests by the configured policies and webhooks. A denial, and a failure that counts, raise
+    AdmissionError."""
 
     def __init__(
         self,
@@ -59,11 +60,11 @@ class DynamicAdmission:
         )
 
     def is_configured(self) -> bool:
-        """Return whether there is any webhook or bound policy. Takes constant time."""
+        """Return whether there is any webhook or bound policy. This takes constant time."""
         return self._webhooks.is_configured() or self._policies.is_configured()
 
     def matches(self, kind: Kind, operation: str, subresource: str, caller: Identity) -> tuple[bool, bool]:
-        """Whether such a request needs `mutate`, and whether it needs `validate`."""
+        """Return whether such a request needs `mutate`, and whether it needs `validate`."""
         if _is_exempt(kind, caller):
             return False, False
         by_webhooks = self._webhooks.matches(kind, operation, subresource)
@@ -75,8 +76,8 @@ class DynamicAdmission:
         return AdmissionSnapshot(self, (self._webhooks.rules(), self._policies.rules()))
 
     async def mutate(self, request: AdmissionRequest) -> tuple[ApiObject | None, list[str]]:
-        """Return the object, and warnings. It is the request's own if nothing has changed it; else it is new,
-        and not validated."""
+        """Return the mutated object, and the warnings. The object is the request's own if nothing has changed
+        it. Otherwise it is a new one, which is not validated yet."""
         if _is_exempt(request.kind, request.caller):
             return request.object, []
         invocations = Invocations()
@@ -87,7 +88,7 @@ class DynamicAdmission:
         return request.object, list(dict.fromkeys(warnings))
 
     async def validate(self, request: AdmissionRequest) -> list[str]:
-        """Returns warnings."""
+        """Ask the validating policies and then the validating webhooks, and return their warnings."""
         if _is_exempt(request.kind, request.caller):
             return []
         request = self._with_namespace(request)
@@ -104,7 +105,7 @@ class DynamicAdmission:
         *,
         dry_run: bool = False,
     ) -> None:
-        """Admit an `exec`, `attach` or `portforward`. `options`: the fields of Kubernetes' PodExecOptions
+        """Admit an `exec`, `attach` or `portforward`. `options` has the fields of Kubernetes' PodExecOptions
         and so on."""
         kind, name, rest = _POD, pod, caller.request
         if rest is not None and rest.subresource == "proxy" and subresource == "portforward":
@@ -150,7 +151,7 @@ class AdmissionSnapshot:
         self.mutate, self.validate = admission.mutate, admission.validate
 
     def snapshot(self) -> AdmissionSnapshot:
-        """Itself, since it does not change."""
+        """Return this snapshot itself, since it does not change."""
         return self
 
     def is_configured(self) -> bool:
@@ -158,7 +159,7 @@ class AdmissionSnapshot:
         return bool(self._mutating or self._validating)
 
     def matches(self, kind: Kind, operation: str, subresource: str, caller: Identity) -> tuple[bool, bool]:
-        """Whether such a request needs `mutate`, and whether it needs `validate`."""
+        """Return whether such a request needs `mutate`, and whether it needs `validate`."""
         if _is_exempt(kind, caller):
             return False, False
         return (
@@ -168,8 +169,11 @@ class AdmissionSnapshot:
 
 
 def _is_exempt(kind: Kind, caller: Identity) -> bool:
-    """Return what must work however webhooks and policies fail: removing them, managing the cluster and its
-    users, the apiservers' own writes, and the Leases that keep components and virtual addresses active."""
+    """Return whether the request skips webhooks and policies.
+
+    Some requests must work however those fail: removing them, managing the cluster and its users, the
+    apiservers' own writes, and the Leases that keep components and virtual addresses active.
+    """
     if kind.group == ADMISSION_GROUP or kind.is_own:
         return True
     if caller.role in (ROLE_COMPONENT, ROLE_NODE):

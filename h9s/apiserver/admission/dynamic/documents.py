@@ -36,7 +36,8 @@ _MAX_REPLICAS = 2**31 - 1
 
 
 class Shown(NamedTuple):
-    """An object, and the version and subresource in which it is shown. A custom one has that version."""
+    """An object, and the version and subresource in which it is shown. A custom object is in that version
+    already."""
 
     type_url: str
     value: bytes
@@ -50,12 +51,12 @@ class Shown(NamedTuple):
         return from_any(PbAny(type_url=self.type_url, value=self.value))
 
     def version(self) -> CustomResourceDefinitionVersion | None:
-        """`declared`; None for a built-in object."""
+        """Return the decoded `declared`, or None for a built-in object."""
         return None if self.declared is None else CustomResourceDefinitionVersion.FromString(self.declared)
 
 
 def render(shown: Shown) -> bytes:
-    """Return the JSON."""
+    """Return the JSON that shows the object."""
     return orjson.dumps(_document(shown))
 
 

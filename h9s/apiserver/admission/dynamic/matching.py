@@ -36,8 +36,8 @@ def may_match(rules: Iterable[Rule], kind: Kind, operation: str, subresource: st
 
 
 def matching_version(rules: Iterable[Rule], request: AdmissionRequest, *, equivalent: bool) -> str | None:
-    """Return the API version in which a rule selects the request; None if none does. `equivalent`: if none
-    selects the requested version, another one of the kind will do."""
+    """Return the API version in which a rule selects the request; None if none does. With `equivalent`, if no
+    rule selects the requested version, another one of the kind will do."""
     kind, subresource = request.kind, request.subresource
     selecting = [
         rule
@@ -72,7 +72,8 @@ def selectors_match(
     object_selector: meta_pb2.LabelSelector,
     request: AdmissionRequest,
 ) -> bool:
-    """Return whether the first selects the request's namespace, and the second its new or its old object."""
+    """Return whether `namespace_selector` selects the request's namespace, and `object_selector` its new or
+    its old object."""
     if namespace_selector.ByteSize():
         labels = _namespace_labels(request)
         if labels is not None and not Selector.from_label_selector(namespace_selector).matches(labels):
@@ -83,7 +84,8 @@ def selectors_match(
 
 
 def _namespace_labels(request: AdmissionRequest) -> Mapping[str, str] | None:
-    """None for the objects that no namespaceSelector applies to."""
+    """Return the labels of the request's namespace, or None for an object that no namespaceSelector applies
+    to."""
     if request.kind.message is core_pb2.Namespace:
         namespace = request.object or request.old_object
     elif request.kind.namespaced:

@@ -17,15 +17,16 @@ class Invocations:
         self._results: dict[Hashable, ApiObject | None] = {}
 
     def is_due(self, key: Hashable, request: AdmissionRequest) -> bool:
-        """`key` names a webhook, or a policy with its binding."""
+        """Return whether the mutation has to run in this pass. `key` names a webhook, or a policy with its
+        binding."""
         return not self._is_second_pass or self._results.get(key, request.object) is not request.object
 
     def record(self, key: Hashable, request: AdmissionRequest, *, reinvoke: bool) -> None:
-        """A mutation has run, and left this request."""
+        """Record that a mutation has run, and has left this request."""
         if reinvoke:
             self._results[key] = request.object
 
     def start_second_pass(self, request: AdmissionRequest) -> bool:
-        """Return whether any mutation is due in it."""
+        """Begin the second pass, and return whether any mutation is due in it."""
         self._is_second_pass = True
         return any(self.is_due(key, request) for key in self._results)

@@ -17,7 +17,8 @@ _UPDATED_PARTS = ("scale", "ephemeralcontainers", "resize", "finalize")
 
 @dataclass(frozen=True, kw_only=True, eq=False)
 class AdmissionRequest:
-    """The objects are of the stored kind, also for subresources, and must not be changed."""
+    """One request as webhooks and policies see it. Its objects are of the stored kind, also for subresources,
+    and must not be changed."""
 
     #: A custom kind has its definition.
     kind: Kind
@@ -43,8 +44,8 @@ class AdmissionRequest:
 def operation_of(
     operation: api_pb2.Operation, caller: Identity, new: ApiObject | None, old: ApiObject | None
 ) -> tuple[str, str]:
-    """Return the operation and the subresource with which Kubernetes would make this change. Not for
-    CHECK."""
+    """Return the operation and the subresource with which Kubernetes would make this change. The operation
+    must not be a CHECK."""
     match operation.verb:
         case api_pb2.Operation.CREATE:
             return CREATE, ""
@@ -66,7 +67,8 @@ def operation_of(
 
 
 def _only_binds(new: core_pb2.Pod, old: core_pb2.Pod) -> bool:
-    """Return an update that changes more than the node must not get past the webhooks for pods."""
+    """Return whether the update only gives the pod its node. An update that changes more must not get past
+    the webhooks for pods."""
     if old.spec.node_name or not new.spec.node_name:
         return False
     bound = core_pb2.PodSpec(node_name=new.spec.node_name)

@@ -32,7 +32,8 @@ class Response(NamedTuple):
 
 
 def read_response(name: str, is_mutating: bool, envelope: Envelope, answer: bytes) -> Response:
-    """`name`: of the webhook. Raises CallError."""
+    """Return what the webhook called `name` has decided. Raises CallError if its answer cannot be
+    understood."""
     response = envelope.unwrap(answer)
     warnings = _texts(field_of(response, "response.warnings", list), "response.warnings")
     annotations = field_of(response, "response.auditAnnotations", dict)
@@ -48,7 +49,8 @@ def read_response(name: str, is_mutating: bool, envelope: Envelope, answer: byte
 
 
 def _texts(values: Any, path: str) -> list[str]:
-    """Return the first ones, each in one line."""
+    """Return the first few of the values, each as one printable line. Raises CallError if one of them is no
+    string."""
     texts = list(islice(values, _MAX_TEXTS))
     if not all(isinstance(text, str) for text in texts):
         raise CallError(f"in its answer, {path} must have only strings")

@@ -35,8 +35,8 @@ _SUBRESOURCE_KINDS = {
 
 
 class Reviews:
-    """Large objects are handled in worker processes. All methods raise AdmissionError if a conversion webhook
-    fails."""
+    """Converts between requests and the JSON of AdmissionReviews. Large objects are handled in worker
+    processes. All methods raise AdmissionError if a conversion webhook fails."""
 
     def __init__(self, *, converter: Converter, workers: Workers) -> None:
         self._converter = converter
@@ -57,11 +57,11 @@ class Reviews:
         return request.rendered[api_version]
 
     async def object_json(self, kind: Kind, obj: ApiObject, api_version: str) -> bytes:
-        """Any stored object in this version."""
+        """Return the JSON of any stored object in this version."""
         return await self._render(kind, await self._shown(kind, obj, api_version, ""))
 
     def namespace_json(self, request: AdmissionRequest) -> bytes:
-        """Return the request's Namespace, or null."""
+        """Return the JSON of the request's Namespace, or `null` if it has none."""
         namespace = request.namespace_object
         if namespace is None:
             return b"null"
@@ -79,7 +79,7 @@ class Reviews:
     async def with_document(
         self, request: AdmissionRequest, api_version: str, document: bytes
     ) -> AdmissionRequest:
-        """Return the same for the whole changed object."""
+        """Return the request with the changed `document` as its object, as `with_patch` does for a patch."""
         return await self._change(request, api_version, documents.replaced, document, len(document))
 
     async def _change(

@@ -42,6 +42,8 @@ _Configuration: TypeAlias = (
 
 
 class _Webhook(NamedTuple):
+    """One stored webhook, with the key that names it among all configurations."""
+
     #: `mutating/CONFIGURATION/NAME`.
     key: str
     settings: _Settings
@@ -73,7 +75,7 @@ class _Configured:
         return self._webhooks
 
     def candidates(self, view: View, kind: Kind, operation: str, subresource: str) -> list[_Webhook]:
-        """Return those with a rule for such requests."""
+        """Return the webhooks that have a rule for such requests."""
         webhooks, key = self.all(view), (kind, operation, subresource)
         found = self._candidates.get(key)
         if found is None:
@@ -85,7 +87,7 @@ class _Configured:
 
 
 class Webhooks:
-    """Admission by the webhooks that this replica has applied. Raises AdmissionError."""
+    """Admits requests by the webhooks that this replica has applied. Methods raise AdmissionError."""
 
     def __init__(
         self,
@@ -115,7 +117,7 @@ class Webhooks:
         return bool(self._mutating.all(view) or self._validating.all(view))
 
     def matches(self, kind: Kind, operation: str, subresource: str) -> tuple[bool, bool]:
-        """Whether a mutating webhook, and whether a validating one, may match such a request."""
+        """Return whether a mutating webhook, and whether a validating one, may match such a request."""
         asked = self._store.view(), kind, operation, subresource
         return bool(self._mutating.candidates(*asked)), bool(self._validating.candidates(*asked))
 
@@ -130,7 +132,8 @@ class Webhooks:
     async def mutate(
         self, request: AdmissionRequest, invocations: Invocations
     ) -> tuple[AdmissionRequest, list[str]]:
-        """One pass over the mutating webhooks: the request with their changes, and their warnings."""
+        """Make one pass over the mutating webhooks. Return the request with their changes, and their
+        warnings."""
         warnings: list[str] = []
         for webhook in self._candidates(self._mutating, request):
             if not invocations.is_due(webhook.key, request):
@@ -148,8 +151,8 @@ class Webhooks:
         return request, warnings
 
     async def validate(self, request: AdmissionRequest) -> list[str]:
-        """Ask all validating webhooks at the same time. Returns their warnings; of several refusals, raises
-        that of the first webhook."""
+        """Ask all validating webhooks at the same time, and return their warnings. If several refuse, raise
+        the refusal of the first webhook."""
         matching = [
             (webhook, version)
             for webhook in self._candidates(self._validating, request)
@@ -210,7 +213,7 @@ class Webhooks:
                 raise CallError(f"reading its answer was {error.message}") from error
 
     def _fail(self, webhook: _Webhook, request: AdmissionRequest, error: CallError | ConditionError) -> None:
-        """Apply the failurePolicy."""
+        """Apply the webhook's failurePolicy to a call that has failed."""
         name, is_ignored = webhook.settings.name, webhook.settings.failure_policy == "Ignore"
         is_call = isinstance(error, CallError)
         action = "calling" if is_call else "to evaluate the matchConditions of"
@@ -229,7 +232,8 @@ class Webhooks:
     async def _patched(
         self, webhook: _Webhook, request: AdmissionRequest, version: str, patch: bytes
     ) -> AdmissionRequest:
-        """As in Kubernetes, a patch that does not fit fails the request whatever the failurePolicy says."""
+        """Return the request after the webhook's patch. As in Kubernetes, a patch that does not fit fails the
+        request whatever the failurePolicy says."""
         try:
             return await self._reviews.with_patch(request, version, patch)
         except (InvalidError, TooLargeError) as error:

@@ -31,7 +31,8 @@ class BoundPolicies(Generic[P, B]):
         self._candidates: dict[Hashable, list[tuple[P, B]]] = {}
 
     def at(self, view: View) -> list[tuple[P, B]]:
-        """In the order of their names. Takes constant time while none of them changes."""
+        """Return the policies with their bindings, in the order of their names. This takes constant time
+        while none of them changes."""
         policies, bindings = self._policies.at(view), self._bindings.at(view)
         if policies is not self._sources[0] or bindings is not self._sources[1]:
             by_name = {policy.metadata.name: policy for policy in policies}
@@ -44,7 +45,7 @@ class BoundPolicies(Generic[P, B]):
         return self._pairs
 
     def candidates(self, view: View, kind: Kind, operation: str, subresource: str) -> list[tuple[P, B]]:
-        """Return those whose policy has a rule for such requests."""
+        """Return the pairs of policy and binding whose policy has a rule for such requests."""
         pairs = self.at(view)
         if not pairs:
             return pairs

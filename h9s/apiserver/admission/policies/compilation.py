@@ -20,6 +20,8 @@ _MAX_WARNING_LENGTH = 500
 
 
 class _Expression(NamedTuple):
+    """One CEL expression of an object, with the type that it must have and the variables that it may use."""
+
     path: str
     text: str
     result: type | None
@@ -37,7 +39,8 @@ def has_expressions(obj: ApiObject) -> bool:
 
 
 def expression_errors(kind_name: str, serialized: bytes) -> list[FieldError]:
-    """For a worker process: the expressions of an otherwise valid object that do not compile."""
+    """Return an error for each expression of an otherwise valid object that does not compile. This runs in a
+    worker process."""
     expressions = _expressions(kind_by(ADMISSION_GROUP, kind_name).message.FromString(serialized))
     found = (
         FieldError(one.path, f"compilation failed: {why}")
@@ -48,8 +51,8 @@ def expression_errors(kind_name: str, serialized: bytes) -> list[FieldError]:
 
 
 def type_warnings(serialized: bytes, subjects: Sequence[Subject], params: Subject | None) -> list[FieldError]:
-    """For a worker process: the expressions of a valid ValidatingAdmissionPolicy that do not fit the fields
-    of one of these kinds, or of its parameters."""
+    """Return a warning for each expression of a valid ValidatingAdmissionPolicy that does not fit the fields
+    of one of these kinds, or of its parameters. This runs in a worker process."""
     shared = {} if params is None else {"params": schema_of(params)}
     scopes = {each: shared | dict.fromkeys(("object", "oldObject"), schema_of(each)) for each in subjects}
     warnings = []
@@ -61,7 +64,7 @@ def type_warnings(serialized: bytes, subjects: Sequence[Subject], params: Subjec
 
 
 def _problem(one: _Expression, schemas: Mapping[str, Mapping[str, Any]]) -> str:
-    """Return why it does not compile; "" if it does."""
+    """Return why the expression does not compile, or "" if it does."""
     from h9s import cel
 
     variables = {"type": "object", "properties": {name: {} for name in one.fields}}

@@ -31,12 +31,14 @@ _CODES = {"Unauthorized": 401, "Forbidden": 403, "RequestEntityTooLarge": 413, "
 
 
 class _Params(NamedTuple):
+    """The name and the JSON of one parameter object. The defaults stand for a policy without parameters."""
+
     name: str = ""
     json: bytes = b"null"
 
 
 class Policies:
-    """Admission by the policies that this replica has applied."""
+    """Admits requests by the policies that this replica has applied."""
 
     def __init__(
         self,
@@ -61,7 +63,7 @@ class Policies:
         return bool(self._mutating.at(view) or self._validating.at(view))
 
     def matches(self, kind: Kind, operation: str, subresource: str) -> tuple[bool, bool]:
-        """Whether a mutating policy, and whether a validating one, may match such a request."""
+        """Return whether a mutating policy, and whether a validating one, may match such a request."""
         view = self._store.view()
         return (
             bool(self._mutating.candidates(view, kind, operation, subresource)),
@@ -95,7 +97,8 @@ class Policies:
         return request
 
     async def validate(self, request: AdmissionRequest) -> list[str]:
-        """Return the warnings. Adds to the request's audit annotations. Raises AdmissionError."""
+        """Run the validating policies, add to the request's audit annotations, and return the warnings.
+        Raises AdmissionError."""
         findings = _Findings(request)
         try:
             for policy, binding in self._validating.candidates(
@@ -189,7 +192,8 @@ class _Findings:
     def may_grow(
         self, policy: pb.ValidatingAdmissionPolicy, binding: pb.ValidatingAdmissionPolicyBinding
     ) -> bool:
-        """After a refusal, only the audit log still learns more."""
+        """Return whether this policy can add to the findings. After a refusal, only the audit log still
+        learns more."""
         return (
             not self.refusal
             or "Audit" in binding.spec.validation_actions
@@ -240,7 +244,7 @@ def _names(policy: Policy, binding: Binding) -> str:
 
 
 def _fail(policy: Policy, binding: Binding, request: AdmissionRequest, message: str) -> None:
-    """An error refuses the request, unless the policy says to ignore it."""
+    """Refuse the request because of an error, unless the policy says to ignore errors."""
     if policy.spec.failure_policy != "Ignore":
         raise _refusal(policy, binding, request, Failure(message))
 

@@ -31,11 +31,12 @@ class Review(NamedTuple):
 
 
 class ConditionError(Exception):
-    """No match condition is false, and one has no value."""
+    """The match conditions cannot be decided: none is false, and one has no value."""
 
 
 class Evaluator:
-    """Raises OverloadedError and UnavailableError if there is no worker for a job."""
+    """Runs the jobs that evaluate expressions in workers. Methods raise OverloadedError and UnavailableError
+    if there is no worker for a job."""
 
     def __init__(self, *, workers: Workers, authorizer: Authorizer) -> None:
         self._workers = workers
@@ -56,8 +57,11 @@ class Evaluator:
     async def run(
         self, job: Callable[[Inputs, *Arguments], Outcome], review: Review, *arguments: *Arguments, queue: str
     ) -> Outcome:
-        """Return a worker knows no roles. So a job that meets new access checks runs again with their
-        answers; the cost of a check limits how often."""
+        """Run the job in a worker, and return its outcome.
+
+        A worker knows no roles. So a job that meets new access checks runs again with their answers; the cost
+        of a check limits how often.
+        """
         answers: dict[AccessCheck, bool] = {}
         while True:
             inputs = Inputs(review.request, review.namespace, review.params, answers)

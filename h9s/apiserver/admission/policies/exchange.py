@@ -39,6 +39,8 @@ class Failure(NamedTuple):
 
 
 class Outcome(NamedTuple):
+    """The result of one job that has evaluated expressions."""
+
     #: False: a match condition is false, and nothing else was done.
     matches: bool = True
     failures: tuple[Failure, ...] = ()

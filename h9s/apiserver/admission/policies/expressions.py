@@ -45,14 +45,15 @@ class Environment:
         }
 
     def evaluate(self, text: str, result: type | None) -> Any:
-        """Raises ExpressionError."""
+        """Return the value of the expression. Raises ExpressionError if it has none."""
         try:
             return self._evaluate(text, result)
         except cel.EvaluationError as error:
             raise ExpressionError(f"expression '{_quoted(text)}' resulted in error: {error}") from None
 
     def match(self, conditions: Iterable[str]) -> Outcome:
-        """Return a condition that is false hides the errors of the others."""
+        """Evaluate the match conditions. A condition that is false hides the errors of the others; otherwise
+        the outcome has the first error."""
         failures = []
         for condition in conditions:
             try:
@@ -139,7 +140,7 @@ def _annotation(text: str, environment: Environment) -> str:
 
 
 def _quoted(expression: str) -> str:
-    """On one line, for a message."""
+    """Return the beginning of the expression on one line, for a message."""
     return " ".join(expression.split())[:_MAX_QUOTED_LENGTH]
 
 

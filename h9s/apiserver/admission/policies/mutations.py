@@ -70,7 +70,8 @@ def _patched(document: Document, operations: list[Any]) -> Document:
 
 
 def _applied(document: Document, config: Document, rule: Rule) -> Document:
-    """Merged as by server-side apply. That would replace an atomic list or map, and lose what it has."""
+    """Return the document merged with `config`, as by server-side apply. Raises InvalidError if that would
+    replace an atomic list or map, and so lose what it has."""
     live = flatten(document, rule)
     for path, value in flatten(config, rule).items():
         current = live.get(path)

@@ -26,7 +26,7 @@ NAMING_PARAMS = frozenset({*_POLICIES, *_POLICIES.values()})
 
 
 def kind_of_params(param_kind: pb.ParamKind, custom_kinds: CustomKinds) -> Kind | None:
-    """None if the cluster has no such kind."""
+    """Return the kind that `param_kind` names, or None if the cluster has no such kind."""
     group = param_kind.api_version.rpartition("/")[0]
     if custom := custom_kinds.by_name(group, param_kind.kind):
         version = custom.definition and version_of(custom.definition, param_kind.api_version)
@@ -36,8 +36,8 @@ def kind_of_params(param_kind: pb.ParamKind, custom_kinds: CustomKinds) -> Kind 
 
 
 def needed_to_write(new: Any, old: Any, view: View, custom_kinds: CustomKinds) -> Attributes | None:
-    """A message can show the parameters. So the writer of a policy or binding needs this permission to read
-    them; None if it names no new ones."""
+    """Return the permission to read parameters that the writer of a policy or binding needs, or None if it
+    names no new ones. The writer needs it because a message can show the parameters."""
     if type(new) not in _POLICIES:
         if not new.spec.HasField("param_kind") or (old and old.spec.param_kind == new.spec.param_kind):
             return None
@@ -53,15 +53,16 @@ def needed_to_write(new: Any, old: Any, view: View, custom_kinds: CustomKinds) -
 
 
 def _reading(verb: str, param_kind: pb.ParamKind, custom_kinds: CustomKinds) -> Attributes:
-    """Return what is not known yet may become anything."""
+    """Return the permission to read objects of `param_kind`. A group or a kind that is not known yet may
+    become anything, so it needs the wildcard."""
     kind = kind_of_params(param_kind, custom_kinds)
     group = param_kind.api_version.rpartition("/")[0] if param_kind.api_version else ANY
     return Attributes(verb, group, kind.plural if kind else ANY)
 
 
 async def find_params(view: View, kind: Kind, reference: pb.ParamRef, namespace: str) -> list[ApiObject]:
-    """For a request in this namespace. Raises InvalidError if the binding cannot work, or if it needs
-    parameters and there are none."""
+    """Return the parameter objects for a request in this namespace. Raises InvalidError if the binding cannot
+    work, or if it needs parameters and there are none."""
     if reference.namespace and not kind.namespaced:
         raise InvalidError("paramRef.namespace must not be provided for a cluster-scoped paramKind")
     namespace = (reference.namespace or namespace) if kind.namespaced else ""

@@ -21,7 +21,7 @@ _UNTYPED = ("Duration", "FieldsV1", "IntOrString", "MicroTime", "Quantity", "Raw
 
 
 class Subject(NamedTuple):
-    """A version of a kind. `schema`: that of a custom kind, as JSON."""
+    """A version of a kind. For a custom kind, `schema` has its schema as JSON."""
 
     api_version: str
     kind: str
@@ -32,7 +32,7 @@ class Subject(NamedTuple):
 
 
 def matched_subjects(policy: ValidatingAdmissionPolicy, custom: CustomKinds) -> list[Subject]:
-    """Return the first known kinds that its rules name without a wildcard."""
+    """Return the first known kinds that the policy's rules name without a wildcard."""
     found: dict[Subject, None] = {}
     kinds = [*KINDS, *custom]
     for rule in policy.spec.match_constraints.resource_rules:
@@ -47,7 +47,7 @@ def matched_subjects(policy: ValidatingAdmissionPolicy, custom: CustomKinds) -> 
 
 
 def params_subject(policy: ValidatingAdmissionPolicy, custom: CustomKinds) -> Subject | None:
-    """Return the kind of its parameters, if it has any and that is known."""
+    """Return the kind of the policy's parameters, if it has any and their kind is known."""
     wanted = policy.spec.param_kind
     group, _, version = wanted.api_version.rpartition("/")
     kind = next((each for each in (*KINDS, *custom) if (each.group, each.kind) == (group, wanted.kind)), None)
@@ -63,7 +63,7 @@ def _subject(kind: Kind, version: str) -> Subject | None:
 
 
 def schema_of(subject: Subject) -> Mapping[str, Any]:
-    """Its OpenAPI schema, as far as the checker of CEL reads it."""
+    """Return the subject's OpenAPI schema, as far as the checker of CEL reads it."""
     name = f"{subject.api_version}.{subject.kind}"
     own = orjson.loads(subject.schema) if subject.schema else _of_type(name)
     if "properties" not in own:

@@ -46,7 +46,8 @@ _MAX_WARNING_LENGTH = 4096
 
 
 class Security:
-    """Refuses, warns and notes for the audit log."""
+    """Applies the namespaces' policies to one transaction: it refuses objects, warns, and takes notes for the
+    audit log."""
 
     def __init__(self, draft: Draft) -> None:
         self._keys = draft.keys
@@ -56,9 +57,12 @@ class Security:
         self._cluster_level = draft.context.cluster_level
 
     def admit(self, new: ApiObject, old: ApiObject | None, index: int, *, is_whole: bool = True) -> None:
-        """Raises ForbiddenError, and InvalidError for the labels of a namespace. Not `is_whole`: only a
-        status, a scale or the owners are written. A namespace that is confined gets its list of shared
-        networks, in place."""
+        """Check an object against the policy of its namespace. Raises ForbiddenError, and InvalidError for
+        the labels of a namespace.
+
+        `is_whole` is false if only a status, a scale or the owners are written. A namespace that is confined
+        gets its list of shared networks, in place.
+        """
         if isinstance(new, core_pb2.Pod):
             if not isinstance(old, core_pb2.Pod) or _runs_differently(new, old):
                 self._admit_pod(new, index)
@@ -81,8 +85,8 @@ class Security:
     def _admit_workload(
         self, new: ApiObject, template: core_pb2.PodTemplateSpec, old: ApiObject | None, index: int
     ) -> None:
-        """A workload gets a warning for what its pods will be refused for. Only joining a shared network is
-        refused at once, so that a deploy does not replace running pods with ones that cannot start."""
+        """Warn about what the workload's pods will be refused for. Only joining a shared network is refused
+        at once, so that a deploy does not replace running pods with ones that cannot start."""
         policy = _policy(self._keys.peek(NAMESPACE, "", new.metadata.namespace))
         self._note(policy, template, index)
         if not policy.is_confined:
@@ -94,7 +98,8 @@ class Security:
             self._warn(index, f"would violate {CONFINED}: {_listed(problems)}")
 
     def _admit_networks(self, new: ApiObject, old: ApiObject | None, index: int) -> None:
-        """Only networks that are added count, so that an older pod or workload can still be changed."""
+        """Raise ForbiddenError if the object joins a shared network that its namespace may not use. Only
+        networks that are added count, so that an older pod or workload can still be changed."""
         added = shared_networks.joined_networks(new)
         if not added:
             return
@@ -140,7 +145,8 @@ class Security:
             raise _forbidden(pod, f"{CONFINED}: {_listed(problems)}")
 
     def _admit_host_folder(self, claim: volumes_pb2.PersistentVolumeClaim, index: int) -> None:
-        """Pods and snapshots can read the folder through its claim, on whichever node that names."""
+        """Raise ForbiddenError for the claim of a host folder, unless its namespace is privileged. Pods and
+        snapshots can read the folder through its claim, on whichever node that names."""
         policy = _policy(self._keys.read_object(NAMESPACE, "", claim.metadata.namespace, index).value)
         if policy.enforce.level != PRIVILEGED:
             raise _forbidden(claim, f'PodSecurity "{policy.enforce}": {_host_folder(claim)}')
@@ -269,7 +275,8 @@ def _host_folder(claim: ApiObject | None) -> str:
 
 
 def _require_same_provider(new: config_pb2.Secret, old: config_pb2.Secret) -> None:
-    """Sessions are bound to the uid of the setting, so they would outlast a change in place."""
+    """Raise InvalidError if the Secret with the setting of OpenID Connect is changed in place. Sessions are
+    bound to the uid of the setting, so they would outlast such a change."""
     if (new.metadata.namespace, new.metadata.name) == (
         oidc.NAMESPACE,
         oidc.SECRET_NAME,
@@ -281,7 +288,8 @@ def _require_same_provider(new: config_pb2.Secret, old: config_pb2.Secret) -> No
 
 
 def _runs_differently(new: core_pb2.Pod, old: core_pb2.Pod) -> bool:
-    """Other updates pass, so that a pod from before the policy can still be bound, labelled and released."""
+    """Return whether an update changes the pod's images, or an annotation that the policy judges. Other
+    updates pass, so that a pod from before the policy can still be bound, labelled and released."""
     return (
         _images(new) != _images(old)
         or judged_annotations(new.metadata.annotations) != judged_annotations(old.metadata.annotations)

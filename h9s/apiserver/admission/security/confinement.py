@@ -45,12 +45,13 @@ def pod_problems(pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> list[str]:
 
 
 def name_server_annotations(pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> dict[str, str]:
-    """Return those that name servers, for the whole pod or for one container."""
+    """Return the pod's annotations that name servers, for the whole pod or for one container."""
     return _annotations(pod, stack_labels.DNS)
 
 
 def docker_socket_annotations(pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> dict[str, str]:
-    """Return those that ask for the cluster's docker.sock, for the whole pod or for one container."""
+    """Return the pod's annotations that ask for the cluster's docker.sock, for the whole pod or for one
+    container."""
     return _annotations(pod, DOCKER_SOCKET)
 
 
@@ -81,7 +82,8 @@ class Confinement:
     """Judges the Ingresses and Services of one namespace. Its reads are not guarded."""
 
     def __init__(self, keys: ReadWriteSet, namespace: str, policies: Mapping[str, Policy]) -> None:
-        """`policies`: those of all namespaces, by name."""
+        """Prepare to judge the objects of `namespace`. `policies` has the policies of all namespaces, by
+        name."""
         self._keys = keys
         self._hosts = policies[namespace].hosts
         self._auth_urls = policies[namespace].auth_urls

@@ -54,7 +54,8 @@ def _tmpfs(value: str) -> str:
 
 
 def _user(value: str) -> str:
-    """Only the image knows whether another name is root's: with runAsNonRoot, a howbelet starts none."""
+    """Return what is wrong with the user, or "". Only the image knows whether another name is root's; with
+    runAsNonRoot, a howbelet starts no such container."""
     is_root = value and re.fullmatch(r"root|[-+]?0*", value.partition(":")[0].strip())
     return "must not name root or 0" if is_root else ""
 
@@ -69,7 +70,8 @@ _RULES = {
 
 
 def is_judged(key: str) -> bool:
-    """Return whether an annotation is one of these, for the whole pod or for one container."""
+    """Return whether an annotation is one of those that this module judges, for the whole pod or for one
+    container."""
     return _general_form(key) in _RULES
 
 

@@ -35,7 +35,7 @@ class Standard(NamedTuple):
 
 
 class Policy(NamedTuple):
-    """All that a namespace asks for. `hosts`: None if none are set aside for it."""
+    """All that a namespace asks for. `hosts` is None if no hosts are set aside for it."""
 
     enforce: Standard = Standard()
     audit: Standard = Standard()
@@ -50,8 +50,8 @@ class Policy(NamedTuple):
 
 
 def policy_of(namespace: meta_pb2.ObjectMeta) -> Policy:
-    """Return an invalid label, which an earlier version may have stored, enforces the most and warns of
-    nothing."""
+    """Return the policy that the namespace's labels and annotations ask for. An invalid label, which an
+    earlier version may have stored, enforces the most and warns of nothing."""
     labels = namespace.labels
 
     def standard(mode: str, invalid: int) -> Standard:
@@ -81,7 +81,7 @@ def policy_of(namespace: meta_pb2.ObjectMeta) -> Policy:
 
 
 def policy_errors(namespace: meta_pb2.ObjectMeta) -> Iterator[FieldError]:
-    """Yield the labels and annotations whose values mean nothing."""
+    """Yield an error for each label and annotation whose value means nothing."""
     expected = [(CONFINED, "true|false", 'must be "true" or "false"')]
     for mode in _MODES:
         expected += (

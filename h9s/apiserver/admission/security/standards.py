@@ -64,7 +64,7 @@ def violations(standard: Standard, annotations: Mapping[str, str], spec: core_pb
 
 
 def judged_annotations(annotations: Mapping[str, str]) -> dict[str, str]:
-    """Return those on which `violations` depends."""
+    """Return the annotations on which `violations` depends."""
     return {
         key: value
         for key, value in annotations.items()
@@ -73,7 +73,7 @@ def judged_annotations(annotations: Mapping[str, str]) -> dict[str, str]:
 
 
 class _Pod:
-    """The questions that the rules have in common."""
+    """Answers the questions about a pod that the rules have in common."""
 
     def __init__(self, annotations: Mapping[str, str], spec: core_pb2.PodSpec, standard: Standard) -> None:
         self.annotations, self.spec, self.version = annotations, spec, standard.version
@@ -81,15 +81,16 @@ class _Pod:
         self.containers: list[Any] = [*spec.init_containers, *spec.containers, *spec.ephemeral_containers]
 
     def values(self, of: Callable[[Any], Iterable[str]], *, with_pod: bool = False) -> tuple[str, list[str]]:
-        """Return who has something, as in `pod and container "web"`; and what they have, sorted. `of` gets
-        each container, and `with_pod` the spec too."""
+        """Return who has something, as in `pod and container "web"`, and what they have, sorted. `of` is
+        called with each container, and with the spec too if `with_pod` is set."""
         own = [*of(self.spec)] if with_pod else []
         found = {each.name: values for each in self.containers if (values := [*of(each)])}
         who = _joined(" and ", "pod" if own else "", _named("container", found))
         return who, sorted(set(own).union(*found.values()))
 
     def who(self, test: Callable[[Any], bool], says: str, *, with_pod: bool = False) -> str:
-        """Return a sentence about those whose security context meets the test; "" if there are none."""
+        """Return a sentence about the containers whose security context meets the test; "" if there are
+        none."""
         who, _ = self.values(lambda each: [""] * test(each.security_context), with_pod=with_pod)
         return who and f"{who} {says}"
 
@@ -101,7 +102,8 @@ class _Pod:
 
 
 def _baseline(pod: _Pod) -> Iterator[Violation]:
-    """This and `_restricted` also yield rules that hold: those have no detail."""
+    """Yield a violation for each rule of the level baseline. Like `_restricted`, this also yields the rules
+    that hold, without a detail."""
     spec = pod.spec
     yield _apparmor(pod)
     if pod.is_baseline or pod.version < 22:
