@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from h9s._pb.core_pb2 import Node
 from h9s._pb.meta_pb2 import Condition
-from h9s.api.cluster import components
+from h9s.api.cluster import components, releases
 from h9s.api.network.path_probe import POD_NETWORK_READY
 from h9s.diagnosis.hangs import of_hangs
 from h9s.diagnosis.maintenance import planned_absence
@@ -97,11 +97,22 @@ def _of_conditions(node: Node, snapshot: Snapshot) -> Verdict:
         return Verdict("error", "Not ready", _silence(ready, snapshot), step, said)
     if ready.reason == components.HOWBELET_RESTARTING and hung is None:
         return Verdict("warning", "Howbelet down", ready.message, f"wait, or {doctor}", said)
+    if too_old := of_version(node):
+        return too_old
     if found := bad_conditions(node):
         return of_condition(name, found[0])._replace(evidence=tuple(_fact(name, each) for each in found))
     if node.spec.unschedulable:
         return Verdict("idle", "Cordoned", "it does not accept new pods", f"run `howbectl uncordon {name}`")
     return Verdict("ok", "Ready")
+
+
+def of_version(node: Node) -> Verdict | None:
+    """Return the verdict on a node that is older than the previous release, or None for any other."""
+    problem = releases.node_problem(node)
+    if not problem:
+        return None
+    step = f"upgrade {node.metadata.name} to h9s {releases.PREVIOUS_VERSION}, and then to this version"
+    return Verdict("warning", "Too old", f"it {problem}, so it gets no new pods", step)
 
 
 def of_hung_processes(node: Node) -> Verdict | None:

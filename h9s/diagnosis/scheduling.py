@@ -40,7 +40,7 @@ _PLAIN = {
     "pod": ("refuses", "refuse", "what the pod requests:"),
     "schedulable": ("is", "are", "cordoned"),
     "ready": ("is", "are", "not ready"),
-    "features": ("is", "are", "too old for pod-level limits"),
+    "version": ("is", "are", "too old for this cluster"),
     "taints": ("has", "have", "the taint"),
     "nodeSelector": ("lacks", "lack", "the label"),
     "nodeAffinity": ("does", "do", "not match Pod's node affinity/selector"),
@@ -201,9 +201,6 @@ def _mend(pod: Pod, reason: Reason, *, is_writer: bool) -> str:
             return f"resolve the {_PRESSURES[reason.taints[0].key]} on {_NODE} (`howbectl why node/{_NODE}`)"
         case "taints":
             return f"give the pod a toleration for the taint {taints.describe(reason.taints[0])}"
-        case "features":
-            spec.resources.ClearField("limits")
-            return f"upgrade {_NODE}"
         case "nodeSelector":
             labels = reason.subject
             for pair in labels.split(","):

@@ -25,7 +25,7 @@ from tempfile import TemporaryDirectory
 from zipfile import BadZipFile, ZipFile
 
 from h9s import git_commit
-from h9s.errors import H9sError, UsageError
+from h9s.errors import H9sError, RefusedError, UsageError
 from h9s.files.durable import replace_link
 from h9s.machine.launchers import DIGEST_FILE, is_for_this_python, kept_wheel, write_launchers
 from h9s.programs.runner import run_blocking
@@ -187,6 +187,18 @@ class Installation:
         if is_for_this_python(folder) or _works(folder):
             return name
         return self.install(str(kept_wheel(folder)), find_links=find_links)
+
+    def require_no_skipped_release(self, name: str) -> None:
+        """Raise RefusedError if an installed version says that a switch to it would skip a release."""
+        folder = self.folder / name
+        # Versions up to 0.4.0 have no such command, and follow any release.
+        can_tell = any(folder.glob("lib/python*/site-packages/h9s/machine/commands/check_releases.py"))
+        if not can_tell or self.current in (None, name):
+            return
+        done = run_blocking([str(folder / "bin/h9s"), "check-releases"], env=_environment())
+        if done.code:
+            reason = done.errors.strip().removeprefix("error: ")
+            raise RefusedError(f"h9s {self.current} stays in use: {reason}")
 
     def switch(self, name: str) -> None:
         """Use an installed version from now on. Processes that run are not restarted. Raises UsageError."""
@@ -403,6 +415,7 @@ def main() -> int:
     print(f"installing h9s from {arguments.source} ...", flush=True)
     try:
         name = installation.install(arguments.source, find_links=arguments.find_links)
+        installation.require_no_skipped_release(name)
         installation.switch(name)
     except H9sError as error:
         print(f"error: {error.message}", file=sys.stderr)

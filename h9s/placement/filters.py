@@ -113,14 +113,12 @@ def _node_affinity(requirements: PodRequirements, node: ObservedNode) -> list[Re
     return [Reason("nodeAffinity", f"node(s) {summary}", f"{summary}: it requires {wanted}")]
 
 
-def _features(requirements: PodRequirements, node: ObservedNode) -> list[Reason]:
-    if requirements.has_own_limits and node.ignores_own_limits:
-        text = "too old for pod-level limits"
-    elif requirements.needs_smb and node.lacks_smb:
-        text = "too old for SMB volumes"
-    else:
+def _version(_requirements: PodRequirements, node: ObservedNode) -> list[Reason]:
+    """Reject a node that is older than the previous release, which would ignore parts of a pod's spec."""
+    if not node.is_too_old:
         return []
-    return [Reason("features", f"node(s) were {text}", f"{text}: upgrade it")]
+    text = "too old for this cluster"
+    return [Reason("version", f"node(s) were {text}", f"{text}: upgrade it")]
 
 
 def _host_ports(requirements: PodRequirements, node: ObservedNode) -> list[Reason]:
@@ -167,7 +165,7 @@ def _resources(requirements: PodRequirements, node: ObservedNode) -> list[Reason
     for name, amount in requirements.extended:
         offered = node.extended.get(name, 0)
         free = offered - node.extended_requested.get(name, 0)
-        # A node of an earlier version does not measure its disk.
+        # A node that cannot measure its disk offers no ephemeral storage, and is not limited by it.
         if amount > free and (name != EPHEMERAL_STORAGE or name in node.extended):
             show: Callable[[int], str] = _memory if name == EPHEMERAL_STORAGE else str
             detail = f"requested {show(amount)}, free {show(max(free, 0))} of {show(offered)}"
@@ -196,7 +194,7 @@ STATIC_FILTERS: tuple[Filter, ...] = (
     _valid_pod,
     _schedulable,
     _ready,
-    _features,
+    _version,
     _taints,
     _node_selector,
     _node_affinity,

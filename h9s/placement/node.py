@@ -7,9 +7,10 @@ from dataclasses import dataclass, field, replace
 
 from h9s._pb import core_pb2
 from h9s.api import conditions
+from h9s.api.cluster import releases
 from h9s.api.cluster.components import RUNTIME_READY
-from h9s.api.volumes import replication, smb, storage
-from h9s.api.workloads.pods import Resources, ignores_own_limits
+from h9s.api.volumes import replication, storage
+from h9s.api.workloads.pods import Resources
 from h9s.errors import InvalidError
 from h9s.placement.pod_requirements import NO_RESOURCES, HostPort, PodRequirements
 from h9s.placement.taints import (
@@ -51,10 +52,8 @@ class ObservedNode:
     extended_requested: Mapping[str, int] = field(default_factory=dict)
     #: Whether the built-in provisioner can make volumes there.
     provisions_volumes: bool = False
-    #: Whether its howbelet is too old to limit a pod as a whole.
-    ignores_own_limits: bool = False
-    #: Whether its howbelet is too old to mount SMB shares.
-    lacks_smb: bool = False
+    #: Whether it runs a version of h9s that is older than the previous release.
+    is_too_old: bool = False
     #: Its room for copies of replicated volumes.
     offer: replication.Offer = field(default_factory=replication.Offer)
 
@@ -117,8 +116,7 @@ def _observe(node: core_pb2.Node) -> ObservedNode:
             for name, amount in allocatable.items()
             if name not in ("cpu", "memory", "pods")
         },
-        ignores_own_limits=ignores_own_limits(node),
-        lacks_smb=smb.is_too_old(node),
+        is_too_old=releases.is_too_old(node.status.node_info.kubelet_version),
         offer=replication.offer_of(node),
         provisions_volumes=storage.LOCAL_PATH_DIRECTORY in node.metadata.annotations,
     )
@@ -139,8 +137,7 @@ def _not_ready(node: core_pb2.Node) -> tuple[str, tuple[Taint, ...]]:
                 Taint(NETWORK_UNAVAILABLE, "", NO_SCHEDULE),
             )
         ready = conditions.get(node.status.conditions, RUNTIME_READY)
-        # A howbelet that went back to an earlier version leaves its last condition behind.
-        if ready is None or ready.status != "False" or RUNTIME_READY not in node.status.declared_features:
+        if ready is None or ready.status != "False":
             return "", ()
     reason = f" ({ready.reason})" if ready.reason else ""
     key = UNREACHABLE if ready.status == "Unknown" else NOT_READY

@@ -11,7 +11,6 @@ from typing import NamedTuple
 
 from h9s._pb import core_pb2
 from h9s.api.cluster.components import MEMORY_PRESSURE
-from h9s.api.volumes import smb
 from h9s.api.workloads import pods, resize
 from h9s.api.workloads.pods import Resources
 from h9s.errors import InvalidError
@@ -70,9 +69,6 @@ class PodRequirements:
     node_terms: Terms | None = None
     preferences: tuple[NodePreference, ...] = ()
     tolerations: tuple[Toleration, ...] = ()
-    #: Whether it has limits as a whole.
-    has_own_limits: bool = False
-    needs_smb: bool = False
     #: What is not valid in the pod's spec. Such a pod fits nowhere.
     error: str = ""
 
@@ -134,8 +130,6 @@ def _read(spec: core_pb2.PodSpec) -> PodRequirements:
         node_terms=node_terms,
         preferences=preferences,
         tolerations=(*map(read_toleration, spec.tolerations), *implied),
-        has_own_limits=bool(spec.resources.limits),
-        needs_smb=smb.has_shares(spec),
     )
 
 

@@ -11,7 +11,6 @@ from h9s.raft.environment import ReplicaStorage
 from h9s.raft.group_commit import GroupCommit
 from h9s.raft.history.archiver import HistoryArchiver
 from h9s.raft.leadership.disk_health import FullDiskLeadershipTransfer
-from h9s.raft.members.feature_levels import AUTHORS_LEVEL
 from h9s.raft.metrics import show_usage
 from h9s.raft.node import RaftNode
 from h9s.raft.settings import StoreSettings
@@ -39,7 +38,6 @@ class Maintenance:
         self.archiver = HistoryArchiver(
             machine=machine,
             open_archive=storage.open_archive,
-            all_archive=lambda: machine.feature_level >= AUTHORS_LEVEL,
             run_off_loop=off_loop,
             clock=node.environment.clock,
             settings=settings.history,

@@ -180,7 +180,6 @@ class RaftNode:
             hellos=self.peers.hellos,
             refusal=self.host.refusal,
             propose=self.propose_configuration,
-            level=self.feature_levels.common,
             on_removed=self.host.removed,
         )
 

@@ -21,7 +21,6 @@ from h9s.raft.log.entries import decode_entry
 from h9s.raft.maintenance import Maintenance
 from h9s.raft.members.administration import Administration
 from h9s.raft.members.configuration import Configuration, initial_configuration
-from h9s.raft.members.feature_levels import AUTHORS_LEVEL
 from h9s.raft.members.membership import Membership
 from h9s.raft.metrics import APPLIED_ENTRIES, LEADER_CHANGES
 from h9s.raft.node import RaftNode, Role
@@ -210,9 +209,6 @@ class ReplicatedStore:
         """Like `propose`, without a deadline and without a coroutine. `on_outcome` gets the outcome, or an
         error that means that the outcome is open. Raises an error if nothing was done."""
         self._require_disk_space(transaction)
-        # If all members know the field, there is no need to wait until the log says so.
-        if self.machine.feature_level < AUTHORS_LEVEL and self.node.cluster_level() < AUTHORS_LEVEL:
-            transaction.ClearField("author")
         return self._groups.submit(transaction, on_outcome)
 
     def flush(self) -> None:

@@ -54,7 +54,7 @@ class HistorySettings:
     #: In memory, if there is an archive.
     recent_max_bytes: int = 16 << 20
     recent_max_age: float = 600.0
-    #: In all, while some replica has no archive.
+    #: In all, for a store that has no archive.
     unarchived_max_bytes: int = 128 << 20
     unarchived_max_age: float = 600.0
     #: How often history is moved from memory to the archive.

@@ -17,15 +17,14 @@ import pytest
 
 from h9s import __version__
 from h9s._pb import coordination_pb2, core_pb2, rbac_pb2
+from h9s.api.cluster.releases import HOW_TO_GO_ON
 from h9s.api.manifests.codec import from_dict
 from h9s.client import operations
-from h9s.client.caches.cache import Cache
-from h9s.errors import RefusedError
 from h9s.raft.members.feature_levels import FEATURE_LEVEL
 from tests.builders.leases import lease
 from tests.builders.metadata import meta
 from tests.integration.apiserver.replicas import Replicas
-from tests.releases import LAST_RELEASE, RELEASES, python_of, release_of, reported_version
+from tests.releases import LAST_RELEASE, RELEASES, python_of, reported_version
 
 THIS = (sys.executable,)
 DATA_SCRIPT = Path(__file__).with_name("data_of_a_version.py")
@@ -78,12 +77,6 @@ async def started(folder, release, *, count=3):
 @pytest.fixture
 async def replicas(tmp_path):
     async with started(tmp_path, LAST_RELEASE) as made:
-        yield made
-
-
-@pytest.fixture
-async def replicas_without_roles(tmp_path):
-    async with started(tmp_path, release_of("0.1.0")) as made:
         yield made
 
 
@@ -174,32 +167,32 @@ async def test_a_cluster_is_upgraded_one_replica_at_a_time_under_load(replicas):
         await client.create(lease("after"))
 
 
-async def test_a_new_kind_is_stored_once_all_replicas_know_it(replicas_without_roles):
-    replicas = replicas_without_roles
-    role = rbac_pb2.Role(metadata=meta("system:view", "default"))
-    async with (
-        replicas.client() as client,
-        replicas.client(servers=(replicas.addresses["r3"],)) as watching,
-        asyncio.TaskGroup() as tasks,
-    ):
-        # A new controller manager may start before any replica is upgraded, and watch the one that is last.
-        cache = Cache(watching, (core_pb2.Namespace, rbac_pb2.Role))
-        caching = tasks.create_task(cache.run())
-        await cache.synced.wait()
-        while len(watching.servers) < len(replicas.ids):
-            await watching.cluster_status()
-        for name in ("r1", "r2"):
-            await upgrade(replicas, name)
-        await is_led_by(replicas, (await replicas.answer_of("r1")).version)
-        with pytest.raises(RefusedError, match="until every replica has been started with this version"):
-            await client.create(role)
-        await cache.wait_for(int((await client.create(lease("later"))).metadata.resource_version))
-        await upgrade(replicas, "r3")
+async def test_a_replica_that_skips_a_release_says_how_to_go_on_and_can_go_back(tmp_path):
+    async with started(tmp_path, RELEASES[1]) as replicas:
+        await upgrade(replicas, "r1")
+        while HOW_TO_GO_ON not in replicas.logs():
+            await asyncio.sleep(0.05)
+        async with replicas.client(servers=(replicas.addresses["r2"],)) as client:
+            await client.create(lease("without-r1"))
+        # This time, r1 gets the last release.
+        await upgrade(replicas, "r1")
+        await level(replicas)
+
+
+@pytest.mark.parametrize("release", RELEASES[1:], ids=lambda release: release.commit)
+async def test_a_stopped_cluster_of_an_older_release_starts_with_this_version(tmp_path, release):
+    async with started(tmp_path, release) as replicas:
+        async with replicas.client() as client:
+            stored = await client.create(lease("old"))
+        await replicas.stop(*replicas.ids)
+        replicas.programs.clear()
+        await replicas.start(*replicas.ids)
+        async with replicas.client() as client:
+            # The log still records the old feature level, which must not keep newer kinds out.
+            await client.create(rbac_pb2.Role(metadata=meta("new", "default")))
+            assert await client.get(Lease, "old", stored.metadata.namespace) == stored
         await all_upgraded(replicas)
-        stored = await client.create(role)
-        await cache.wait_for(int(stored.metadata.resource_version))
-        assert cache.of(rbac_pb2.Role).get("default", "system:view") == stored
-        caching.cancel()
+        await level(replicas)
 
 
 @pytest.mark.parametrize("writer", ["the last release", "this version"])

@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from h9s.api.cluster.releases import PREVIOUS_LEVEL, PREVIOUS_VERSION, is_too_old
 from tests.conftest import ROOT
 from tests.releases import LAST_RELEASE, RELEASES, python_of, reported_version, unpack_release
 
@@ -38,6 +39,25 @@ def test_a_new_release_is_missed_as_soon_as_work_goes_on():
 
 def test_the_last_release_is_the_newest():
     assert max(RELEASES, key=lambda each: [int(part) for part in each.version.split(".")]) == LAST_RELEASE
+
+
+def test_the_code_takes_the_last_release_as_the_previous_one():
+    assert (LAST_RELEASE.version, LAST_RELEASE.feature_level) == (PREVIOUS_VERSION, PREVIOUS_LEVEL)
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=lambda release: release.commit)
+def test_only_the_last_release_may_run_beside_this_version(release):
+    assert is_too_old(reported_version(release)) == (release != LAST_RELEASE)
+
+
+@pytest.mark.parametrize("version", ["v0.3.0", "0.3.9-5f1c0d9e", "0.1"])
+def test_old_versions_are_recognized_as_nodes_and_installations_name_them(version):
+    assert is_too_old(version)
+
+
+@pytest.mark.parametrize("version", ["", "0+unknown", "v1", "0.10.0", "1.0", "99.0"])
+def test_later_and_unknown_versions_are_not_too_old(version):
+    assert not is_too_old(version)
 
 
 def test_the_last_release_is_what_the_table_says():

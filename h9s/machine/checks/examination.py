@@ -48,7 +48,7 @@ from h9s.machine.checks.kernel import kernel_findings, look_at_kernel
 from h9s.machine.checks.local_hangs import cure, find_local_hangs
 from h9s.machine.checks.machine_files import MachineFiles
 from h9s.machine.checks.next_kernel import next_kernel_findings
-from h9s.machine.checks.node_conditions import node_findings
+from h9s.machine.checks.node_conditions import node_findings, old_node_findings
 from h9s.machine.checks.preflight import ingress_findings
 from h9s.machine.checks.python import check_python
 from h9s.machine.checks.replica_data import read_replica_data, replica_data_findings
@@ -304,6 +304,8 @@ async def _node_and_network(
         )
     if files.is_server and files.address and (lost := [*left_behind(files.address, nodes, now=clock.wall())]):
         found.append(Check("address", "", tuple(lost)))
+    if too_old := tuple(old_node_findings(nodes)):
+        found.append(Check("versions of nodes", "", too_old))
     found += objects
     if reports:
         differences = tuple(difference_findings(reports, shared.spec.machine_defaults))

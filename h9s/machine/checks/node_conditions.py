@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from h9s._pb import core_pb2
 from h9s.api import conditions
 from h9s.api.cluster.components import INGRESS_CONTROLLER_READY, PROCESS_HUNG, READY, SERVICE_PROXY_READY
-from h9s.diagnosis.nodes import bad_conditions, of_condition
+from h9s.diagnosis.nodes import bad_conditions, of_condition, of_version
 from h9s.diagnosis.verdict import Verdict, fault, warning
 
 #: The reason of a condition that the node is about to decide.
@@ -27,6 +27,13 @@ def node_findings(node: core_pb2.Node, *, has_ingress: bool) -> Iterator[Verdict
             # The node copes with pressure by itself, and others may add conditions of their own.
             finding = fault if each.type.endswith(("Ready", "Unavailable")) else warning
             yield finding(f"{each.type} is {each.status}: {each.message or each.reason}", step)
+
+
+def old_node_findings(nodes: Iterable[core_pb2.Node]) -> Iterator[Verdict]:
+    """Yield a warning for each node that is older than the previous release."""
+    for node in nodes:
+        if verdict := of_version(node):
+            yield warning(f"{node.metadata.name} is too old: {verdict.cause}", verdict.next_step)
 
 
 def missing_from_node(node: core_pb2.Node, *, has_ingress: bool, awaits_proxies: bool = True) -> str:

@@ -6,7 +6,8 @@ import asyncio
 
 import click
 
-from h9s.machine.upgrade.closing_ingresses import check_ingresses
+from h9s.machine.installation import Installation
+from h9s.machine.upgrade import skipped_releases
 from h9s.machine.upgrade.compatibility import require_compatible
 from h9s.machine_parts.layout import Layout
 
@@ -19,10 +20,13 @@ from h9s.machine_parts.layout import Layout
     "--replicated-volumes",
     is_flag=True,
     expose_value=False,
-    help="Require support for replicated volumes. Versions without it reject this option.",
+    help="Has no effect. h9s 0.4.0 and 0.3.0 pass it on a machine with replicated volumes.",
 )
 def command(feature_level: int) -> None:
-    """Check that this version can read this machine's files, and will not block an Ingress without
-    warning."""
-    require_compatible(Layout(), feature_level=feature_level)
-    asyncio.run(check_ingresses(Layout(), feature_level=feature_level))
+    """Check that this version can read this machine's files, and that the upgrade skips no release."""
+    layout = Layout()
+    skipped_releases.check_this_machine(layout, Installation())
+    require_compatible(layout, feature_level=feature_level)
+    # A reload and a repair pass 0. Other machines must not hold those up.
+    if feature_level:
+        asyncio.run(skipped_releases.check_own_cluster(layout))

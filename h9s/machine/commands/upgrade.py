@@ -6,6 +6,7 @@ import asyncio
 
 import click
 
+from h9s.api.cluster.releases import PREVIOUS_VERSION, is_too_old
 from h9s.clock import system_random
 from h9s.errors import H9sError, RefusedError
 from h9s.machine.upgrade.all_machines import ClusterUpgrade
@@ -58,6 +59,11 @@ def command(source: str | None, back: bool, everywhere: bool, find_links: tuple[
         name = upgrade.installed()
     else:
         name = upgrade.install(source, find_links=find_links)
+    if is_too_old(name):
+        raise RefusedError(
+            f"h9s {name} is too old to run beside this version; nothing was changed. You can go back no "
+            f"further than {PREVIOUS_VERSION}"
+        )
     if everywhere:
         wheel = upgrade.wheel(name)
         try:

@@ -13,7 +13,6 @@ import click
 
 from h9s._pb.cluster_settings_pb2 import MachineDefaults
 from h9s._pb.machine_pb2 import MachineConfiguration
-from h9s.api.kinds import SETTINGS_LEVEL
 from h9s.api.machines.machine_defaults import FIELDS, as_options, only
 from h9s.client.client import Client
 from h9s.client.cluster.cluster_settings import read_cluster_settings
@@ -36,9 +35,7 @@ async def await_defaults(client: Client) -> MachineDefaults:
     """Return the cluster's defaults. If it has none, this prints a warning and returns empty ones."""
     deadline = client.clock.monotonic() + _FOUNDING_SECONDS * slowness()
     while not (stored := await read_cluster_settings(client)).spec.HasField("machine_defaults"):
-        # A new cluster has level 1 in its first moments.
-        is_older = 1 < (await client.cluster_status()).feature_level < SETTINGS_LEVEL
-        if is_older or client.clock.monotonic() > deadline:
+        if client.clock.monotonic() > deadline:
             warn(
                 "the cluster has no defaults for new machines until all servers run this version of `h9s "
                 "server`. This machine has only the --vip, --ingress and --acme options that you specified"

@@ -18,6 +18,7 @@ from h9s.apiserver.data.data_dir import new_incarnation
 from h9s.apiserver.rpc.join_token_file import format_tokens
 from h9s.apiserver.secret_encryption import format_keys, new_key
 from h9s.client.client import Client
+from h9s.client.cluster.releases import require_supported_server
 from h9s.client.joining import JoinClient
 from h9s.client.machines.join_tokens import SERVER, JoinTokens, require_valid_pair
 from h9s.clock import Clock
@@ -125,6 +126,7 @@ async def join_as_server(
     files = ServerFiles.of(cluster, settings, layout, address, clock=clock)
     own = files.machine.replica
     async with _administrator(cluster, own.id, clock=clock, rng=rng) as admin:
+        await require_supported_server(admin)
         if (network := await read_network(admin)) is not None:
             ignored = ignored_settings(settings.network, network, is_warning=False)
             unusable = wireguard_findings(network.transport, settings, is_worker=settings.worker)

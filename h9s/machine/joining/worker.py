@@ -10,6 +10,7 @@ from functools import partial
 from h9s.api.network.cluster_network import WIREGUARD
 from h9s.client.client import Client
 from h9s.client.cluster.control_plane import load_members, store_members
+from h9s.client.cluster.releases import require_supported_server
 from h9s.client.joining import JoinClient
 from h9s.clock import Clock
 from h9s.config import ClientConfig
@@ -43,13 +44,13 @@ async def join_as_worker(
     client = JoinClient(settings.join, clock=clock, rng=rng, retry=UNLIMITED, check_clock=check_clock)
     join = partial(client.join_node, token, node_name=settings.node_name)
     joined = await retry_on(AlreadyExistsError, join, clock=clock, seconds=NAME_IS_FREE_SECONDS)
-    if findings := list(wireguard_findings(WIREGUARD, settings, is_worker=True)):
-        async with Client(joined.config, clock=clock, rng=rng, retry=UNLIMITED, name="join") as node:
+    async with Client(joined.config, clock=clock, rng=rng, retry=UNLIMITED, name="join") as node:
+        await require_supported_server(node)
+        if findings := list(wireguard_findings(WIREGUARD, settings, is_worker=True)):
             network = await read_network(node)
-        if network is not None and network.transport == WIREGUARD:
-            refuse(findings, role=WORKER)
-    if settings.ingress:
-        async with Client(joined.config, clock=clock, rng=rng, retry=UNLIMITED, name="join") as node:
+            if network is not None and network.transport == WIREGUARD:
+                refuse(findings, role=WORKER)
+        if settings.ingress:
             refuse(await proxy_findings(node, layout), role=WORKER)
             if settings.cluster_defaults:
                 defaults = await await_defaults(node)

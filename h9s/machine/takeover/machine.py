@@ -46,6 +46,7 @@ from h9s.machine.takeover.processes import (
 )
 from h9s.machine.takeover.record import save_adopted_paths
 from h9s.machine.takeover.replica_data import separate_replica_data
+from h9s.machine.upgrade import skipped_releases
 from h9s.machine.upgrade.majority import check_majority
 from h9s.machine_parts.inventory import MachineSpec, inventory_of
 from h9s.machine_parts.layout import APISERVER, HOWBELET, INGRESS, PROXY, Layout
@@ -151,6 +152,7 @@ class MachineTakeover:
         require_valid_name(identity.node_name)
         if self.client is not None and not identity.cluster_id:
             async with Client(load_checked(self.client), clock=clock, rng=rng, name="h9s") as client:
+                await skipped_releases.check_cluster(client)
                 identity = replace(identity, cluster_id=(await client.cluster_status()).cluster_id)
         self._take_over_data(layout)
         if self.apiserver is not None:
@@ -212,6 +214,7 @@ class MachineTakeover:
         if any(process.program == APISERVER_PROGRAM for process in self.processes):
             config = ClientConfig.load(layout.admin_config)
             async with Client(config, clock=clock, rng=rng, name="h9s") as client:
+                await skipped_releases.check_cluster(client)
                 # The server that was adopted just before this one may still be catching up.
                 check = partial(_require_dispensable, client, old.replica_id)
                 await retry_on(RefusedError, check, clock=clock, seconds=_CATCH_UP_SECONDS)

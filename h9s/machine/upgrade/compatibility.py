@@ -6,7 +6,6 @@ can read: `h9s check-files`. Its name, options and exit code must stay as they a
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from pathlib import Path
 
 from h9s import __version__
@@ -23,8 +22,6 @@ from h9s.raft.members.feature_levels import FEATURE_LEVEL
 from h9s.raft.snapshots.files import SnapshotFiles
 from h9s.raft.snapshots.inspection import JOURNAL, SNAPSHOTS, inspect
 from h9s.store.snapshot import read_header
-
-_COPIES = "--replicated-volumes"
 
 
 def require_compatible(layout: Layout, *, feature_level: int) -> None:
@@ -54,29 +51,11 @@ def stored_feature_level(layout: Layout) -> int:
     return report.machine.feature_level
 
 
-def ask(program: Path, *, feature_level: int, claims: Sequence[str] = ()) -> None:
-    """Ask another installed version. Raises RefusedError with its reasons. `claims`: those of which
-    this machine keeps copies."""
-    if claims:
-        # Nobody should convert volumes only to be refused for another reason.
-        ask(program, feature_level=feature_level)
-    command = [
-        str(program),
-        "check-files",
-        f"--feature-level={feature_level}",
-        *([_COPIES] if claims else []),
-    ]
-    done = run_blocking(command, error=RefusedError)
+def ask(program: Path, *, feature_level: int) -> None:
+    """Ask another installed version whether it can take over. Raise RefusedError with its reasons if not."""
+    done = run_blocking([str(program), "check-files", f"--feature-level={feature_level}"], error=RefusedError)
     if done.code:
         reason = (done.errors or done.output).strip().removeprefix("error: ")
-        if _COPIES in reason:
-            reason = (
-                f"it has no replicated volumes, and this machine stores copies of {', '.join(claims)}. First "
-                "convert each with `howbectl volume move CLAIM --class local-path`, or delete it. `h9s "
-                "doctor` lists copies without a claim"
-            )
-        elif "stateSnapshots: unknown" in reason:
-            reason += ". Rename `stateSnapshots` to `backups`, which both versions read"
         raise RefusedError(f"that version cannot take over this machine; nothing was changed: {reason}")
 
 

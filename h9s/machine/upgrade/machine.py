@@ -28,7 +28,6 @@ from h9s.machine.upgrade.readiness import (
     missing_node,
     missing_replica,
 )
-from h9s.machine.volume_copies import name_of, read_notes
 from h9s.machine_parts.inventory import PROGRAMS
 from h9s.machine_parts.layout import BACKUPS, NOTIFIER, Layout
 from h9s.machine_parts.probes import fetch
@@ -162,9 +161,8 @@ class MachineUpgrade:
     async def _replace(self, client: Client, name: str, *, feature_level: int) -> None:
         """Restart with an installed version if it can take over. `feature_level`: the cluster's."""
         before = self._versions.running()
-        claims = sorted(name_of(*each) for each in read_notes(self._layout).items())
         program = self._versions.program(name)
-        await asyncio.to_thread(compatibility.ask, program, feature_level=feature_level, claims=claims)
+        await asyncio.to_thread(compatibility.ask, program, feature_level=feature_level)
         self._versions.switch(name)
         if before == name and load_supervisor(self._layout.supervisor_state) is not None:
             self._progress.show("restart", f"not needed: {name} is already running", done=True)

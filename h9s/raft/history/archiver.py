@@ -44,7 +44,7 @@ _MIN_AGE_PART = 4
 class HistoryArchiver:
     """The history of one replica. Call the methods from the event loop.
 
-    Without `open_archive` all history stays in memory. `all_archive`: whether all replicas have archives.
+    Without `open_archive` all history stays in memory.
     """
 
     def __init__(
@@ -52,14 +52,12 @@ class HistoryArchiver:
         *,
         machine: StateMachine,
         open_archive: Callable[[], HistoryArchive] | None,
-        all_archive: Callable[[], bool],
         run_off_loop: RunOffLoop,
         clock: Clock,
         settings: HistorySettings,
     ) -> None:
         self._machine = machine
         self._open_archive = open_archive
-        self._all_archive = all_archive
         self._run_off_loop = run_off_loop
         self._clock = clock
         self._settings = settings
@@ -103,12 +101,12 @@ class HistoryArchiver:
         """Return the revision up to which the cluster should drop its history now. The leader proposes it."""
         self._look_at_time()
         history = self._history
-        if self._is_archived_everywhere:
+        if self._has_archive:
             horizon = max(self._too_old.reached, min(self._archived_horizon, self._old_enough.reached))
         else:
             horizon = self._too_old_unarchived.reached
         max_bytes = self._settings.max_bytes
-        if not self._is_archived_everywhere:
+        if not self._has_archive:
             max_bytes = min(max_bytes, self._settings.unarchived_max_bytes)
         if self.archive_bytes + history.size_bytes > max_bytes:
             first = self.first_revision
@@ -116,8 +114,8 @@ class HistoryArchiver:
         return horizon
 
     @property
-    def _is_archived_everywhere(self) -> bool:
-        return self._open_archive is not None and self._all_archive()
+    def _has_archive(self) -> bool:
+        return self._open_archive is not None
 
     def _look_at_time(self) -> None:
         now, revision = self._clock.monotonic(), self._history.revision

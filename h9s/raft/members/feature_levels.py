@@ -4,6 +4,9 @@ Every version has a feature level. A leader uses a new feature only after all me
 know it. The log then records that level, and replicas of an older version are refused, because they would
 ignore what they do not know.
 
+Replicas that are older than the previous release are always refused. So a running cluster has at least that
+release's level, even while its log records a lower one, as after a restore or the start on old data.
+
 Log entries and snapshots also have format numbers, which a new field does not change.
 """
 
@@ -12,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
+from h9s.api.cluster.releases import HOW_TO_GO_ON, PREVIOUS_LEVEL, PREVIOUS_VERSION
 from h9s.api.kinds import ALL_KINDS_LEVEL
 
 #: The level of this version. 1: the first version. 2: changes of members, authors of revisions. 3: a
@@ -24,8 +28,6 @@ from h9s.api.kinds import ALL_KINDS_LEVEL
 #: UserInfo, append-only targets, Syncs. 16: the shared networks of confined namespaces.
 #: A kind whose description names a higher level raises it.
 FEATURE_LEVEL = max(16, ALL_KINDS_LEVEL)
-#: From this level on, revisions have authors, and old revisions are in archives instead of in memory.
-AUTHORS_LEVEL = 2
 
 
 class PeerHello(NamedTuple):
@@ -54,20 +56,22 @@ class FeatureLevels:
         self._heard[name] = level
 
     def of(self, name: str) -> int:
-        """Return the last known level of that replica; 1 if it never connected."""
-        return self._heard.get(name, 1)
+        """Return the last known level of that replica. One that never connected may run the previous
+        release."""
+        return self._heard.get(name, PREVIOUS_LEVEL)
 
     def common(self, members: Iterable[str]) -> int:
-        """Return the level that all members have. One that never connected may run the first version, unless
-        the log says that all were upgraded."""
+        """Return the level that all members have. It is never below `PREVIOUS_LEVEL`."""
         agreed = self._agreed()
         if agreed >= FEATURE_LEVEL:
             # Every write asks several times, and this is the answer except during an upgrade.
             return agreed
-        return max(agreed, min((self._heard.get(name, 1) for name in members), default=1))
+        return max(agreed, min(map(self.of, members), default=PREVIOUS_LEVEL))
 
     def incompatibility(self, name: str, level: int) -> str:
         """Return why a replica with this level may not connect; empty if it may."""
+        if level < PREVIOUS_LEVEL:
+            return f"{name} runs an older version than h9s {PREVIOUS_VERSION}. {HOW_TO_GO_ON}"
         agreed = self._agreed()
         if level >= agreed:
             return ""

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 
 from h9s._pb import log_pb2
 from h9s.concurrency.time_limit import time_limit
@@ -25,8 +25,6 @@ from h9s.raft.transport.core_transport import SendFunction
 
 log = logging.getLogger(__name__)
 
-#: Replicas with this feature level understand configurations in the log.
-MEMBERSHIP_LEVEL = 2
 
 #: How many checks there are for each warning, and for each message to a removed replica.
 _CHECKS_PER_WARNING = 10
@@ -45,7 +43,6 @@ class Reconfiguration:
         hellos: Mapping[str, PeerHello],
         refusal: Callable[[], H9sError | None],
         propose: Callable[[bytes], None],
-        level: Callable[[Iterable[str]], int],
         on_removed: Callable[[str], None],
     ) -> None:
         self._core = core
@@ -54,7 +51,6 @@ class Reconfiguration:
         self._hellos = hellos
         self._refusal = refusal
         self._propose = propose
-        self._level = level
         self._send = send
         self._on_removed = on_removed
         self._last_check = float("-inf")
@@ -172,7 +168,7 @@ class Reconfiguration:
     def _propose_due_change(self) -> None:
         before = self._membership.effective
         after = self._next_change(before)
-        if after == before and (self._membership.index or self._level(before.voters) < MEMBERSHIP_LEVEL):
+        if after == before and self._membership.index:
             return
         try:
             self._require_allowed(after)
@@ -210,14 +206,6 @@ class Reconfiguration:
 
     def _require_allowed(self, after: Configuration) -> None:
         """Raise RefusedError if the change is not allowed now."""
-        # A learner that was added and has not connected yet does not count: it cannot become a voter before
-        # it does.
-        heard = [m.id for m in after.members if m.voter or m.incarnation or m.id in self._hellos]
-        if self._level(heard) < MEMBERSHIP_LEVEL:
-            raise RefusedError(
-                "some replicas run a version that does not understand changes of members, or were never "
-                "heard from: upgrade all of them first"
-            )
         own = after.get(self._membership.replica_id)
         if own is None or not own.voter or own.incarnation != self._membership.incarnation:
             raise RefusedError("the leader cannot remove itself: transfer the leadership first")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -11,8 +12,9 @@ from zipfile import ZipFile
 
 import pytest
 
-from h9s.errors import UsageError
+from h9s.errors import RefusedError, UsageError
 from h9s.machine.checks.python import check_python
+from h9s.machine.commands import check_releases
 from h9s.machine.installation import Installation, InstallationError, missing_packages
 from h9s.machine.repair import repair_when_needed
 from h9s.machine.upgrade.installed import InstalledVersions
@@ -108,6 +110,19 @@ def test_the_same_version_again_is_repaired_or_left_as_it_is(installation: Insta
     assert run(installation, "h9s") == "h9s 1.0"
     installation.switch(other)
     assert run(installation, "h9s") == "h9s 1.0 again"
+
+
+def test_the_new_version_is_asked_whether_it_would_skip_a_release(installation: Installation, tmp_path: Path):
+    installation.switch(installation.install(write_wheel(tmp_path, "1.0")))
+    folder = installation.folder / installation.install(write_wheel(tmp_path, "3.0"))
+    (folder / "bin/h9s").write_text('#!/bin/sh\necho "error: $1 wants 2.0 first" >&2; exit 1\n')
+    # A version without the command is not asked.
+    installation.require_no_skipped_release("3.0")
+    (packages,) = folder.glob("lib/python*/site-packages")
+    commands = Path(check_releases.__file__).parent
+    shutil.copytree(commands, packages / commands.relative_to(ROOT))
+    with pytest.raises(RefusedError, match=r"h9s 1\.0 stays in use: check-releases wants 2\.0 first"):
+        installation.require_no_skipped_release("3.0")
 
 
 def test_a_failed_installation_leaves_the_old_version_in_use(installation: Installation, tmp_path: Path):

@@ -4,7 +4,6 @@ import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.config_pb2 import Secret
-from h9s._pb.core_pb2 import Node
 from h9s.api.validation import validate_create
 from h9s.api.volumes import smb
 from h9s.api.workloads import pods
@@ -14,9 +13,6 @@ from h9s.apiserver.commit.transactions import build_transaction
 from h9s.client.operations import create
 from h9s.kubelet.containers.run_options import VolumeError
 from h9s.kubelet.volumes.smb import smb_export
-from h9s.placement.filters import STATIC_FILTERS
-from h9s.placement.node import observed_node
-from h9s.placement.pod_requirements import requirements_of
 from tests.unit.apiserver.network_shares import CRON_JOB, POD, made
 from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, SEED, CommitPath
 
@@ -36,15 +32,6 @@ def test_they_wait_for_the_upgrade_of_all_servers(text):
     assert isinstance(refusal, Rejection)
     assert smb.TOO_OLD in refusal.error.message
     assert isinstance(build(smb.LEVEL), PreparedTransaction)
-
-
-@pytest.mark.parametrize("features", [[], [smb.NODE_FEATURE]])
-def test_older_nodes_get_no_such_pod(features):
-    node = Node()
-    node.status.node_info.kubelet_version = "v1"
-    node.status.declared_features.extend(features)
-    reasons = [each(requirements_of(made(POD, SHARE)), observed_node(node)) for each in STATIC_FILTERS]
-    assert ("too old for SMB volumes" in repr(reasons)) == (not features)
 
 
 @pytest.mark.parametrize(

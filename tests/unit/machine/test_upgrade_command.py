@@ -28,8 +28,21 @@ def plan_with(severity):
 )
 def test_a_person_is_asked_if_something_would_stop(monkeypatch, answer, arguments, said, upgrades):
     machine = MagicMock(machine="m1")
+    machine.install.return_value = machine.installed.return_value = machine.previous.return_value = "99.0"
     machine.client().__aenter__.return_value.plan.side_effect = [answer]
     monkeypatch.setattr(upgrade, "load_upgrade", lambda: machine)
     monkeypatch.setattr("h9s.programs.command_line._is_at_terminal", lambda: True)
     assert said in CliRunner().invoke(upgrade.command, arguments, input="n\n").stderr
     assert machine.switch.called == upgrades
+
+
+@pytest.mark.parametrize("arguments", [["0.3.0"], ["--all", "0.3.0"]])
+def test_no_machine_goes_back_further_than_the_previous_release(monkeypatch, arguments):
+    machine = MagicMock(machine="m1")
+    machine.client().__aenter__.return_value.plan.return_value = PlanResponse()
+    machine.install.return_value = "0.3.0"
+    monkeypatch.setattr(upgrade, "load_upgrade", lambda: machine)
+    assert "too old to run beside this version" in str(
+        CliRunner().invoke(upgrade.command, arguments).exception
+    )
+    assert not machine.switch.called

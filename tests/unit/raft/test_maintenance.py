@@ -10,7 +10,6 @@ import pytest
 from h9s.errors import (
     CompactedError,
 )
-from h9s.raft.members.feature_levels import PeerHello
 from h9s.raft.settings import HistorySettings, StoreSettings
 from h9s.raft.snapshots.files import SnapshotFiles
 from h9s.store.model import ALL_KEYS
@@ -30,24 +29,16 @@ async def test_the_leader_compacts_old_history_everywhere():
 
 
 @virtual
-async def test_authors_are_stored_once_every_replica_supports_them():
+async def test_authors_are_stored_from_the_first_revision_on():
     cluster = Cluster()
-    cluster.network.hellos["r3"] = PeerHello(feature_level=1)
     await cluster.start_all()
-    cluster.stores["r3"].node.feature_levels.update("r3", 1)
-    for number in range(2):
-        transaction = put(f"k{number}")
-        transaction.author = "admin/alice"
-        await cluster.leader.propose(transaction, timeout=1)
-        if not number:
-            await cluster.crash("r3")
-            cluster.network.hellos["r3"] = PeerHello()
-            await cluster.start("r3")
-            await cluster.settle()
+    transaction = put("k")
+    transaction.author = "admin/alice"
+    await cluster.leader.propose(transaction, timeout=1)
     await cluster.settle()
     for store in cluster.stores.values():
         past = await store.read_history(lambda past: past)
-        assert [record.author for record in past.records(ALL_KEYS, after=0)] == ["", "admin/alice"]
+        assert [record.author for record in past.records(ALL_KEYS, after=0)] == ["admin/alice"]
 
 
 @virtual

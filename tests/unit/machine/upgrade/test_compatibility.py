@@ -67,7 +67,6 @@ async def test_unknown_settings_are_refused(layout):
         ("exit 0", ""),
         ("echo 'error: too old' >&2; exit 1", "nothing was changed: too old"),
         ("exec /nowhere", "nothing was changed"),
-        ("echo 'stateSnapshots: unknown field' >&2; exit 1", "Rename `stateSnapshots` to `backups`"),
     ],
 )
 def test_the_other_version_is_asked(tmp_path, script, reason):
@@ -86,12 +85,6 @@ def test_a_missing_program_is_refused(tmp_path):
         ask(tmp_path / "h9s", feature_level=3)
 
 
-def test_a_version_without_replicated_volumes_gets_no_machine_with_copies(tmp_path):
-    program = tmp_path / "h9s"
-    program.write_text('#!/bin/sh\n[ -z "$3" ] || { echo "Error: No such option: $3" >&2; exit 2; }\n')
-    program.chmod(0o755)
-    ask(program, feature_level=3)
-    with pytest.raises(RefusedError, match=r"stores copies of default/db.*volume move"):
-        ask(program, feature_level=3, claims=["default/db"])
+def test_the_option_that_the_previous_release_passes_is_accepted():
     parsed = check_files.command.make_context("check-files", ["--feature-level=3", "--replicated-volumes"])
     assert parsed.params == {"feature_level": 3}

@@ -35,12 +35,12 @@ class SteppedClock:
 class ArchivingReplica:
     """A replica's state machine with its archiver, on a clock that the test moves."""
 
-    def __init__(self, *, archived_everywhere=True, **settings) -> None:
+    def __init__(self, *, has_archive=True, **settings) -> None:
         self.clock = SteppedClock()
         self.machine = StateMachine()
         self.files = MemoryArchive()
         self.settings = HistorySettings(**{"batch_min_bytes": 1, **settings})
-        self.archived_everywhere = archived_everywhere
+        self.has_archive = has_archive
         self.opened = 0
         self.archiver = self.start()
 
@@ -50,8 +50,7 @@ class ArchivingReplica:
 
         return HistoryArchiver(
             machine=self.machine,
-            open_archive=self.open,
-            all_archive=lambda: self.archived_everywhere,
+            open_archive=self.open if self.has_archive else None,
             run_off_loop=run_off_loop,
             clock=self.clock,
             settings=self.settings,
@@ -264,17 +263,14 @@ async def test_the_floor_follows_the_size():
     assert world.archiver.horizon() == 120 // 8
 
 
-async def test_as_long_as_some_replica_has_no_archive_less_is_kept():
-    world = ArchivingReplica(archived_everywhere=False, unarchived_max_age=100.0, max_age=1000.0)
+async def test_a_store_without_an_archive_keeps_less():
+    world = ArchivingReplica(has_archive=False, unarchived_max_age=100.0, max_age=1000.0)
     world.write(10)
     assert world.archiver.horizon() == 0
     world.clock.now += 101
     world.write(1)
     await world.archiver.run()
     assert world.archiver.horizon() == 10
-    world.archived_everywhere = True
-    await world.archiver.run()
-    assert world.archiver.horizon() == 0
 
 
 async def test_an_archive_that_shows_its_damage_at_the_start_is_set_aside(caplog):

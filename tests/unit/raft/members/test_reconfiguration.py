@@ -397,15 +397,6 @@ async def test_the_members_survive_a_restart_of_all_with_the_log_and_with_the_sn
 
 
 @virtual
-async def test_members_change_only_if_all_replicas_support_it():
-    cluster = Cluster()
-    cluster.network.hellos["r3"] = cluster.network.hellos["r3"]._replace(feature_level=1)
-    await cluster.start_all()
-    with pytest.raises(RefusedError, match="upgrade all of them first"):
-        await add(cluster, "r4")
-
-
-@virtual
 async def test_a_leader_changes_nothing_before_an_entry_of_its_own_term_is_committed():
     """Else two leaders, one after the other, may each begin a change from the same members."""
     cluster = await Cluster().start_all()
