@@ -5,6 +5,7 @@ from __future__ import annotations
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.backups import backups
 from h9s.api.volumes import storage
+from tests.builders.metadata import meta
 from tests.builders.nodes import node
 from tests.builders.pods import pod
 
@@ -16,15 +17,14 @@ def backup_node(name, ready="True", **labels):
 
 def claim_with_volume(name, on="n1", *, wish=None, labels=None, nfs=False, storage_class="local-path"):
     """Return a claim and its volume, on the node `on` or on NFS. `wish` says whether to back it up."""
-    metadata = {"name": name, "namespace": "shop", "uid": name}
-    made = PersistentVolumeClaim(
-        metadata=metadata | {"labels": labels},
-        spec={"volume_name": name, "storage_class_name": storage_class},
-    )
-    made.metadata.annotations.update(
-        {storage.BIND_COMPLETED: "yes"} | ({backups.INCLUDE: wish} if wish else {})
-    )
-    volume = PersistentVolume(metadata={"name": name}, spec={"claim_ref": metadata})
+    made = PersistentVolumeClaim(metadata=meta(name, "shop", uid=name, labels=labels))
+    made.spec.volume_name, made.spec.storage_class_name = name, storage_class
+    made.metadata.annotations[storage.BIND_COMPLETED] = "yes"
+    if wish:
+        made.metadata.annotations[backups.INCLUDE] = wish
+    volume = PersistentVolume(metadata=meta(name))
+    reference = volume.spec.claim_ref
+    reference.name, reference.namespace, reference.uid = name, "shop", name
     if nfs:
         volume.spec.nfs.server, volume.spec.nfs.path = "nas", "/files"
     else:

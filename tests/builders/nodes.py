@@ -27,7 +27,9 @@ def node(
     map types to statuses and to addresses, and `spec` holds the fields of the spec. Further keywords, such as
     `uid` or `labels`, go to `meta`.
     """
-    made = core_pb2.Node(metadata=meta(name, **metadata), spec=spec)
+    made = core_pb2.Node(metadata=meta(name, **metadata))
+    if spec is not None:
+        made.spec.CopyFrom(core_pb2.NodeSpec(**spec))
     if ready:
         made.status.conditions.add(type="Ready", status=ready)
     for kind, status in (conditions or {}).items():
