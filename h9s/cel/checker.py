@@ -39,6 +39,8 @@ _JSON_PATCH_FIELDS = ("op", "path", "from", "value")
 
 @dataclass(frozen=True, slots=True)
 class StaticType:
+    """What is known about the type of an expression before it runs."""
+
     #: The class of the values; `object` for dyn.
     kind: type
     #: Of a list, a map or an optional, if known.
@@ -82,14 +84,15 @@ def named_type(node: Node, variables: Collection[str]) -> Type | None:
 
 
 class Checker:
-    """For one expression. `object_types`: what may stand before `{`, such as `Object`."""
+    """The type checker for one expression. `object_types` are the names that may stand before `{`, such as
+    `Object`."""
 
     def __init__(self, text: str, object_types: Collection[str]) -> None:
         self._text = text
         self._object_types = object_types
 
     def expect(self, kind: type, node: Node, scope: Mapping[str, StaticType]) -> None:
-        """Raises CompileError unless the node is valid and may be of this kind."""
+        """Raise CompileError unless the node is valid and may be of this kind."""
         found = self.check(node, scope)
         if kind is not object and found.kind not in (kind, object):
             raise self._error(node, f"must evaluate to {StaticType(kind)}, not to {found}")
@@ -169,7 +172,7 @@ class Checker:
         return StaticType(results.pop()) if len(results) == 1 else DYN
 
     def _check_constant(self, node: Call) -> None:
-        """Patterns, durations and timestamps that are written out."""
+        """Raise CompileError if a call has an invalid pattern, duration or timestamp as a literal."""
         texts = [one.value if isinstance(one, Literal) else None for one in node.arguments]
         try:
             if node.function in ("matches", ".matches", ".find", ".findAll") and isinstance(texts[1], str):

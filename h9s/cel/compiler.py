@@ -35,7 +35,7 @@ _KEYS = (str, int, UInt, bool)
 
 
 class Compiler:
-    """For one expression."""
+    """The compiler for one expression."""
 
     def __init__(self) -> None:
         #: The slots of the variables that come from outside.
@@ -44,11 +44,12 @@ class Compiler:
         self._nodes = 0
 
     def cost(self) -> int:
-        """Of the nodes compiled so far, without the bodies of macros, which are charged for each turn."""
+        """Return the cost of the nodes compiled so far, without the bodies of macros, which are charged for
+        each turn."""
         return 1 + self._nodes // _NODES_PER_UNIT
 
     def compile(self, node: Node, scope: Mapping[str, int]) -> Code:
-        """`scope` has the slots of the variables of the macros around the node."""
+        """Return the code of a node. `scope` has the slots of the variables of the macros around it."""
         self._nodes += 1
         if named := named_type(node, scope):
             return lambda _: named
@@ -89,7 +90,7 @@ class Compiler:
 
 
 def _field(value: Any, field: str, unescaped: str) -> Any:
-    """_ABSENT if the value has no such field."""
+    """Return a field of the value, or _ABSENT if it has no such field."""
     if type(value) is dict:
         return value[field] if field in value else value.get(unescaped, _ABSENT)
     if type(value) is LazyFields:
@@ -175,7 +176,8 @@ def _call(function: str, arguments: list[Code]) -> Code:
 
 
 def _logical(function: str, operands: list[Code]) -> Code:
-    """Return an operand that decides the result hides the errors of the others, wherever it stands."""
+    """Return the code of `&&` or `||`. An operand that decides the result hides the errors of the others,
+    wherever it stands."""
     decisive = function == "||"
     neutral = not decisive
 

@@ -70,7 +70,10 @@ def _filtered(turns: _Turns, condition: Code) -> _Turns:
 
 
 def _quantifier(turns: _Turns, body: Code, *, decisive: bool) -> Code:
-    """Like a chain of `&&` or `||`: an element that decides the result hides the errors of the others."""
+    """Return the code of `all` or `exists`.
+
+    As in a chain of `&&` or `||`, an element that decides the result hides the errors of the others.
+    """
 
     def quantifier(frame: Frame) -> bool:
         failure = None

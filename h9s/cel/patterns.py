@@ -18,16 +18,20 @@ class PatternError(ValueError):
 
 
 class PatternSizeError(PatternError):
-    """It is too large, and finding that out has taken about a second."""
+    """The pattern is too large, and finding that out has taken about a second."""
 
 
 class Match(Protocol):
+    """The part of RE2's match objects that h9s uses."""
+
     def group(self) -> str: ...
 
     def span(self) -> tuple[int, int]: ...
 
 
 class Pattern(Protocol):
+    """The part of RE2's compiled patterns that h9s uses."""
+
     #: The number of its instructions.
     programsize: int
 
@@ -38,7 +42,7 @@ class Pattern(Protocol):
 
 @lru_cache(maxsize=256)
 def compile_pattern(pattern: str) -> Pattern:
-    """Raises PatternError. As in Go, there are no backreferences and no lookarounds."""
+    """Compile a pattern, or raise PatternError. As in Go, there are no backreferences and no lookarounds."""
     usual, most = _MEMORY_BYTES
     try:
         return _compile(pattern, usual)

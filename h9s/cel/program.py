@@ -72,7 +72,7 @@ def compile_expression(
     object_types: tuple[str, ...] = (),
     schemas: Mapping[str, Schema] | None = None,
 ) -> Program:
-    """Raises CompileError.
+    """Compile an expression, or raise CompileError.
 
     `result` is the class that the value must have. `object_types` allows `Object{...}` or `JSONPatch{...}`,
     which give maps. `schemas` has OpenAPI schemas of variables, for checking fields and their types; without

@@ -17,22 +17,28 @@ MAX_LENGTH = 100_000
 
 @dataclass(slots=True)
 class Node:
+    """A node of the syntax tree, with its offset in the text."""
+
     offset: int
 
 
 @dataclass(slots=True)
 class Literal(Node):
+    """A constant, such as `1` or `'a'`."""
+
     value: Any
 
 
 @dataclass(slots=True)
 class Name(Node):
+    """The name of a variable or a type."""
+
     name: str
 
 
 @dataclass(slots=True)
 class Select(Node):
-    """`target.field`, or `target.?field`."""
+    """The selection of a field: `operand.field`, or `operand.?field`."""
 
     target: Node
     field: str
@@ -41,12 +47,16 @@ class Select(Node):
 
 @dataclass(slots=True)
 class Has(Node):
+    """The test `has(operand.field)`."""
+
     target: Node
     field: str
 
 
 @dataclass(slots=True)
 class Index(Node):
+    """The lookup `operand[key]`, or `operand[?key]`."""
+
     target: Node
     key: Node
     optional: bool
@@ -54,7 +64,8 @@ class Index(Node):
 
 @dataclass(slots=True)
 class Call(Node):
-    """Also an operator. The name of a method begins with a dot, and its receiver is the first argument."""
+    """A call of a function or an operator. The name of a method begins with a dot, and its receiver is the
+    first argument."""
 
     function: str
     arguments: list[Node]
@@ -62,7 +73,7 @@ class Call(Node):
 
 @dataclass(slots=True)
 class Macro(Node):
-    """`target.name(variables..., bodies...)`."""
+    """A macro that binds variables: `operand.name(variables..., bodies...)`."""
 
     name: str
     target: Node
@@ -72,7 +83,8 @@ class Macro(Node):
 
 @dataclass(slots=True)
 class Entry:
-    """Of a list (without a key), a map or an object. `optional`: `?value`."""
+    """An entry of a map, an object or a list, where it has no key. It is `optional` if it is written with
+    `?`."""
 
     key: Node | None
     value: Node
@@ -81,12 +93,14 @@ class Entry:
 
 @dataclass(slots=True)
 class ListOf(Node):
+    """A list that is written out: `[a, b]`."""
+
     entries: list[Entry]
 
 
 @dataclass(slots=True)
 class MapOf(Node):
-    """`{key: value}`, or with a type's name `Object{field: value}`."""
+    """A map `{key: value}`, or with a type's name an object `Object{field: value}`."""
 
     entries: list[Entry]
     type_name: str = ""
@@ -114,7 +128,10 @@ _RESERVED = (
 
 
 def parse(text: str, functions: Container[str]) -> Node:
-    """`functions` tells `sets.contains(a, b)` from a method of a variable. Raises CompileError."""
+    """Return the syntax tree of an expression, or raise CompileError.
+
+    `functions` tells `sets.contains(a, b)` from a method of a variable.
+    """
     if len(text) > MAX_LENGTH:
         raise CompileError(f"the expression is longer than {MAX_LENGTH:,} characters", text, 0)
     parser = _Parser(text, functions)
@@ -124,7 +141,7 @@ def parse(text: str, functions: Container[str]) -> Node:
 
 
 def dotted_name(node: Node) -> str:
-    """`a.b.c` if that is all that the node is, otherwise ""."""
+    """Return `a.b.c` if that is all that the node is, and otherwise ""."""
     if isinstance(node, Select) and not node.optional and (prefix := dotted_name(node.target)):
         return f"{prefix}.{node.field}"
     return node.name if isinstance(node, Name) else ""
@@ -140,6 +157,8 @@ def property_name(field: str) -> str:
 
 
 class _Parser:
+    """A recursive-descent parser for one expression."""
+
     def __init__(self, text: str, functions: Container[str]) -> None:
         self._text = text
         self._functions = functions

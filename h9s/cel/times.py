@@ -43,6 +43,8 @@ _YEARS = range(-62135596800, 253402300800)
 
 @dataclass(frozen=True, order=True, slots=True)
 class Duration:
+    """A length of time, whose nanoseconds fit into 64 bits."""
+
     nanoseconds: int
 
     def __post_init__(self) -> None:
@@ -51,7 +53,8 @@ class Duration:
 
     @classmethod
     def parse(cls, text: str, *, words: bool = False) -> Duration:
-        """Go's notation: `1h30m`, `-1.5s`; with `words` also `1d`, `2 weeks`. Raises EvaluationError."""
+        """Parse Go's notation, such as `1h30m` or `-1.5s`, and with `words` also `1d` or `2 weeks`. Raises
+        EvaluationError."""
         if words:
             text = text.replace(" ", "")
         start = position = 1 if text[:1] in ("+", "-") else 0
@@ -73,6 +76,8 @@ class Duration:
 
 @dataclass(frozen=True, order=True, slots=True)
 class Timestamp:
+    """A point in time."""
+
     #: Since 1970.
     nanoseconds: int
 
@@ -82,7 +87,7 @@ class Timestamp:
 
     @classmethod
     def parse(cls, text: str) -> Timestamp:
-        """RFC 3339, or a date alone. Raises EvaluationError."""
+        """Parse a time in RFC 3339, or a date alone. Raises EvaluationError."""
         match = _TIMESTAMP.fullmatch(text)
         if match is None:
             raise EvaluationError(f"{text[:80]!r} is not a timestamp: write it like 2030-01-31T12:00:00Z")
@@ -94,7 +99,7 @@ class Timestamp:
         return cls((moment - _EPOCH) // timedelta(seconds=1) * SECOND + int(fraction[:9].ljust(9, "0")))
 
     def local(self, zone: str = "") -> datetime:
-        """In a time zone given by name or as an offset (`-08:00`); UTC without one."""
+        """Return the time in a zone that is given by name or as an offset (`-08:00`), by default in UTC."""
         try:
             return (_EPOCH + timedelta(microseconds=self.nanoseconds // 1000)).astimezone(_zone(zone))
         except OverflowError:
@@ -105,7 +110,7 @@ class Timestamp:
 
 
 def _unit(name: str, words: bool) -> int:
-    """In nanoseconds; 0 if there is no such unit."""
+    """Return the length of a unit in nanoseconds, or 0 if there is no such unit."""
     if name in _UNITS or not words:
         return _UNITS.get(name, 0)
     return next((unit for start, unit in _UNIT_WORDS.items() if name.startswith(start)), 0)

@@ -30,6 +30,8 @@ _HINTS = {"=": "==", "&": "&&", "|": "||"}
 
 
 class Token(NamedTuple):
+    """A token of an expression, with its offset in the text."""
+
     #: One of the constants above, or the operator itself.
     kind: str
     value: Any
@@ -37,7 +39,7 @@ class Token(NamedTuple):
 
 
 def tokens(text: str) -> list[Token]:
-    """The last one is END. Raises CompileError."""
+    """Return the tokens of an expression, of which the last is END. Raises CompileError."""
     found: list[Token] = []
     offset = 0
     while offset < len(text):
@@ -96,7 +98,7 @@ def _string(opening: re.Match[str]) -> tuple[str | bytes, int]:
 
 
 def _unescaped(escape: re.Match[str], *, as_bytes: bool) -> bytes:
-    """Empty if there is no such escape."""
+    """Return the bytes that an escape stands for, which are empty if there is no such escape."""
     octal, byte, short, long, letter = escape.groups()
     if letter:
         return _ESCAPED.get(letter, "").encode()

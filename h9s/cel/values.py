@@ -14,6 +14,8 @@ from h9s.cel.times import Duration, Timestamp
 
 
 class UInt(int):
+    """CEL's unsigned integer."""
+
     __slots__ = ()
 
 
@@ -102,7 +104,8 @@ def checked_uint(number: int) -> UInt:
 
 
 def equal(a: Any, b: Any, budget: Budget) -> bool:
-    """Numbers are equal across their types; other values of different types are not."""
+    """Return whether two values are equal. Numbers are equal across their types; other values of different
+    types are not."""
     kind = type(a)
     if kind is str or kind is bytes:
         budget.charge_comparisons(a)
@@ -143,7 +146,8 @@ def hashable(value: Any, budget: Budget) -> Any:
 
 
 def check_comparable(function: str, values: Sequence[Any], budget: Budget) -> None:
-    """Charges for ordering the values. Raises EvaluationError unless Python's `<` does it as CEL's does."""
+    """Charge for ordering the values, and raise EvaluationError unless Python's `<` orders them as CEL's
+    does."""
     budget.charge(len(values))
     kinds = set(map(type, values))
     if not (kinds.issubset(NUMBERS) or (len(kinds) == 1 and kinds.issubset(ORDERED))):

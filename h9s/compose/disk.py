@@ -17,7 +17,7 @@ class Disk:
         return open(path, "rb")
 
     def status(self, path: str | Path, *, follow_link: bool = True) -> os.stat_result:
-        """Return the type, size and mode of what is there."""
+        """Return the type, size and mode of what is at the path."""
         return os.stat(path, follow_symlinks=follow_link)
 
     def names(self, path: str | Path) -> list[str]:
@@ -34,19 +34,19 @@ class Disk:
             return file.read(most)
 
     def exists(self, path: str | Path, *, follow_link: bool = True) -> bool:
-        """Return whether anything is there."""
+        """Return whether anything is at the path."""
         return self._mode(path, follow_link=follow_link) != 0
 
     def is_file(self, path: str | Path) -> bool:
-        """Return whether it is a regular file, or a link to one."""
+        """Return whether the path is a regular file, or a link to one."""
         return stat.S_ISREG(self._mode(path, follow_link=True))
 
     def is_folder(self, path: str | Path) -> bool:
-        """Return whether it is a folder, or a link to one."""
+        """Return whether the path is a folder, or a link to one."""
         return stat.S_ISDIR(self._mode(path, follow_link=True))
 
     def is_link(self, path: str | Path) -> bool:
-        """Return whether it is a symbolic link."""
+        """Return whether the path is a symbolic link."""
         return stat.S_ISLNK(self._mode(path, follow_link=False))
 
     def _mode(self, path: str | Path, *, follow_link: bool) -> int:

@@ -47,11 +47,12 @@ class Source:
         """Raise InvalidError if a project may not use this path."""
 
     def content(self, _path: str | Path, stored: bytes) -> bytes:
-        """Return what a file means. For an encrypted one, that is a placeholder."""
+        """Return the content that counts for a file. For an encrypted one, that is a placeholder."""
         return stored
 
     def variable(self, _path: str | Path, _name: str, value: str) -> str:
-        """Return what a variable of a file means. For an encrypted one, that is a placeholder."""
+        """Return the value that counts for a variable of a file. For an encrypted one, that is a
+        placeholder."""
         return value
 
     def is_placeholder(self, _text: str) -> bool:
@@ -84,7 +85,7 @@ def shown(path: str | Path) -> str:
 
 
 def read_bytes(path: str | Path) -> bytes:
-    """Raises InvalidError if the file cannot be read or is too large."""
+    """Return the content of a file. Raises InvalidError if it cannot be read or is too large."""
     return SOURCE.get().content(path, _stored_bytes(path))
 
 
@@ -106,17 +107,18 @@ def within_limit(content: bytes, source: str) -> bytes:
 
 
 def read_text(path: str | Path) -> str:
-    """As `read_bytes`, for text in any encoding that has a byte-order mark, or UTF-8."""
+    """Return the text of a file in UTF-8, or in any encoding that has a byte-order mark. Raises
+    InvalidError."""
     return text_encoding.decode(read_bytes(path), shown(path))
 
 
 def is_special(path: Path) -> bool:
-    """Return whether it is a socket, a device or a pipe: nothing that can be copied."""
+    """Return whether the path is a socket, a device or a pipe, which cannot be copied."""
     return disk().exists(path) and not (disk().is_folder(path) or disk().is_file(path))
 
 
 def is_empty(path: Path) -> bool:
-    """Return whether it is missing, or a folder that is known to have nothing."""
+    """Return whether the path is missing, or is a folder that is known to be empty."""
     try:
         return not disk().names(path)
     except OSError as error:
@@ -125,7 +127,10 @@ def is_empty(path: Path) -> bool:
 
 @contextmanager
 def or_empty_file(path: Path) -> Iterator[Path]:
-    """The file, or if it is missing, an empty one outside of the project. Read no other file in the block."""
+    """Give the block the file or, if it is missing, an empty one outside of the project.
+
+    Read no other file in the block.
+    """
     if disk().exists(path):
         yield path
         return
@@ -144,8 +149,11 @@ def or_empty_file(path: Path) -> Iterator[Path]:
 
 
 def walk(root: Path, holes: Collection[Path] = ()) -> Iterator[tuple[str, Path, os.stat_result]]:
-    """`root` as "", and all below it but `holes` by relative name, each folder before its content. Nothing
-    if `root` does not exist. Raises InvalidError."""
+    """Yield `root` and everything below it but `holes`, each folder before its content.
+
+    Each comes with its relative name, which is "" for `root`. Nothing is yielded if `root` does not exist.
+    Raises InvalidError.
+    """
     SOURCE.get().admit(root)
     waiting = [("", root)] if disk().exists(root) else []
     try:
@@ -167,8 +175,10 @@ def unreadable(error: OSError) -> InvalidError:
 
 
 def fingerprint(root: Path, holes: Collection[Path] = ()) -> str:
-    """Changes with the names and contents below `root`; for a file above 1 MiB, with its size and time.
-    "" if it is missing or empty. Raises InvalidError."""
+    """Return a hash of the names and contents below `root`, or "" if it is missing or empty.
+
+    For a file above 1 MiB, its size and time stand for its content. Raises InvalidError.
+    """
     found = hashlib.sha256()
     for name, path, status in walk(root, holes):
         facts: object = stat.S_IFMT(status.st_mode)

@@ -5,5 +5,5 @@ CPU_SECONDS = 20
 
 
 def over_budget(cause: str) -> str:
-    """Return the message about work that was stopped. `cause`: the message of its WorkerLimitError."""
+    """Return the message about work that was stopped. `cause` is the message of its WorkerLimitError."""
     return f"reading the YAML was {cause}. Simplify it, or split it into smaller parts"

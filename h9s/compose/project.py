@@ -19,10 +19,11 @@ MAX_PROBLEMS = 10
 
 
 class Places(dict[KeyPath, str]):
-    """Where values were written: `compose.yaml:12`."""
+    """The places where values were written, such as `compose.yaml:12`."""
 
     def describe(self, path: KeyPath, message: str) -> str:
-        """`compose.yaml:12: services.web.ports[0]: message`, with the nearest place that is known."""
+        """Return a message with the nearest place that is known: `compose.yaml:12: services.web.ports[0]:
+        message`."""
         place = next((self[path[:end]] for end in range(len(path), -1, -1) if path[:end] in self), "")
         keys = "".join(f"[{key}]" if isinstance(key, int) else f".{key}" for key in path)
         return ": ".join(filter(None, (place, keys.removeprefix("."), message)))
@@ -33,7 +34,7 @@ class Places(dict[KeyPath, str]):
 
 
 class Reference(str):
-    """`$(NAME)` as a word of a command: the howbelet replaces it with that variable of the container."""
+    """A word `$(NAME)` in a command, which the howbelet replaces with that variable of the container."""
 
 
 def refuse(problems: Sequence[str]) -> None:
@@ -45,9 +46,12 @@ def refuse(problems: Sequence[str]) -> None:
 
 @dataclass(frozen=True)
 class Project:
-    """`model` has the specification's long syntax, absolute paths, and all of `SECTIONS`. Beyond that, a
-    service has `file_variables` in place of `env_file`, a bind of the user's own files has `local` ("home"
-    after `~`), and a config or secret has the `environment_value` of its variable."""
+    """The content of a project's Compose files, after variables, merging and profiles.
+
+    `model` has the specification's long syntax, absolute paths, and all of `SECTIONS`. Beyond that, a service
+    has `file_variables` in place of `env_file`, a bind of the user's own files has `local` ("home" after
+    `~`), and a config or secret has the `environment_value` of its variable.
+    """
 
     name: str
     #: The folder of the first file.

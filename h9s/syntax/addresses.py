@@ -6,7 +6,7 @@ import ipaddress
 
 
 def is_ip(text: str) -> bool:
-    """Return whether it is an IP address, of version 4 or 6."""
+    """Return whether the text is an IP address, of version 4 or 6."""
     try:
         ipaddress.ip_address(text)
     except ValueError:
@@ -15,7 +15,7 @@ def is_ip(text: str) -> bool:
 
 
 def format_address(host: str, port: int | str) -> str:
-    """ "host:port", or "[v6]:port"."""
+    """Return "host:port", or "[v6]:port" for an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 

@@ -15,8 +15,10 @@ _ITEM_BYTES = 256
 
 
 def bounded_cache(entries: int) -> Callable[[F], F]:
-    """`lru_cache`, which begins anew when it has been given MAX_BYTES of arguments and results. Otherwise a
-    thousand requests of a megabyte, even refused ones, would leave a gigabyte behind."""
+    """Return an `lru_cache` that begins anew when it has been given MAX_BYTES of arguments and results.
+
+    Otherwise a thousand requests of a megabyte, even refused ones, would leave a gigabyte behind.
+    """
 
     def decorate(function: F) -> F:
         given = 0

@@ -19,18 +19,19 @@ _PART = re.compile(r"([0-9]{1,10})(?:-([0-9]{1,10}))?")
 
 @dataclass(frozen=True)
 class Indexes:
-    """A set of indexes. `ranges`: first and last of each run, ascending, with gaps between them."""
+    """A set of indexes. `ranges` has the first and last index of each run, ascending, with gaps between the
+    runs."""
 
     ranges: tuple[tuple[int, int], ...] = ()
 
     @classmethod
     def of(cls, indexes: Iterable[int]) -> Indexes:
-        """These and no others."""
+        """Return the set of exactly these indexes."""
         return cls(merged_runs((index, index) for index in indexes))
 
     @property
     def count(self) -> int:
-        """How many there are."""
+        """The number of indexes in the set."""
         return sum(last - first + 1 for first, last in self.ranges)
 
     def __contains__(self, index: int) -> bool:
@@ -58,7 +59,7 @@ class Indexes:
         return self & Indexes(tuple(other.gaps(limit)))
 
     def gaps(self, limit: int) -> Iterator[tuple[int, int]]:
-        """Yield the runs of indexes below `limit` that are not in it."""
+        """Yield the runs of indexes below `limit` that are not in the set."""
         start = 0
         for first, last in (*self.ranges, (limit, limit)):
             if start < min(first, limit):
@@ -66,7 +67,7 @@ class Indexes:
             start = last + 1
 
     def missing(self, limit: int) -> Iterator[int]:
-        """Yield the indexes below `limit` that are not in it, ascending."""
+        """Yield the indexes below `limit` that are not in the set, ascending."""
         for first, last in self.gaps(limit):
             yield from range(first, last + 1)
 

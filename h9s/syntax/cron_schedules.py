@@ -50,12 +50,14 @@ class Schedule:
 
     @property
     def is_within_minutes(self) -> bool:
-        """Whether it can be due several times in one minute."""
+        """Whether the schedule can be due several times in one minute."""
         return 0 < self.interval_seconds < 60
 
     def next_after(self, moment: float, *, since: float | None = None) -> float | None:
-        """The first time it is due after `moment`; None: never again. Intervals follow upon each other from
-        `since` on, or else from `moment`."""
+        """Return the first time that is due after `moment`, or None if there is none.
+
+        Intervals follow upon each other from `since` on, or else from `moment`.
+        """
         moment = max(moment, _EARLIEST)
         if moment > _LATEST:
             return None
@@ -66,7 +68,7 @@ class Schedule:
         return next((due.timestamp() for due in CronSim(self.fields, start)), None)
 
     def latest(self, *, after: float, until: float) -> float | None:
-        """The last time it is due after `after` and not after `until`; None: there is none."""
+        """Return the last time that is due after `after` and not after `until`, or None if there is none."""
         after, until = max(after, _EARLIEST), min(until, _LATEST)
         if self.interval_seconds:
             count = int(until - after) // self.interval_seconds
@@ -80,7 +82,7 @@ class Schedule:
         return max(due, next((found for found in backwards if found <= until), due))
 
     def count(self, *, after: float, until: float, limit: int) -> int:
-        """Return how often it is due after `after` and not after `until`; at most `limit`."""
+        """Return how often the schedule is due after `after` and not after `until`, but at most `limit`."""
         after, until = max(after, _EARLIEST), min(until, _LATEST)
         if after >= until:
             return 0
@@ -125,6 +127,8 @@ def zone_of(name: str) -> tzinfo:
 
 
 class _Field(NamedTuple):
+    """The values and names that one of the five cron fields allows."""
+
     name: str
     #: `*` stands for these, and the last one ends `N/step`.
     values: range
@@ -151,7 +155,7 @@ _SPECIAL_DAY = re.compile(r"LW?|[0-7]L|(?:[0-7]|[A-Z]{3})#[1-5]")
 
 
 def translated(fields: str) -> str:
-    """Return the fields as cronsim is to have them. Raises InvalidError with what is wrong."""
+    """Return the fields in the form that cronsim needs. Raises InvalidError with what is wrong."""
     texts = fields.upper().replace("?", "*").split()
     if len(texts) != len(_FIELDS):
         raise InvalidError("expected five fields such as '*/5 * * * *', or @daily")
@@ -213,6 +217,6 @@ _LONGEST_NUMBER = 18
 
 
 def schedule_changed_at(cron_job: batch_pb2.CronJob) -> int:
-    """Seconds since 1970; 0 where it still has its first schedule."""
+    """Return when the CronJob's schedule was changed, in seconds since 1970, or 0 if it never was."""
     text = cron_job.metadata.annotations.get(SCHEDULE_CHANGE_ANNOTATION) or ""
     return int(text) if text.isascii() and text.isdecimal() and len(text) <= _LONGEST_NUMBER else 0

@@ -20,13 +20,14 @@ _REFERENCE = re.compile(
 
 
 def is_reference(image: str) -> bool:
-    """Return whether it is a valid image name. Others must not be sent: the engine would read them as part of
-    a path."""
+    """Return whether the text is a valid image name. Others must not be sent: the engine would read them as
+    part of a path."""
     return len(image) <= MAX_NAME_LENGTH and _REFERENCE.fullmatch(image) is not None
 
 
 def parse_reference(image: str) -> tuple[str, str, str]:
-    """(registry, repository with its registry if it names one, tag or digest)."""
+    """Return an image's registry, its repository (with the registry if the name has one), and its tag or
+    digest."""
     repository, _, digest = image.partition("@")
     head, slash, tail = repository.rpartition("/")
     name, _, tag = tail.partition(":")

@@ -18,7 +18,7 @@ def of(value: int | str) -> meta_pb2.IntOrString:
 
 
 def percentage(text: str) -> int | None:
-    """25 for "25%"; None for anything else."""
+    """Return 25 for "25%", and None for a text that is no percentage."""
     match = _PERCENTAGE.fullmatch(text)
     return int(match[1]) if match else None
 
@@ -36,5 +36,5 @@ def resolve(value: meta_pb2.IntOrString, total: int, *, round_up: bool) -> int:
 
 
 def text(value: meta_pb2.IntOrString) -> str:
-    """As it is written: `80`, `http`, `25%`."""
+    """Return the value as it is written: `80`, `http` or `25%`."""
     return value.string_value if value.WhichOneof("value") == "string_value" else str(value.int_value)

@@ -37,8 +37,10 @@ def random_suffix(rng: random.Random, length: int = _SUFFIX_LENGTH) -> str:
 
 
 def joined(stem: str, ending: str, *, limit: int = MAX_LABEL) -> str:
-    """`web-0` for `web` and `0`. A stem that is too long is cut off, never the ending, which makes names
-    unique."""
+    """Join a stem and an ending within `limit` characters: `web-0` for `web` and `0`.
+
+    A stem that is too long is cut off, never the ending, which makes names unique.
+    """
     return f"{stem[: limit - len(ending) - 1].rstrip('-.')}-{ending}"
 
 
@@ -49,7 +51,7 @@ def generated_name_prefix(stem: str) -> str:
 
 
 def dns_label_problem(text: str) -> str:
-    """`web-1`: one part of a domain name."""
+    """Return why the text is not one part of a domain name, such as `web-1`, or "" if it is."""
     if len(text) <= MAX_LABEL and _DNS_LABEL.fullmatch(text):
         return ""
     return (
@@ -59,7 +61,7 @@ def dns_label_problem(text: str) -> str:
 
 
 def dns_subdomain_problem(text: str) -> str:
-    """`web-1.example`: DNS labels separated by dots."""
+    """Return why the text is not DNS labels separated by dots, such as `web-1.example`, or "" if it is."""
     if len(text) <= MAX_SUBDOMAIN and _DNS_SUBDOMAIN.fullmatch(text):
         return ""
     return (
@@ -69,7 +71,10 @@ def dns_subdomain_problem(text: str) -> str:
 
 
 def search_domain_problem(text: str) -> str:
-    """`_tcp.my_site.example.`: a subdomain whose parts may have underscores, or the root."""
+    """Return why the text is not a search domain, or "" if it is.
+
+    That is the root, or a subdomain whose parts may have underscores, such as `_tcp.my_site.example.`.
+    """
     name = text.removesuffix(".")
     plain = ".".join(part.removeprefix("_") for part in name.split(".")).replace("_", "-")
     if not name or (len(name) <= MAX_SUBDOMAIN and _DNS_SUBDOMAIN.fullmatch(plain)):
@@ -81,7 +86,7 @@ def search_domain_problem(text: str) -> str:
 
 
 def path_segment_problem(text: str) -> str:
-    """`system:view`: any text that can be one part of a URL's path."""
+    """Return why the text cannot be one part of a URL's path, such as `system:view`, or "" if it can."""
     if (
         len(text) <= MAX_SUBDOMAIN
         and text.isprintable()
@@ -96,7 +101,7 @@ def path_segment_problem(text: str) -> str:
 
 
 def label_key_problem(text: str) -> str:
-    """`app` or `example.com/app`."""
+    """Return why the text is not a label's key, such as `app` or `example.com/app`, or "" if it is."""
     prefix, slash, name = text.rpartition("/")
     if len(name) > MAX_LABEL or not _QUALIFIED_NAME.fullmatch(name):
         return (
@@ -109,7 +114,8 @@ def label_key_problem(text: str) -> str:
 
 
 def label_value_problem(text: str) -> str:
-    """Empty, or like the key without its prefix."""
+    """Return why the text is not a label's value, or "" if it is. A value is empty, or like a key without a
+    prefix."""
     if not text or (len(text) <= MAX_LABEL and _QUALIFIED_NAME.fullmatch(text)):
         return ""
     return (
@@ -119,7 +125,7 @@ def label_value_problem(text: str) -> str:
 
 
 def port_name_problem(text: str) -> str:
-    """`http`, `metrics-1`: a service name of RFC 6335."""
+    """Return why the text is not a service name of RFC 6335, such as `metrics-1`, or "" if it is."""
     if len(text) <= 15 and _PORT_NAME.fullmatch(text):
         return ""
     return (
@@ -129,7 +135,7 @@ def port_name_problem(text: str) -> str:
 
 
 def env_name_problem(text: str) -> str:
-    """Return the name of an environment variable, also `Logging:Level`."""
+    """Return why the text cannot name an environment variable, or "" if it can, as `Logging:Level` does."""
     if _ENV_NAME.fullmatch(text):
         return ""
     return f"{text!r} is not a valid environment variable name: printable ASCII characters other than '='"

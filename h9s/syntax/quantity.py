@@ -94,7 +94,7 @@ def format_bytes(count: int) -> str:
 
 
 def format_millis(millis: int) -> str:
-    """Thousandths as a quantity: 1500 is `1500m`, 2000 is `2`."""
+    """Return thousandths as a quantity: 1500 is `1500m`, and 2000 is `2`."""
     return _decimal(Fraction(millis, 1000), _Format.DECIMAL)
 
 

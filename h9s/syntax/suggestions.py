@@ -6,14 +6,16 @@ from collections.abc import Iterable
 
 
 def suggestion(name: str, candidates: Iterable[str]) -> str:
-    """`, did you mean 'x'?` for the candidate nearest to `name`, or "" if none is near."""
+    """Return `, did you mean 'x'?` for the candidate nearest to `name`, or "" if none is near."""
     found = nearest(name, candidates)
     return f", did you mean {found!r}?" if found else ""
 
 
 def nearest(name: str, candidates: Iterable[str]) -> str:
-    """Return the candidate that takes the fewest typing mistakes to become `name`, whatever the case: one in
-    a short word, up to three in a long one. "" if there is none."""
+    """Return the candidate that takes the fewest typing mistakes to become `name`, whatever the case, or "".
+
+    A short word may have one mistake, and a long one up to three.
+    """
     allowed = 1 if len(name) < 6 else 2 if len(name) < 12 else 3
     distances = [(typing_mistakes(name.lower(), one.lower(), allowed), one) for one in candidates]
     return min((found for found in distances if found[0] <= allowed), default=(0, ""))[1]

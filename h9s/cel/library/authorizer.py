@@ -18,7 +18,7 @@ _CHECK_UNITS = 350_000
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """Whether somebody may do something to a resource, or to a path if there is one."""
+    """The question whether somebody may do something to a resource, or to a path if there is one."""
 
     #: Namespace and name. None: it is about the caller.
     service_account: tuple[str, str] | None = None
@@ -33,6 +33,8 @@ class Question:
 
 @dataclass(frozen=True, slots=True)
 class _Builder:
+    """A question that a chain of calls builds, with the function that answers it."""
+
     allows: Callable[[Question], bool]
     question: Question = Question()
 
@@ -42,19 +44,21 @@ class Authorizer(_Builder):
 
 
 class _PathCheck(_Builder):
-    pass
+    """The result of `authorizer.path(...)`."""
 
 
 class _GroupCheck(_Builder):
-    pass
+    """The result of `authorizer.group(...)`."""
 
 
 class _ResourceCheck(_Builder):
-    pass
+    """The result of `.resource(...)`, which further calls can narrow."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Decision:
+    """The result of `.check(...)`."""
+
     allowed: bool
 
 

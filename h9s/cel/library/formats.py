@@ -23,6 +23,8 @@ _is_timestamp = succeeds(Timestamp.parse)
 
 @dataclass(frozen=True, slots=True)
 class Format:
+    """A named format, such as the result of `format.dns1123Label()`."""
+
     name: str
 
 
@@ -34,7 +36,8 @@ def _dns1035_label_problem(text: str) -> str:
 
 
 def _prefix(problem: _Problem) -> _Problem:
-    """A suffix will follow, so it may end with a dash."""
+    """Turn the check of a name into that of a prefix, which may end with a dash because a suffix will
+    follow."""
     return lambda text: problem(f"{text[:-1]}a" if len(text) > 1 and text.endswith("-") else text)
 
 

@@ -22,6 +22,8 @@ _PREFIX_LENGTH = re.compile(r"0|[1-9][0-9]{0,2}")
 
 @dataclass(frozen=True, slots=True)
 class URL:
+    """The result of `url(text)`."""
+
     scheme: str
     #: With the port.
     host: str
@@ -33,12 +35,14 @@ class URL:
 
 @dataclass(frozen=True, slots=True)
 class IP:
+    """The result of `ip(text)`."""
+
     address: ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 @dataclass(frozen=True, slots=True)
 class CIDR:
-    """The address may have bits beyond the prefix."""
+    """The result of `cidr(text)`. Its address may have bits beyond the prefix."""
 
     ip: IP
     network: ipaddress.IPv4Network | ipaddress.IPv6Network
@@ -48,7 +52,7 @@ TYPE_NAMES.update({URL: "kubernetes.URL", IP: "net.IP", CIDR: "net.CIDR"})
 
 
 def parse_url(text: str) -> URL:
-    """Return an absolute URL or an absolute path. Raises EvaluationError."""
+    """Parse an absolute URL or an absolute path. Raises EvaluationError."""
     match = None if _CONTROL.search(text) else _URL.fullmatch(text)
     if match is None:
         raise EvaluationError(f"URL parse error: {text[:80]!r} is no absolute URL and no absolute path")
@@ -113,7 +117,7 @@ def _is_link_local_multicast(ip: IP) -> bool:
 
 
 def _is_global_unicast(ip: IP) -> bool:
-    """As in Go, private addresses are too."""
+    """Return whether the address is global unicast. As in Go, that includes private addresses."""
     address = ip.address
     special = address.is_unspecified or address.is_loopback or address.is_multicast or address.is_link_local
     return not special and address.packed != b"\xff" * 4

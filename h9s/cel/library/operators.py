@@ -47,7 +47,7 @@ _ZONE_UNITS = 30
 
 
 def _quotient(a: int, b: int) -> int:
-    """Rounded towards zero."""
+    """Divide, rounding towards zero."""
     if b == 0:
         raise EvaluationError("division by zero")
     return abs(a) // abs(b) * (1 if (a < 0) == (b < 0) else -1)

@@ -10,6 +10,8 @@ from h9s.cel.values import UnorderedList
 
 
 class Overload(NamedTuple):
+    """The implementation of a function for some types of arguments."""
+
     #: An operator, a function, or `.method`, whose receiver is the first parameter.
     name: str
     #: `object` stands for any type, here and as the result.
@@ -21,14 +23,15 @@ class Overload(NamedTuple):
     metered: bool = False
 
     def takes(self, kinds: Sequence[type]) -> bool:
-        """For values of exactly these classes."""
+        """Return whether the overload takes values of exactly these classes."""
         return len(kinds) == len(self.parameters) and all(
             wanted in (object, list if kind is UnorderedList else kind)
             for wanted, kind in zip(self.parameters, kinds, strict=True)
         )
 
     def may_take(self, kinds: Sequence[type]) -> bool:
-        """As `takes`, where `object` is a class that is not known yet."""
+        """Return whether the overload may take these classes, where `object` is a class that is not known
+        yet."""
         return len(kinds) == len(self.parameters) and all(
             object in (wanted, kind) or wanted is kind
             for wanted, kind in zip(self.parameters, kinds, strict=True)
@@ -36,7 +39,7 @@ class Overload(NamedTuple):
 
 
 def succeeds(parse: Callable[..., object]) -> Callable[..., bool]:
-    """`isURL` for `url`, and so on."""
+    """Return a function that tells whether `parse` succeeds, as `isURL` does for `url`."""
 
     def test(*arguments: object) -> bool:
         try:

@@ -146,7 +146,7 @@ def _formatted(budget: Budget, verb: str, precision: int, value: Any) -> str:
 
 
 def _shown(budget: Budget, value: Any, *, nested: bool = True) -> str:
-    """For `%s`. Inside lists and maps, values look like literals."""
+    """Return a value as `%s` formats it. Inside lists and maps, values look like literals."""
     budget.charge(1)
     kind = type(value)
     if isinstance(value, list):

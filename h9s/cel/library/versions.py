@@ -16,7 +16,7 @@ _VERSION = re.compile(rf"{_NUMBER}\.{_NUMBER}\.{_NUMBER}(?:-{_IDENTIFIERS})?(?:\
 
 @dataclass(frozen=True, order=True, slots=True)
 class Version:
-    """The fields are in the order of their precedence."""
+    """A semantic version. The fields are in the order of their precedence."""
 
     major: int
     minor: int
@@ -39,7 +39,7 @@ def _parse(text: str, normalize: bool = False) -> Version:
 
 
 def _normalized(text: str) -> str:
-    """Without a `v` and leading zeros, and with all three numbers."""
+    """Return a version without a `v` and leading zeros, and with all three numbers."""
     parts = [re.sub(r"^0+(?=[0-9])", "", part) for part in text.removeprefix("v").split(".", 2)]
     return ".".join([*parts, "0", "0"][:3]) if parts[-1].isdigit() else ".".join(parts)
 

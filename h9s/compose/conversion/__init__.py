@@ -1,1 +1,1 @@
-"""From a Project to objects."""
+"""Converts a Project to objects."""

@@ -27,7 +27,7 @@ class Mount(NamedTuple):
 
 
 class Loan(NamedTuple):
-    """The claim with a lender's unnamed volumes. Which those are, only its image knows."""
+    """The claim with a lender's unnamed volumes. Only the lender's image knows which those are."""
 
     claim: str
     lender: str
@@ -36,7 +36,7 @@ class Loan(NamedTuple):
 
 @dataclass
 class Holdings:
-    """The volumes of one service. The order of both fields is that in its pod."""
+    """The volumes of one service. Both fields are in the order in which its pod has them."""
 
     #: By target.
     mounts: dict[str, Mount] = field(default_factory=dict)
@@ -54,7 +54,8 @@ class BorrowedVolumes:
         self._borrowed = 0
 
     def of(self, name: str) -> Holdings:
-        """Return what a service has. For one target, a later lender wins, and its own entry wins over all."""
+        """Return the volumes that a service has. For one mount path, a later lender wins, and the service's
+        own entry wins over all."""
         if name in self._held:
             return self._held[name]
         keys, found = self._stack.entry("services", name), Holdings()

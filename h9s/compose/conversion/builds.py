@@ -11,7 +11,7 @@ from h9s.compose.project import Project
 
 @dataclass(frozen=True)
 class Build:
-    """The image of one service."""
+    """The build of one service's image."""
 
     service: str
     image: str

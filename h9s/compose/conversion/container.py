@@ -50,7 +50,7 @@ def convert_container(service: Service) -> None:
 
 
 def _literal(text: str) -> str:
-    """Return the howbelet reads `$(NAME)` as a variable and `$$` as `$`."""
+    """Escape a text, because the howbelet reads `$(NAME)` as a variable and `$$` as `$`."""
     if isinstance(text, Reference):
         return str(text)
     return text.replace("$", "$$") if "$(" in text or "$$" in text else text
@@ -157,7 +157,8 @@ def _privileges(service: Service) -> None:
 
 
 def _may_escalate(security: Model) -> bool:
-    """Return the API refuses to forbid it for such containers."""
+    """Return whether the container can gain privileges anyway. The API refuses to forbid that for such
+    containers."""
     return "privileged" in security or "SYS_ADMIN" in security.get("capabilities", {}).get("add", ())
 
 

@@ -26,13 +26,15 @@ _SWARM_KEYS = ("mode", "replicas", "placement", "restart_policy", "update_config
 
 
 def label_value(name: str) -> str:
-    """Return the name itself, if a label can hold it."""
+    """Return a label value for the name, which is the name itself if a label can hold it."""
     return object_name(name) if names.label_value_problem(name) else name
 
 
 def metadata_of(keys: Keys, key: str = "labels", *, is_described: bool = False) -> Model:
-    """Docker's labels as labels and, where a label cannot hold the value, as annotations. `is_described`: the
-    cluster's view has them all."""
+    """Return Docker's labels as labels and, where a label cannot hold the value, as annotations.
+
+    `is_described` says that the cluster's view of Docker has them all, so that none is lost.
+    """
     found: Model = {"labels": {}, "annotations": {}}
     given = keys.take(key, {})
     for name, value in given.items():
@@ -75,7 +77,8 @@ class Stack:
         return {STACK_LABEL: self.name} | ({SERVICE_LABEL: label_value(service)} if service else {})
 
     def add(self, kind: str, name: str, body: Model, origin: Keys, metadata: Model | None = None) -> None:
-        """Add an object. `kind`: `apps/v1/Deployment`. Raises InvalidError if another one has its name."""
+        """Add an object of a kind such as `apps/v1/Deployment`. Raises InvalidError if another one has its
+        name."""
         api_version, _, kind = kind.rpartition("/")
         first = self.manifests.get((kind, name), (None, origin))[1]
         if first.path[:2] != origin.path[:2]:
@@ -158,12 +161,13 @@ class Service:
 
     @property
     def is_for_swarm(self) -> bool:
-        """Whether it has Swarm's own keys. Where the two differ, others act as under Compose."""
+        """Whether the service has Swarm's own keys. Where Swarm and Compose differ, other services act as
+        under Compose."""
         return any(key in self.deploy for key in _SWARM_KEYS)
 
     @property
     def writes_alone(self) -> bool:
-        """Whether it has data that only one of its pods may use at a time, as a database has."""
+        """Whether the service has data that only one of its pods may use at a time, as a database has."""
         return bool(self.written) and (self.deploy.peek("mode") == "global" or self.replicas <= 1)
 
 

@@ -14,10 +14,10 @@ from h9s.compose.conversion.traefik.proxy import Proxy
 
 
 def add_description(service: Service, host: Service) -> None:
-    """Add the Secret with its labels. `host`: the service whose network it has.
+    """Add the Secret with a service's labels. `host` is the service whose network it uses.
 
-    Pods do not name it, so all replicas have the same labels during an update. Traefik drops a router that
-    two containers define differently.
+    Pods do not name the Secret, so all replicas have the same labels during an update. Traefik drops a router
+    that two containers define differently.
     """
     stack, keys = service.stack, service.keys
     networks = list(host.keys.peek("networks") or ())

@@ -46,7 +46,8 @@ def convert_devices(service: Service) -> None:
 
 
 def convert_name_servers(service: Service) -> None:
-    """`dns`. A server that pods cannot reach is left out, or it would cost them all names of the world."""
+    """Convert the key `dns`. A server that pods cannot reach is left out, or they could resolve no outside
+    names."""
     keys, stack = service.keys, service.stack
     fixed = {
         network.get("ipv4_address"): name

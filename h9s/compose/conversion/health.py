@@ -26,8 +26,11 @@ def is_unchecked(keys: Keys) -> bool:
 
 
 def convert_health_check(service: Service) -> None:
-    """In Swarm, a container gets no traffic before the first success, and is restarted after `retries`
-    failures. In Compose, the check only tells whether it is healthy."""
+    """Convert a service's health check to probes.
+
+    In Swarm, a container gets no traffic before the first success, and is restarted after `retries` failures.
+    In Compose, the check only tells whether it is healthy.
+    """
     keys, container = service.keys.section("healthcheck"), service.container
     test = keys.take("test")
     if is_unchecked(service.keys):

@@ -168,14 +168,14 @@ class Keys:
             raise self.error(key, str(error)) from error
 
     def choice(self, key: str, allowed: Sequence[str]) -> str:
-        """One of `allowed`, by default the first."""
+        """Take a value that must be one of `allowed`. The default is the first."""
         value = str(self.take(key) or allowed[0])
         if value not in allowed:
             raise self.error(key, f"must be one of {', '.join(allowed)}{suggestion(value, allowed)}")
         return value
 
     def error(self, key: str, message: str) -> InvalidError:
-        """Return the error about a key; "": about the mapping."""
+        """Return an error about a key, or about the whole mapping if the key is ""."""
         return self._places.error(self._path_of(key), message)
 
     def note(self, key: str, message: str, *, about: str = "", harmless: bool = False) -> None:
@@ -185,13 +185,15 @@ class Keys:
         self._notes.append(Note(self._path_of(key), message, message, about, harmless))
 
     def lose(self, key: str, message: str, *, about: str = "") -> None:
-        """As `note`, for a function that is lost. The message says what to do about it."""
+        """Take the key, and warn that its function is lost. The message says what to do about it."""
         self._taken.add(key)
         self._notes.append(Note(self._path_of(key), message, message, about, is_loss=True))
 
     def warnings(self, *, losses: bool = False) -> list[str]:
-        """Return the notes and the keys that nobody took, here and below: one line for each cause. These are
-        either the lost functions, or all others."""
+        """Return one line for each cause among the notes and the keys that nobody took, here and below.
+
+        With `losses` these are the lost functions, and without it all others.
+        """
         return summarize((each for each in self._all_notes() if each.is_loss == losses), self._places)
 
     def _all_notes(self) -> Iterator[Note]:
@@ -221,7 +223,7 @@ class Keys:
 
 
 def quantity_of(text: str) -> str:
-    """Docker's `512m` or `1.5g` as a quantity; "" for 0. Raises ValueError."""
+    """Return Docker's `512m` or `1.5g` as a quantity, or "" for 0. Raises ValueError."""
     found = _SIZE.fullmatch(text)
     if not found:
         raise ValueError(f"{text!r} is not a size: use a value such as 512m or 2g")

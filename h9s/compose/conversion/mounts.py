@@ -63,7 +63,10 @@ def _add_loans(service: Service, loans: Collection[Loan]) -> None:
 
 
 def _add_volume(service: Service, source: Model) -> str:
-    """Mounts of the same claim or path share one volume; an emptyDir is always a new one."""
+    """Add a volume to the pod, and return its name.
+
+    Mounts of the same claim or path share one volume, but an emptyDir is always a new one.
+    """
     known = service.pod.setdefault("volumes", [])
     identity = json.dumps(source, sort_keys=True)
     if "emptyDir" in source or identity not in service.volume_names:
@@ -141,7 +144,7 @@ def _bind(service: Service, entry: Keys, target: str, folders: Folders, *, read_
 
 
 def _local(service: Service, entry: Keys, target: str, folders: Folders, *, read_only: bool) -> bool:
-    """Mount a folder or file of the user from a claim or a copy. False if it has to be on the node."""
+    """Mount a folder or file of the user from a claim or a copy. Return False if it has to be on the node."""
     path = Path(entry.peek("source"))
     shown, is_global = files.shown(path), service.deploy.peek("mode") == "global"
     if folders.stays_on_node(path) or files.is_special(path):

@@ -235,13 +235,13 @@ def _resolver(service: Service) -> None:
 
 
 def is_shared(stack: Stack, network: str) -> bool:
-    """Return whether other stacks can be on it."""
+    """Return whether other stacks can be on the network."""
     keys = stack.entry("networks", network)
     return keys.boolean("external") or "name" in keys or network in stack.routing.shared_networks
 
 
 def docker_name(stack: Stack, network: str) -> str:
-    """Return the name that Docker gives it."""
+    """Return the name that Docker gives the network."""
     keys = stack.entry("networks", network)
     return str(keys.take("name", network if keys.boolean("external") else f"{stack.name}_{network}"))
 

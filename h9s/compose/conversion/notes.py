@@ -13,7 +13,7 @@ LOST = "LOST FUNCTION"
 
 @dataclass(frozen=True)
 class Note:
-    """Something works otherwise than in Docker."""
+    """A remark that something works differently than in Docker."""
 
     path: KeyPath
     message: str
@@ -27,7 +27,7 @@ class Note:
 
 
 def summarize(notes: Iterable[Note], places: Places) -> list[str]:
-    """One line for each cause, with its first place and all its services. Harmless ones come last."""
+    """Return one line for each cause, with its first place and all its services. Harmless ones come last."""
     causes: dict[str, list[Note]] = {}
     for note in sorted(dict.fromkeys(notes), key=lambda note: note.is_harmless):
         causes.setdefault(note.cause, []).append(note)

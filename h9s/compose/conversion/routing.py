@@ -22,7 +22,7 @@ RUN_TRAEFIK = "deploy Traefik's stack with --docker-socket cluster"
 
 @dataclass(frozen=True)
 class Routing:
-    """`options`: what the stack remembers from now on."""
+    """The decision who routes by a stack's labels. `options` are what the stack remembers from now on."""
 
     options: StackOptions
     #: The stack's own Traefik; it has no names if there is none.
@@ -53,7 +53,8 @@ class Routing:
 
 
 def choose_routing(project: Project, around: FindProxiesResponse) -> Routing:
-    """Raises InvalidError for options that contradict each other, or the project."""
+    """Decide who routes by the project's labels. Raises InvalidError for options that contradict each other
+    or the project."""
     options = copy.deepcopy(around.options)
     readers = _readers(project, options.docker_socket)
     wants_view = options.docker_socket.startswith("cluster")
@@ -106,7 +107,10 @@ def _readers(project: Project, choice: str) -> frozenset[str]:
 
 
 def _shared_networks(project: Project, chosen: Sequence[str], proxies: Sequence[str]) -> frozenset[str]:
-    """Other stacks join the network of a proxy by Docker's name for it, such as `traefik_default`."""
+    """Return the networks that other stacks can join.
+
+    They join the network of a proxy by Docker's name for it, such as `traefik_default`.
+    """
     networks = project.model["networks"]
     # The cluster knows `my_net` only as `my-net`, and its warnings call it that.
     written = {object_name(name): name for name in networks}

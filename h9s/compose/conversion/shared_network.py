@@ -17,8 +17,11 @@ _SHARED = ("hostPID", "hostIPC", "shareProcessNamespace", "os", "tolerations", "
 
 
 def join_pods(services: Mapping[str, Service], tasks: set[str]) -> dict[str, Service]:
-    """Move services into their hosts' pods, and return those that have a pod. `tasks`: those that end; they
-    keep their own. Call it when containers, Services and dependencies are converted."""
+    """Move services into their hosts' pods, and return those that have a pod.
+
+    `tasks` are the services that end, which keep their own pods. Call this when containers, Services and
+    dependencies are converted.
+    """
     hosts = {name: host_of(service, services) for name, service in services.items()}
     for name, host in hosts.items():
         service = services[name]
@@ -45,7 +48,7 @@ def join_pods(services: Mapping[str, Service], tasks: set[str]) -> dict[str, Ser
 
 
 def host_of(service: Service, services: Mapping[str, Service]) -> Service:
-    """Return the service whose network it has, which is itself in most cases."""
+    """Return the service whose network this one uses, which is itself in most cases."""
     seen = {service.name}
     while (mode := service.keys.peek("network_mode") or "").startswith(_PREFIX):
         name = mode.removeprefix(_PREFIX)

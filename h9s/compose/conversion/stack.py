@@ -42,7 +42,7 @@ _NO_TRAEFIK = (
 
 @dataclass(frozen=True)
 class Conversion:
-    """What a project becomes."""
+    """The objects and warnings that a project becomes."""
 
     #: Valid, and each after those that it needs. The namespace is not among them.
     objects: list[ApiObject]
@@ -61,7 +61,7 @@ class Conversion:
 
     @property
     def notes(self) -> list[str]:
-        """The other warnings."""
+        """The warnings that are not about lost functions."""
         losses = set(self.losses)
         return [each for each in self.warnings if each not in losses]
 
@@ -74,7 +74,10 @@ def convert(
     images: Mapping[str, str] | None = None,
     deployed: Deployed | None = None,
 ) -> Conversion:
-    """`images`: by service, the image to run in place of the one in the file. Raises InvalidError."""
+    """Convert a project to objects. Raises InvalidError.
+
+    `images` maps a service to the image that runs in place of the one in the file.
+    """
     deployed = deployed or Deployed()
     routing = choose_routing(project, deployed.surroundings)
     top = Keys(project.model, (), project.places)

@@ -18,7 +18,7 @@ _SHM = "/dev/shm"
 
 
 def convert_entry(service: Service, entry: Keys, target: str) -> None:
-    """An entry of `volumes` with the type tmpfs."""
+    """Convert an entry of `volumes` with the type tmpfs."""
     keys = entry.section("tmpfs")
     options = [f"size={keys.take('size')}"] if keys.size("size") else []
     mode = keys.take("mode", 0)
@@ -30,7 +30,7 @@ def convert_entry(service: Service, entry: Keys, target: str) -> None:
 
 
 def convert_keys(service: Service) -> None:
-    """The keys `tmpfs` and `shm_size`, after the service's volumes."""
+    """Convert the keys `tmpfs` and `shm_size`. Call this after the service's volumes are converted."""
     keys = service.keys
     for text in keys.take("tmpfs", ()):
         target, _, options = text.partition(":")

@@ -25,7 +25,7 @@ _ADVICE = (
 
 
 def require_known_volumes(service: Service, deployed: Deployed) -> None:
-    """Raises InvalidError for a new volume of the service whose type, driver or options are unknown."""
+    """Raise InvalidError for a new volume of the service whose type, driver or options are unknown."""
     for entry in service.keys.entries("volumes"):
         if (kind := entry.peek("type")) not in _MOUNT_TYPES:
             raise entry.error("", f"h9s cannot mount the type {kind!r}, only {', '.join(_MOUNT_TYPES)}")

@@ -45,14 +45,16 @@ def add_dependencies(service: Service, services: Mapping[str, Service]) -> None:
 
 
 def is_task(service: Service, awaited: set[str]) -> bool:
-    """Return whether it becomes a Job. `awaited`: as for `add_workload`."""
+    """Return whether the service becomes a Job. `awaited` has the conditions for which other services wait on
+    it."""
     keys, mode = service.keys, service.deploy.choice("mode", _MODES)
     is_one_off = _restart(service)[0] == "none" and not (keys.peek("ports") or has_health_check(keys))
     return mode.endswith("-job") or stack_labels.COMPLETED in awaited or (mode == "replicated" and is_one_off)
 
 
 def add_workload(service: Service, awaited: set[str]) -> None:
-    """`awaited`: the conditions for which other services wait on this one."""
+    """Add the service's Deployment, DaemonSet or Job. `awaited` has the conditions for which other services
+    wait on it."""
     keys, deploy = service.keys, service.deploy
     mode = deploy.choice("mode", _MODES)
     restart, attempts = _restart(service)
@@ -117,7 +119,7 @@ def add_workload(service: Service, awaited: set[str]) -> None:
 
 
 def convert_restart(service: Service) -> None:
-    """As in Compose, a container that has done its work stays ended, unless `restart` says otherwise."""
+    """Let a container that has done its work stay ended, as in Compose, unless `restart` says otherwise."""
     if not service.is_for_swarm and _restart(service)[0] != "any":
         service.annotations[stack_labels.RESTART] = stack_labels.ON_FAILURE
 
@@ -182,7 +184,7 @@ def _template(service: Service) -> Model:
 
 
 def _filled(values: Model) -> Model:
-    """Without the mappings that say nothing."""
+    """Return the values without the mappings that say nothing."""
     return {
         key: value
         for key, value in values.items()

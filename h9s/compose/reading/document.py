@@ -69,8 +69,10 @@ def read_documents(
 
 
 def _for_libyaml(text: str) -> str:
-    """Compose also takes tabs before comments, and anchors such as `&a.b`. Only the parser can tell these
-    from parts of a value, so each is rewritten where the parser stops."""
+    """Rewrite what Compose accepts and libyaml does not: tabs before comments, and anchors such as `&a.b`.
+
+    Only the parser can tell these from parts of a value, so each is rewritten where the parser stops.
+    """
     for _ in range(2 * MAX_BYTES // (len(text) + 1) if _BEYOND_LIBYAML.search(text) else 0):
         index = yaml_text.stops_at(text)
         if index is None or not (found := _BEYOND_LIBYAML.match(text, index)):
@@ -83,6 +85,8 @@ def _for_libyaml(text: str) -> str:
 
 
 class _Builder:
+    """A walk over the YAML nodes of one document that builds its values and replaces its variables."""
+
     def __init__(
         self, loader: Any, source: str, variables: Mapping[str, str], warn: Callable[[str], None]
     ) -> None:

@@ -40,9 +40,11 @@ def read_env_file(
     earlier: Mapping[str, str],
     raw: bool = False,
 ) -> dict[str, str]:
-    """Return the variables of a file. Values may refer to those in `known` and, after these, to earlier lines
-    and to those of `earlier` files. A name alone has its value in `known`. `raw`: quotes and `$` mean
-    nothing. Raises InvalidError."""
+    """Return the variables of a file. Raises InvalidError.
+
+    Values may refer to those in `known` and, after these, to earlier lines and to those of `earlier` files. A
+    name alone has its value in `known`. With `raw`, quotes and `$` mean nothing.
+    """
     origin, stored = files.SOURCE.get(), files.read_bytes(path)
     content = origin.reveal(stored)
     text = _text(path, content).replace("\r\n", "\n")

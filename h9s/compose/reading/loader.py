@@ -145,7 +145,7 @@ def _project(
 
 
 def _stack_name(name: str) -> str:
-    """Compose makes a name of any folder's. One that a stack can have stays as it is."""
+    """Make a stack's name of any folder's name, as Compose does. One that a stack can have stays as it is."""
     return (label_value_problem(name) and re.sub(r"[^a-z0-9_-]", "", name.lower()).strip("_-")) or name
 
 
@@ -171,6 +171,8 @@ def _check_size(model: Model, document: Document) -> None:
 
 
 class _Loader:
+    """One reading of a project, with the files that it extends and includes."""
+
     def __init__(
         self, profiles: set[str], stdin: bytes, warnings: list[str], *, is_pasted: bool = False
     ) -> None:
@@ -199,14 +201,14 @@ class _Loader:
         return not wanted or "*" in self.profiles or not self.profiles.isdisjoint(wanted)
 
     def unset(self, inactive: Mapping[str, Model]) -> Iterator[tuple[str, KeyPath, Places]]:
-        """Each use of a variable without a value, except in `inactive` services."""
+        """Yield each use of a variable without a value, except in `inactive` services."""
         for document, part in self._used:
             for name, path in document.unset:
                 if path[: len(part)] == part and not (path[0] == "services" and {*path[1:2]} & {*inactive}):
                     yield name, path, document.places
 
     def unset_variables(self, inactive: Mapping[str, Model]) -> list[str]:
-        """One line about all of those."""
+        """Return one warning about all variables without a value, or an empty list if there are none."""
         first, users = "", dict[str, dict[str, None]]()
         for name, path, places in self.unset(inactive):
             first = first or places.describe(path, "")
@@ -217,7 +219,7 @@ class _Loader:
     def project(
         self, files: Sequence[str], directory: Path, variables: Mapping[str, str], parents: tuple[str, ...]
     ) -> Model:
-        """`parents`: the files that have included these."""
+        """Read and merge the files of one project. `parents` are the files that have included these."""
         model: Model = {}
         for file in files:
             chain = (*parents, os.path.realpath(file))
@@ -304,8 +306,8 @@ class _Loader:
         variables: Mapping[str, str],
         chain: tuple[tuple[str, str], ...],
     ) -> Model:
-        """Return the service on top of the one that it extends. `chain`: (file, service) of those that extend
-        it."""
+        """Return the service on top of the one that it extends. `chain` has the file and name of each service
+        that extends it."""
         service: Model = dict(document.model["services"][name])
         if (extends := service.pop("extends", None)) is None:
             return service
@@ -371,8 +373,11 @@ class _Loader:
     def _included_project(
         self, files: Sequence[str], folder: Path, variables: Mapping[str, str], chain: tuple[str, ...]
     ) -> Model:
-        """Return its sections, which the caller must not change. Each project is read once: if every file
-        includes the next one twice, the ways to the last one double with each level."""
+        """Return the sections of an included project, which the caller must not change.
+
+        Each project is read once: if every file includes the next one twice, the ways to the last one double
+        with each level.
+        """
         key = (tuple(files), folder, frozenset(variables.items()))
         if key in self._projects:
             self._count_files(len(files))

@@ -23,7 +23,7 @@ _REMOTE = re.compile(r"[a-z][a-z0-9+-]*://|git@|github\.com/")
 
 
 class LongSyntax:
-    """For one file. `directory`: what its paths are relative to."""
+    """A rewriter for one file, whose paths are relative to `directory`."""
 
     def __init__(self, directory: Path, variables: Mapping[str, str], places: Places) -> None:
         self._warnings: list[str] = []

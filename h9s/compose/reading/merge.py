@@ -26,8 +26,10 @@ _IDENTITIES |= {(key,): str for key in (*_SETS, "links", "profiles", "security_o
 
 
 def merge(base: Model, top: Model, replaced: Iterable[KeyPath], path: KeyPath = ()) -> Model:
-    """Return a new model. `path`: where both are in a file. `replaced`: the paths in the file at which `base`
-    does not count."""
+    """Return a new model with `top` on top of `base`.
+
+    `path` is where both are in a file. `replaced` has the paths in the file at which `base` does not count.
+    """
     base = copy.deepcopy(base)
     for keys in replaced:
         if keys[: len(path)] == path and len(keys) > len(path):

@@ -14,13 +14,16 @@ _REFUSAL = (
 
 
 def rewrite_pasted(model: Model, variables: dict[str, str], places: Places) -> list[str]:
-    """As `LongSyntax.rewrite`. Raises InvalidError for every key that would have a file read."""
+    """Rewrite a pasted model as `LongSyntax.rewrite` does. Raises InvalidError for every key that would have
+    a file read."""
     warnings = _WithoutHome(Path("/"), variables, places).rewrite(model)
     refuse([places.describe(path, _REFUSAL) for path in _needing_files(model)])
     return warnings
 
 
 class _WithoutHome(LongSyntax):
+    """A LongSyntax that looks at neither the home folder nor the devices of this machine."""
+
     def path(self, text: str) -> str:
         return super().path(text.lstrip("~"))
 

@@ -11,8 +11,11 @@ from h9s.syntax.suggestions import suggestion
 
 
 def resolve(model: Model, inactive: Mapping[str, Model], places: Places) -> list[str]:
-    """Complete `depends_on` and `networks` of the services, and return their order. `inactive`: the services
-    of other profiles. Raises InvalidError for what is not defined, and for a cycle."""
+    """Complete `depends_on` and `networks` of the services, and return their order.
+
+    `inactive` are the services of other profiles. Raises InvalidError for what is not defined, and for a
+    cycle.
+    """
     services = model["services"]
     problems: list[str] = []
     for name, service in services.items():
@@ -65,7 +68,8 @@ def _lenders(service: Model) -> list[str]:
 
 
 def _references(service: Model) -> Iterator[tuple[str, str, str]]:
-    """(the service's key, the top-level section, the name there)."""
+    """Yield each reference of a service as its key, the top-level section that it leads to, and the name
+    there."""
     yield from (("depends_on", "services", name) for name in service.get("depends_on", ()))
     yield from (("networks", "networks", name) for name in service.get("networks", ()))
     for key in ("configs", "secrets", "volumes"):

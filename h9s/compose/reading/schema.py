@@ -41,7 +41,8 @@ def specification() -> Model:
 
 
 def check(model: Model, places: Places) -> None:
-    """Raises InvalidError with the problems of a file. What Compose takes beyond the schema is mended."""
+    """Raise InvalidError with the problems of a file. What Compose accepts beyond the schema is mended in
+    place."""
     mendable, problems = list[ValidationError](), list[str]()
     for error in (cause for each in _validator().iter_errors(model) for cause in _causes(each)):
         if _is_mendable(error):
@@ -68,8 +69,10 @@ def check(model: Model, places: Places) -> None:
 
 
 def _is_mendable(error: ValidationError) -> bool:
-    """Return a key without a value adds nothing to earlier files, and a variable can stand for true or
-    false."""
+    """Return whether Compose accepts what the schema refuses here.
+
+    A key without a value adds nothing to earlier files, and a variable can stand for true or false.
+    """
     if error.instance is None:
         return isinstance(error.absolute_path[-1], str)
     return error.validator_value == "boolean" and boolean(error.instance) is not None
@@ -103,7 +106,7 @@ def _validator() -> Any:
 
 
 def _unknown_keys(_validator: Any, allowed: Any, value: Any, schema: Model) -> Iterator[ValidationError]:
-    """One error for each unknown key, at that key."""
+    """Yield one error for each unknown key, placed at that key."""
     if allowed is not False or not isinstance(value, dict):
         return
     known = {key for part in parts(schema) for key in part.get("properties", ())}
@@ -120,7 +123,8 @@ def _unknown_keys(_validator: Any, allowed: Any, value: Any, schema: Model) -> I
 
 
 def _causes(error: ValidationError) -> Iterator[ValidationError]:
-    """Yield where a value may have several forms: the problems in the form that it has."""
+    """Yield the causes of an error. If a value may have several forms, these are the problems in the form
+    that it has."""
     wrong_forms = {e.schema_path[0] for e in error.context or () if e.validator == "type" and not e.path}
     inner = [e for e in error.context or () if e.schema_path[0] not in wrong_forms]
     if not inner:

@@ -37,7 +37,8 @@ def port_range(text: str) -> range:
 
 
 def ports(entry: Any) -> list[Model]:
-    """`[ADDRESS:][PUBLISHED:]TARGET[/PROTOCOL]`; a range is one entry for each port."""
+    """Return the long form of `[ADDRESS:][PUBLISHED:]TARGET[/PROTOCOL]`. A range becomes one entry for each
+    port."""
     if isinstance(entry, dict):
         if "target" not in entry:
             raise ValueError("a port needs a target")
@@ -62,7 +63,7 @@ def ports(entry: Any) -> list[Model]:
 
 
 def volume(text: str, warn: Callable[[str], None]) -> Model:
-    """`[SOURCE:]TARGET[:OPTIONS]`."""
+    """Return the long form of `[SOURCE:]TARGET[:OPTIONS]`."""
     words = text.split(":")
     if re.match(r"[a-zA-Z]:\\", text):
         raise ValueError(f"{text!r} is a Windows path, but nodes run Linux: use a relative path")
@@ -85,7 +86,7 @@ def volume(text: str, warn: Callable[[str], None]) -> Model:
 
 
 def device(text: str) -> Model:
-    """`SOURCE[:TARGET[:PERMISSIONS]]`."""
+    """Return the long form of `SOURCE[:TARGET[:PERMISSIONS]]`."""
     source, target, permissions = [*text.split(":"), "", ""][:3]
     return {"source": source, "target": target or source, "permissions": permissions or "rwm"}
 
@@ -123,7 +124,7 @@ def _unquoted(piece: re.Match[str]) -> str:
 
 
 def boolean(value: Any) -> bool | None:
-    """None if it is neither true nor false."""
+    """Return the value as a boolean, or None if it is neither true nor false."""
     return _BOOLEANS.get(str(value).lower())
 
 
@@ -135,7 +136,7 @@ def text_of(value: Any) -> str:
 
 
 def mapping(value: Any) -> dict[str, str | None]:
-    """Of a mapping, or a list of `NAME=value`. A name alone has None."""
+    """Return a mapping, or a list of `NAME=value`, as a mapping of texts. A name alone gets None."""
     if isinstance(value, dict):
         return {name: None if item is None else text_of(item) for name, item in value.items()}
     return {
@@ -144,7 +145,7 @@ def mapping(value: Any) -> dict[str, str | None]:
 
 
 def hosts(value: Any) -> list[str]:
-    """`extra_hosts` as `NAME=ADDRESS`."""
+    """Return the entries of `extra_hosts` as `NAME=ADDRESS`."""
     if isinstance(value, dict):
         value = [f"{name}={one}" for name, item in value.items() for one in listed(item)]
     found = []

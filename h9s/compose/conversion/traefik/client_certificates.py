@@ -20,8 +20,11 @@ _SUFFIXES = (".yml", ".yaml", ".toml")
 
 
 def default_demand(service: Model, model: Model, options: Mapping[str, str]) -> str:
-    """Return why the project's files, as Traefik's file provider reads them, may have `clientAuth` in the
-    default TLS options, or "". `options`: Traefik's own. Raises InvalidError if a file cannot be opened."""
+    """Return why the project's files may have `clientAuth` in the default TLS options, or "" if they cannot.
+
+    The files are read as Traefik's file provider reads them. `options` are Traefik's own. Raises InvalidError
+    if a file cannot be opened.
+    """
     for wanted in _provider_paths(options):
         for name, content in _files_at(wanted, service, model):
             # An encrypted file counts too. Nothing of its content gets into a message.
@@ -82,7 +85,7 @@ def _demand_of(name: str, text: str) -> str:
 
 
 def _has_path(value: Any, path: list[str]) -> bool:
-    """Traefik reads keys in any case."""
+    """Return whether a document has these nested keys. Like Traefik, it ignores their case."""
     if not path:
         return True
     return isinstance(value, dict) and any(

@@ -20,6 +20,8 @@ _NOBODY = {"denylist-source-range": "0.0.0.0/0,::/0"}
 
 @dataclass
 class _Route:
+    """One alternative of a router's rule, with what happens to its requests."""
+
     router: Router
     match: Match
     backend: tuple[str, int]
@@ -47,7 +49,7 @@ def add_ingresses(routers: Sequence[Router], services: Mapping[str, Service]) ->
 
 
 def _routes(routers: Sequence[Router]) -> Iterator[_Route]:
-    """For each host on its own, since an Ingress with a host wins over any without."""
+    """Yield the routes for each host on its own, since an Ingress with a host wins over any without."""
     backends = {
         m.host: each.backend for each in routers for m in each.matches if each.backend and _is_plain(m)
     }
@@ -111,8 +113,11 @@ def _stripping(route: _Route) -> Iterator[_Route]:
 
 
 def _winners(routes: Iterator[_Route]) -> list[_Route]:
-    """Without those that Traefik never chooses: of the rest the longest path wins, there as here. HTTP and
-    HTTPS have the same routes here, and those for HTTPS count."""
+    """Return the routes without those that Traefik never chooses.
+
+    Of the rest, the longest path wins, in Traefik as in an Ingress. An Ingress has the same routes for HTTP
+    and HTTPS, and those for HTTPS count.
+    """
     hosts: dict[str, list[_Route]] = {}
     lost: dict[Router, Router] = {}
 

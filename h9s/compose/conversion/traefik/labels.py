@@ -12,14 +12,15 @@ Named: TypeAlias = dict[str, dict[str, str]]
 
 
 def labels_of(service: Model) -> dict[str, str]:
-    """Return those of the container and those under `deploy`, without `traefik.`."""
+    """Return a service's Traefik labels, those of the container and those under `deploy`, without
+    `traefik.`."""
     both = service.get("labels", {}) | service.get("deploy", {}).get("labels", {})
     return below({key.lower(): (value or "").strip() for key, value in both.items()}, "traefik.")
 
 
 def repeated_labels(service: Model) -> set[str]:
-    """Return those of `labels_of` that the service has with different values: in another case, or both for
-    the container and under `deploy`."""
+    """Return the Traefik labels that the service has twice with different values: in another case, or both
+    for the container and under `deploy`."""
     last, found = labels_of(service), set()
     for labels in (service.get("labels", {}), service.get("deploy", {}).get("labels", {})):
         for key, value in labels.items():
@@ -30,7 +31,8 @@ def repeated_labels(service: Model) -> set[str]:
 
 
 def named(labels: Mapping[str, str], section: str, *, protocol: str = "http") -> Named:
-    """`section`: routers, services or middlewares."""
+    """Return the options of each entry of a section, by the entry's name. The sections are routers, services
+    and middlewares."""
     found: Named = {}
     for key, value in below(labels, f"{protocol}.{section}.").items():
         name, _, option = key.partition(".")
@@ -44,10 +46,10 @@ def is_enabled(labels: Mapping[str, str]) -> bool:
 
 
 def is_true(text: str | None) -> bool:
-    """As Go reads a boolean."""
+    """Return whether Go reads the text as true."""
     return (text or "").lower() in ("true", "t", "1")
 
 
 def below(options: Mapping[str, str], prefix: str) -> dict[str, str]:
-    """Return the options that begin so, without that beginning."""
+    """Return the options that begin with the prefix, without it."""
     return {key.removeprefix(prefix): value for key, value in options.items() if key.startswith(prefix)}

@@ -18,7 +18,7 @@ _MAX_USED = 100
 
 @dataclass
 class Effects:
-    """`annotations` are those of ingress-nginx, without their prefix."""
+    """What the middlewares of a router do. `annotations` are those of ingress-nginx, without their prefix."""
 
     annotations: dict[str, str] = field(default_factory=dict)
     #: The lines of an htpasswd file.
@@ -42,15 +42,18 @@ def items(text: str) -> list[str]:
 
 
 def local_name(reference: str) -> str:
-    """`auth@docker` is `auth`; names of other providers keep their ending."""
+    """Return a name without `@docker` or `@swarm`. Names of other providers keep their ending."""
     return reference.lower().removesuffix("@docker").removesuffix("@swarm")
 
 
 def effects_of(
     used: Sequence[str], defined: Mapping[str, Mapping[str, str]], harmless: Collection[str] = ()
 ) -> Effects:
-    """`defined`: the options of each middleware, such as `basicauth.users`. `harmless`: those that guard
-    nothing, as their owner says."""
+    """Return what the middlewares in `used` do together.
+
+    `defined` has the options of each middleware, such as `basicauth.users`. `harmless` names those that
+    protect nothing, as their owner says.
+    """
     effects, waiting = Effects(), list(used)
     for _ in range(_MAX_USED):
         if not waiting:

@@ -54,7 +54,8 @@ class Definitions:
     """The labels of a project's services that Traefik reads."""
 
     def __init__(self, project: Project, stack: str, labels: Named, harmless: Collection[str]) -> None:
-        """`labels`: by Compose service. `harmless`: what `--harmless-middlewares` names."""
+        """Read the labels, which are given by Compose service. `harmless` is what `--harmless-middlewares`
+        names."""
         self._harmless = harmless
         #: By Compose service: the labels that it has twice, with different values.
         self.repeated = {name: repeated_labels(project.services[name]) for name in labels}
@@ -78,7 +79,7 @@ class Definitions:
     def service_middlewares(self, owner: str, options: Mapping[str, str]) -> list[str]:
         """Return the middlewares of a router's service. Traefik applies them after the router's own.
 
-        `owner`: the Compose service that has the router's labels. `options`: the router's.
+        `owner` is the Compose service that has the router's labels, and `options` are the router's.
         """
         return [
             name for each in self._services_of(owner, options) for name in self._middlewares.get(each, ())
@@ -87,7 +88,7 @@ class Definitions:
     def doubt(self, owner: str, router: str, options: Mapping[str, str], entry_points: Sequence[str]) -> str:
         """Return why a router may have a protection that h9s does not understand, or "".
 
-        `entry_points`: its public ones.
+        `entry_points` are the router's public entry points.
         """
         if doubt := self._router_doubts.get(router) or self._owner_doubts.get(owner):
             return doubt

@@ -39,7 +39,8 @@ _LONGEST_WAIT = 300
 
 
 class EntryPoint(NamedTuple):
-    """`is_public`: everybody who reaches the machine reaches it, as is so for an Ingress."""
+    """An entry point of Traefik. If it `is_public`, everybody who reaches the machine reaches it, like an
+    Ingress."""
 
     is_public: bool
     has_tls: bool
@@ -69,7 +70,7 @@ class Proxy:
 
     @property
     def providers(self) -> set[str]:
-        """Empty if its configuration is not in the project."""
+        """The providers that Traefik uses. The set is empty if its configuration is not in the project."""
         return _providers(self.options)
 
     @property
@@ -78,7 +79,7 @@ class Proxy:
 
     @property
     def default_entry_points(self) -> list[str]:
-        """Those of a router that names none."""
+        """The entry points of a router that names none."""
         known = self.known_entry_points
         return (
             [name for name in known if is_true(self.options.get(f"entrypoints.{name}.asdefault"))]
@@ -88,7 +89,8 @@ class Proxy:
 
     @property
     def tcp_ports(self) -> list[int]:
-        """Those of its entry points. Empty if its configuration is not in the project."""
+        """The TCP ports of Traefik's entry points. The list is empty if its configuration is not in the
+        project."""
         addresses = [self.options.get(f"entrypoints.{it}.address", "") for it in self.known_entry_points]
         if self.providers and not addresses:
             return [80]
@@ -96,7 +98,7 @@ class Proxy:
         return sorted({int(each[1]) for each in found if each})
 
     def running(self) -> StackProxy:
-        """Return what other stacks have to know if it runs on the cluster's view."""
+        """Return what other stacks have to know if this proxy runs on the cluster's view."""
         lag = _LAG_SECONDS + self._seconds("providers.providersthrottleduration", 2)
         refresh = self._seconds(
             "providers.swarm.refreshseconds", self._seconds("providers.docker.swarmmoderefreshseconds", 15)
@@ -130,7 +132,7 @@ class Proxy:
 
 
 def has_socket(service: Model) -> bool:
-    """Return whether it mounts Docker's socket."""
+    """Return whether the service mounts Docker's socket."""
     return any(is_socket(each.get("source") or "") for each in service.get("volumes", ()))
 
 
@@ -145,8 +147,11 @@ def has_tls(options: Mapping[str, str]) -> bool:
 
 
 def find_proxy(project: Project, *, has_routers: bool, is_assumed: bool = False) -> Proxy:
-    """Return a Traefik that routes only by its own files works here as it is, and is not replaced.
-    `is_assumed`: one whose configuration is not in the project reads labels."""
+    """Find the project's Traefik services that read labels.
+
+    A Traefik that routes only by its own files works here as it is, and is not replaced. With `is_assumed`,
+    one whose configuration is not in the project is taken to read labels.
+    """
     proxy = Proxy()
     for name, service in project.services.items():
         words = _words(service)
@@ -186,8 +191,8 @@ def find_proxy(project: Project, *, has_routers: bool, is_assumed: bool = False)
 
 
 def _merged(options: Mapping[str, str], more: Iterable[tuple[str, str]]) -> dict[str, str]:
-    """Return a later value replaces an earlier one, but lists of middlewares add up, so that none gets
-    lost."""
+    """Merge two sets of options. A later value replaces an earlier one, but lists of middlewares add up, so
+    that none gets lost."""
     merged = dict(options)
     for key, value in more:
         if key.endswith(".middlewares"):

@@ -25,7 +25,8 @@ _NOOP = "its service noop@internal keeps requests from the application"
 
 @dataclass(eq=False)
 class Router:
-    """`origin`: the service with the labels. `backend`: the service and port that get the requests."""
+    """A router of Traefik. `origin` is the service with the labels, and `backend` the service and port that
+    get the requests."""
 
     name: str
     origin: Keys
@@ -38,11 +39,11 @@ class Router:
     routing: Routing
 
     def note(self, message: str, *, harmless: bool = False) -> None:
-        """Warn about it."""
+        """Warn about the router."""
         self.origin.note("labels", message, about=f"router {self.name}", harmless=harmless)
 
     def lose(self, message: str) -> None:
-        """Warn that it does less than in Traefik."""
+        """Warn that the router does less than in Traefik."""
         self.origin.lose("labels", message + _advice(self.routing), about=f"router {self.name}")
 
 
@@ -53,7 +54,7 @@ def _advice(routing: Routing) -> str:
 
 
 def read_routers(project: Project, stack: Stack) -> list[Router]:
-    """Return all routers. Notes the labels that have no effect."""
+    """Return all routers, and note the labels that have no effect."""
     proxy, advice = stack.routing.own, _advice(stack.routing)
     labels = _enabled_labels(project, proxy)
     middlewares = _middlewares(project, labels)
@@ -102,8 +103,10 @@ def _is_noop(options: Mapping[str, str]) -> bool:
 
 
 def _close_twins(routers: Sequence[Router]) -> None:
-    """Traefik drops a router that two Compose services define differently, so it never serves the one
-    without the other's protection."""
+    """Close the routers that two Compose services define differently.
+
+    Traefik drops such a router, so it never serves the one without the other's protection.
+    """
     twins: dict[str, list[Router]] = {}
     for router in routers:
         twins.setdefault(router.name, []).append(router)
@@ -119,8 +122,12 @@ def _protection_of(effects: Effects) -> tuple[str, ...]:
 
 
 def _protect_https(routers: Sequence[Router], labels: Named) -> None:
-    """For a stack that does not have Traefik's configuration. A router that names no entry point is on all,
-    and one of them may turn TLS on. So a protected one must also outrank the HTTPS routers of its host."""
+    """Count a protected router that names no entry point as HTTPS, if it outranks an HTTPS router of its
+    host.
+
+    This is for a stack that does not have Traefik's configuration. Such a router is on all entry points, and
+    one of them may turn TLS on.
+    """
     lowest: dict[str, int] = {}
     for router in routers:
         for match in router.matches if router.has_tls else ():
@@ -183,7 +190,10 @@ def _effects(
     *,
     is_secure: bool,
 ) -> Effects:
-    """`used`: the middlewares that follow those of the entry points."""
+    """Return what the entry points, the middlewares and the TLS options do to a router's requests.
+
+    `used` has the middlewares that follow those of the entry points.
+    """
     harmless, tls = _harmless(routing), set(map(local_name, tls_options))
     first = [name for entry in entry_points for name in entry.middlewares]
     effects = effects_of([*first, *used], middlewares, harmless)
@@ -229,7 +239,7 @@ def _router(
     routing: Routing,
     middlewares: Named,
 ) -> Router:
-    """`owner`: the Compose service that has its labels."""
+    """Read one router from its options. `owner` is the Compose service that has its labels."""
     proxy, wanted = routing.own, items(options.get("entrypoints", "").lower())
     public_names = [
         each for each in wanted or proxy.default_entry_points if proxy.entry_point(each).is_public

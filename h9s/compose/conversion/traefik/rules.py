@@ -16,7 +16,7 @@ _MAX_MATCHES = 100
 
 
 class Match(NamedTuple):
-    """Requests by host ("": any) and the beginning of their path, or all of it."""
+    """The requests for a host, or for any if that is "", and for the beginning of a path or all of it."""
 
     host: str = ""
     path: str = "/"
@@ -25,7 +25,7 @@ class Match(NamedTuple):
     lacks: str = ""
 
     def covers(self, other: Match) -> bool:
-        """Return whether it has all requests of the other one."""
+        """Return whether this match includes all requests of the other one."""
         if self.host not in ("", other.host):
             return False
         if self.is_whole_path:
