@@ -17,14 +17,14 @@ if TYPE_CHECKING:
 
 
 class Clock(Protocol):
-    """Where time comes from."""
+    """A source of time."""
 
     def monotonic(self) -> float:
-        """Seconds since an arbitrary moment; never goes back."""
+        """Return the seconds since an arbitrary moment. This time never goes back."""
         ...
 
     def wall(self) -> float:
-        """Seconds since 1970; may jump."""
+        """Return the seconds since 1970. This time may jump."""
         ...
 
 
@@ -74,7 +74,7 @@ def now_timestamp(clock: Clock) -> Timestamp:
 
 
 def seconds_of(moment: Timestamp) -> float:
-    """Seconds since 1970."""
+    """Return a timestamp in seconds since 1970."""
     return moment.seconds + moment.nanos / 1e9
 
 

@@ -20,7 +20,7 @@ from h9s.files.yaml_files import read_yaml, write_yaml
 
 @dataclass(frozen=True)
 class Context:
-    """Where commands work: in which cluster and namespace."""
+    """The cluster and the namespace in which commands work."""
 
     #: The configuration file of that cluster, relative to the one that names it; "": that one itself.
     config: str = ""
@@ -30,8 +30,11 @@ class Context:
 
 @dataclass(frozen=True)
 class ClientConfig:
-    """What a client needs. `servers` are "host:port" of any of the apiservers, in any order; the
-    rest are learned from them. `ca`, `certificate` and `key` are PEM; all three empty: no TLS."""
+    """What a client needs to reach a cluster.
+
+    `servers` are "host:port" of any of the apiservers, in any order; the rest are learned from them. `ca`,
+    `certificate` and `key` are PEM. If all three are empty, there is no TLS.
+    """
 
     servers: tuple[str, ...]
     ca: bytes
@@ -80,7 +83,7 @@ class ClientConfig:
 
 
 def is_address(text: str) -> bool:
-    """Return whether it is of the form "host:port"."""
+    """Return whether the text has the form "host:port"."""
     host, _, port = text.rpartition(":")
     return bool(host) and port.isdecimal() and 0 < int(port) < 65536
 

@@ -11,7 +11,7 @@ RECORD = "git_commit.txt"
 
 
 class GitCommit(NamedTuple):
-    """Both are "" if they are not known."""
+    """The id of a commit, and whether the checkout was clean. Both are "" if they are not known."""
 
     commit: str = ""
     #: `clean`, or `dirty` if files of the commit were changed.
@@ -23,7 +23,8 @@ class GitCommit(NamedTuple):
 
 
 def commit_of(package: Path) -> GitCommit:
-    """Of the package `h9s` in this folder: as it is recorded there, or else as its checkout says."""
+    """Return the commit of the package `h9s` in this folder, as it is recorded there or else as its checkout
+    says."""
     if (package / RECORD).exists():
         return GitCommit(*(package / RECORD).read_text().split()[:2])
     root = package.resolve().parent

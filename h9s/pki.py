@@ -136,12 +136,13 @@ class Identity:
 
     @property
     def is_revocable(self) -> bool:
-        """Whether its calls may have to end while they run: those of users, and of sessions."""
+        """Whether this identity's calls may have to end while they run, as those of users and of sessions
+        do."""
         return self.role == ROLE_USER or self.validity is not None
 
     @property
     def is_machine_controller(self) -> bool:
-        """Whether it is that of a server, which has an administrator's role."""
+        """Whether this is the identity of a server, which has an administrator's role."""
         return self.role == ROLE_ADMIN and self.name.endswith(".machine-controller")
 
     @classmethod
@@ -277,9 +278,11 @@ def sign_csr(
 ) -> bytes:
     """Return a certificate (PEM) for the public key of the request.
 
-    Only the key is taken from the request; the caller sets names and usages. `uid`: of the User.
+    Only the key is taken from the request; the caller sets names and usages. `uid` is that of the User.
     Raises InvalidError if the request is malformed or not signed by its own key, or if the key is not ECDSA
-    P-256. `is_approved`: it answers a CertificateSigningRequest. Such a one may have any key that
+    P-256.
+
+    `is_approved` says that the certificate answers a CertificateSigningRequest. It may then have any key that
     `require_user_key` accepts, and is never renewed.
     """
     request = read_csr(request_pem)
@@ -326,9 +329,10 @@ def renew_csr(
     clock: Clock = _SYSTEM_CLOCK,
 ) -> bytes:
     """Return a certificate (PEM) for the key of the request, with the names and usages of the certificate
-    `present`; that of a user also with its lifetime. `more_names`: further DNS names.
+    `present`.
 
-    The caller must check that its holder may renew it. Raises InvalidError.
+    A user's certificate also keeps its lifetime. `more_names` are further DNS names. The caller must check
+    that the holder may renew the certificate. Raises InvalidError.
     """
     identity = Identity.of_certificate(present)
     certificate = x509.load_pem_x509_certificate(present)

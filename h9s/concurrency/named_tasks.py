@@ -16,8 +16,11 @@ _RETRY_SECONDS = 5.0
 
 
 class Tasks:
-    """All are cancelled at the end of the `async with`. `ended` is set when one ends; after a failure, which
-    is logged, that takes a pause, since it is likely to be started again."""
+    """A set of named tasks, which are all cancelled at the end of the `async with`.
+
+    `ended` is set when a task ends. A failure is logged, and sets it only after a pause, since the task is
+    likely to be started again.
+    """
 
     def __init__(self, ended: asyncio.Event) -> None:
         self._ended = ended
@@ -30,23 +33,23 @@ class Tasks:
         await cancel_and_wait(*self._tasks.values())
 
     def running(self) -> set[str]:
-        """Their names."""
+        """Return the names of the tasks that run."""
         self._tasks = {name: task for name, task in self._tasks.items() if not task.done()}
         return set(self._tasks)
 
     def start(self, name: str, work: Callable[[], Awaitable[object]]) -> None:
-        """Unless it runs."""
+        """Start a task of this name, unless one runs."""
         if name not in self.running():
             self._tasks[name] = asyncio.create_task(self._run(name, work), name=name)
             self._tasks[name].add_done_callback(lambda _: self._ended.set())
 
     async def stop(self, name: str) -> None:
-        """If it runs."""
+        """Cancel the task of this name, if it runs, and wait for its end."""
         if name in self._tasks:
             await cancel_and_wait(self._tasks[name])
 
     async def keep(self, wanted: Mapping[str, Callable[[], Awaitable[object]]]) -> None:
-        """Stop all others, and then start those of these that do not run."""
+        """Stop the tasks that are not wanted, and then start the wanted ones that do not run."""
         for name in self.running() - wanted.keys():
             await self.stop(name)
         for name, work in wanted.items():

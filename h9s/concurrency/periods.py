@@ -19,12 +19,14 @@ async def sleep_until_next(period: float) -> None:
 
 
 def until_next(period: float, *, now: float) -> float:
-    """Return the seconds from `now` to the first multiple of `period` that is at least half a period away.
-    Pure."""
+    """Return the seconds from `now` to the first multiple of `period` that is at least half a period away."""
     return period * (math.floor(now / period + 0.5) + 1) - now
 
 
 def until_beat(period: float, *, now: float) -> float:
-    """Like `until_next`, for what must not be late: it is never noticeably more than a period. By the wall
-    clock, these moments are the same on all machines. Pure."""
+    """Return the seconds from `now` to the next multiple of `period`, for work that must not be late.
+
+    Unlike with `until_next`, that is never noticeably more than a period. By the wall clock, these moments
+    are the same on all machines.
+    """
     return period - (now + _EARLY_SECONDS) % period + _EARLY_SECONDS

@@ -32,7 +32,8 @@ async def cancel_and_wait(*tasks: asyncio.Future[Any]) -> None:
 
 
 def abandon(future: asyncio.Future[Any]) -> None:
-    """Nobody will ask this task or future for its result. It may be done already, and is not cancelled.
+    """Declare that nobody will ask this task or future for its result. It may be done already, and is not
+    cancelled.
 
     An error that nobody retrieves ends a daemon. After this, an H9sError or OSError is only logged; any other
     still goes to the event loop's exception handler.

@@ -11,14 +11,15 @@ from typing import Any
 
 
 def time_limit(seconds: float | None) -> AbstractAsyncContextManager[asyncio.Timeout]:
-    """`asyncio.timeout`: raises TimeoutError where the block takes longer; None: no limit."""
+    """Raise TimeoutError if the block takes longer than `seconds`, as `asyncio.timeout` does. None means no
+    limit."""
     if sys.hexversion >= 0x030B03F0:
         return asyncio.timeout(seconds)
     return _AsInLaterVersions(seconds)
 
 
 async def is_set_within(event: asyncio.Event, seconds: float | None) -> bool:
-    """Wait for the event, for `seconds` at most (None: no limit). False if the time is over first."""
+    """Wait for the event, and return whether it was set within `seconds`. None means no limit."""
     try:
         async with time_limit(seconds):
             return await event.wait()
@@ -27,8 +28,11 @@ async def is_set_within(event: asyncio.Event, seconds: float | None) -> bool:
 
 
 class _AsInLaterVersions:
-    """Before Python 3.11.3 (Debian 12 has 3.11.2) the end of the time looks like one more cancellation where
-    the task was cancelled before, and whatever was still to be cleaned up is left undone."""
+    """An `asyncio.timeout` that behaves as it does from Python 3.11.3 on.
+
+    In earlier versions (Debian 12 has 3.11.2), the end of the time looks like one more cancellation if the
+    task was cancelled before, and whatever was still to be cleaned up is left undone.
+    """
 
     def __init__(self, seconds: float | None) -> None:
         self._limit = asyncio.timeout(seconds)

@@ -24,7 +24,8 @@ T = TypeVar("T")
 
 
 class Checkpoint(Generic[T]):
-    """For one process at a time, and any of its threads. Methods block."""
+    """A file that holds one value. It is for one process at a time, and any of its threads. Its methods
+    block."""
 
     def __init__(
         self,
@@ -41,7 +42,7 @@ class Checkpoint(Generic[T]):
         self._lock = threading.Lock()
 
     def load(self) -> T | None:
-        """None if there is no file, or a damaged one, which is logged."""
+        """Return the saved value, or None if there is no file or a damaged one, which is logged."""
         try:
             return self._decode(self.path.read_bytes())
         except FileNotFoundError:
@@ -51,7 +52,7 @@ class Checkpoint(Generic[T]):
             return None
 
     def save(self, value: object) -> None:
-        """Raises OSError."""
+        """Replace the saved value. Raises OSError."""
         with self._lock:
             replace_file(self.path, self._encode(value), sync=self._sync)
 

@@ -25,10 +25,11 @@ PRIVATE, ORDINARY = 0o600, 0o666
 
 @contextmanager
 def replacing(path: Path, *, sync: Sync, mode: int = PRIVATE, is_shared: bool = False) -> Iterator[BinaryIO]:
-    """A new file that takes the place of `path` when the block ends. If the block raises, nothing changes.
+    """Open a new file that takes the place of `path` when the block ends. If the block raises, nothing
+    changes.
 
-    `is_shared`: other processes may write `path` at the same time. Without it, the next writer removes what a
-    crash has left.
+    Set `is_shared` if other processes may write `path` at the same time. Without it, the next writer removes
+    what a crash has left.
     """
     temporary = path.with_name(f".{path.name}.{os.getpid() if is_shared else 'new'}")
     try:
@@ -43,7 +44,8 @@ def replacing(path: Path, *, sync: Sync, mode: int = PRIVATE, is_shared: bool = 
 
 
 def replace_file(path: Path, content: bytes, *, mode: int = PRIVATE, sync: Sync = "all") -> None:
-    """Replace only the content: a link stays one, and a file keeps its mode. `mode`: of a new file."""
+    """Replace only the content of a file: a link stays one, and a file keeps its mode. `mode` is for a new
+    file."""
     path = path.resolve()
     with replacing(path, sync=sync) as file:
         if sys.platform != "win32":
@@ -60,8 +62,10 @@ def replace_link(path: Path, target: str, *, temporary_name: str = "") -> None:
 
 
 def write_private(path: str | os.PathLike[str], content: bytes) -> None:
-    """Write and sync a file that only its owner can ever read. Not in one step: for files that nobody reads
-    yet."""
+    """Write and sync a file that only its owner can ever read.
+
+    This does not happen in one step, so it is for files that nobody reads yet.
+    """
     with _created(Path(path), PRIVATE, is_synced=True) as file:
         file.write(content)
 

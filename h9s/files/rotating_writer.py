@@ -24,7 +24,8 @@ _STOP_SECONDS = 1.0
 
 
 class RotatingWriter:
-    """`append` is for one thread, between `start` and `stop`."""
+    """A queue of lines that a thread writes to a file. One thread may call `append`, between `start` and
+    `stop`."""
 
     def __init__(
         self,
@@ -36,8 +37,11 @@ class RotatingWriter:
         lost_lines: Counter,
         describe_loss: Callable[[int], bytes],
     ) -> None:
-        """`max_bytes`: of one file. `max_files`: with the current one. `name`: for messages. `describe_loss`:
-        the line that tells readers of the file how many lines are missing."""
+        """Prepare the writer, without starting its thread.
+
+        `max_bytes` limits one file, and `max_files` counts the current one too. `name` is for messages.
+        `describe_loss` makes the line that tells readers of the file how many lines are missing.
+        """
         self._path = path
         self._max_bytes = max_bytes
         self._max_files = max_files
@@ -58,12 +62,12 @@ class RotatingWriter:
         self._thread.start()
 
     def stop(self) -> None:
-        """Write what is queued. Waits for a second at most."""
+        """Write what is queued, waiting for a second at most."""
         self._stopping.set()
         self._thread.join(_STOP_SECONDS)
 
     def append(self, line: bytes) -> None:
-        """Queue a line, with its line feed. Never waits or fails."""
+        """Queue a line, with its line feed. This never waits or fails."""
         if self._appended_bytes - self._taken_bytes > _MAX_QUEUED_BYTES:
             self._dropped += 1
             self._lost_lines.inc()
@@ -99,7 +103,7 @@ class RotatingWriter:
         self._taken_bytes += len(batch)
 
     def _write(self, batch: bytes) -> None:
-        """The file is opened for each batch, so others may move or delete it."""
+        """Append a batch to the file. The file is opened for each batch, so others may move or delete it."""
         path = self._path
         path.parent.mkdir(mode=0o700, exist_ok=True)
         if path.is_file() and 0 < path.stat().st_size > self._max_bytes - len(batch):
@@ -115,7 +119,7 @@ class RotatingWriter:
             os.close(descriptor)
 
     def _rotate(self) -> None:
-        """`NAME` becomes `NAME.1`, and so on; the oldest file goes."""
+        """Rename `NAME` to `NAME.1`, and so on, and delete the oldest file."""
         path = self._path
         files = [path, *(path.with_name(f"{path.name}.{n}") for n in range(1, self._max_files))]
         files[-1].unlink(missing_ok=True)

@@ -46,8 +46,11 @@ class StateSnapshotSummary(NamedTuple):
 
 
 class StateSnapshotCheck:
-    """Follows a snapshot record by record. Every method raises DamagedError where it is not whole,
-    UnsupportedError for a format of the future; `name` is what those call it."""
+    """A check that follows a snapshot record by record.
+
+    Every method raises DamagedError where the snapshot is not whole, and UnsupportedError for a format of the
+    future. These errors call the snapshot `name`.
+    """
 
     def __init__(self, name: str) -> None:
         self._name = name
@@ -58,7 +61,7 @@ class StateSnapshotCheck:
         self.size_bytes = len(MAGIC)
 
     def take(self, data: bytes) -> backup_pb2.BackupRecord:
-        """Return the next record, decoded."""
+        """Check the next record, and return it decoded."""
         try:
             record = backup_pb2.BackupRecord.FromString(data)
         except DecodeError as error:
@@ -78,7 +81,7 @@ class StateSnapshotCheck:
         return record
 
     def finish(self) -> StateSnapshotSummary:
-        """After the last record."""
+        """Check that the last record has come, and return the summary."""
         if self._header is None or not self._sha256:
             raise self._problem("it ends too early")
         return StateSnapshotSummary(
@@ -161,7 +164,7 @@ class StateSnapshotReader:
 
     @property
     def summary(self) -> StateSnapshotSummary:
-        """What was in it, once all was read."""
+        """The summary of the snapshot, once all of it was read."""
         return self._check.finish()._replace(has_keys=self._has_keys)
 
 

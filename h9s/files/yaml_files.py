@@ -21,10 +21,10 @@ _ENTRY = re.compile(rf"({_WORD}):(?: ({_VALUE})|((?:\n- {_VALUE})+)| \|((?:\n  {
 
 
 def read_yaml(path: str | os.PathLike[str], *, what: str) -> Any:
-    """Return the file's one document, in UTF-8 or UTF-16. `what` it is, for errors, as in "the
-    configuration".
+    """Return the file's one document, in UTF-8 or UTF-16.
 
-    Raises UsageError, in one line, where it cannot be read or is no YAML.
+    Raises UsageError, in one line, if the file cannot be read or is no YAML. The error calls the file `what`,
+    such as "the configuration".
     """
     with usage_error_from_os(f"cannot read {what} {path}"):
         content = Path(path).read_bytes()
@@ -55,7 +55,7 @@ def write_yaml(document: Any, file: TextIO) -> None:
 
 
 def _read_simple(content: bytes) -> dict[str, Any] | None:
-    """Return what PyYAML would make of it; None where it takes PyYAML to tell."""
+    """Return what PyYAML would make of a simple file, or None if it takes PyYAML to tell."""
     text = content.decode("latin-1")
     document: dict[str, Any] = {}
     end = 0

@@ -15,12 +15,13 @@ class Exposition:
     """The answer to one scrape."""
 
     def __init__(self, *, at: float | None = None) -> None:
-        """`at`: the time stamp of all samples, in seconds since 1970; None: they have none."""
+        """Begin an empty answer. `at` is the time stamp of all samples in seconds since 1970, or None for no
+        stamp."""
         self._end = "\n" if at is None else f" {int(at * 1000)}\n"
         self._families: dict[str, bytearray] = {}
 
     def of(self, **labels: str) -> Samples:
-        """Takes samples that all have these labels."""
+        """Return a Samples that adds samples with these labels."""
         return Samples(self._families, label_text(labels), self._end)
 
     def families(self) -> list[bytearray]:
@@ -33,7 +34,7 @@ class Exposition:
 
 
 class Samples:
-    """Adds samples with some common labels to an `Exposition`."""
+    """A writer of samples with some common labels into an `Exposition`."""
 
     def __init__(self, families: dict[str, bytearray], labels: str, end: str) -> None:
         self._families = families
@@ -41,7 +42,7 @@ class Samples:
         self._labels = labels
 
     def of(self, **labels: str) -> Samples:
-        """Return the same with more labels."""
+        """Return a Samples with these labels in addition."""
         return Samples(self._families, self._labels + label_text(labels), self._end)
 
     def add(self, name: str, description: str, value: float | None, /, **labels: str) -> None:
@@ -67,7 +68,7 @@ class Samples:
 
 
 def label_text(labels: Mapping[str, str]) -> str:
-    """Labels as samples have them, each with a comma before it."""
+    """Return labels as samples have them, each with a comma before it."""
     return "".join([f',{name}="{_escaped(value)}"' for name, value in labels.items()])
 
 

@@ -47,8 +47,11 @@ M = TypeVar("M", bound=MetricWrapperBase)
 
 
 class Scope(NamedTuple):
-    """Whose metrics a task counts and serves. `component` is empty if it has the process to itself. Metrics
-    whose names begin with one of `hidden` belong to other components."""
+    """The component whose metrics a task counts and serves.
+
+    `component` is empty if it has the process to itself. Metrics whose names begin with one of `hidden`
+    belong to other components.
+    """
 
     component: str = ""
     hidden: tuple[str, ...] = ()
@@ -59,6 +62,8 @@ SCOPE = ContextVar("scope", default=_WHOLE_PROCESS)
 
 
 class _Registry(CollectorRegistry):
+    """A registry that leaves out the metrics which the current Scope hides."""
+
     def collect(self) -> Iterable[Metric]:
         return (metric for metric in super().collect() if not metric.name.startswith(SCOPE.get().hidden))
 
@@ -74,7 +79,7 @@ class PerComponent(Collector, Generic[M]):
     so that Prometheus does not collect the same ones from several ports."""
 
     def __init__(self, cls: type[M], *arguments: Any, **options: Any) -> None:
-        """The other arguments are those of `cls`."""
+        """Register a metric of the class `cls`. The other arguments are passed to that class."""
         self._create = partial(cls, *arguments, **options | {"registry": None})
         self._metrics: dict[str, M] = {}
         REGISTRY.register(self)
@@ -118,9 +123,9 @@ _Wsgi = Callable[[dict[str, Any], Any], Iterable[bytes]]
 def serve_metrics(address: str, *, ready: Check | None = None, more: More | None = None) -> None:
     """Serve `REGISTRY` and the state of this process on "host:port", from a daemon thread.
 
-    To be called on the event loop whose life `/livez` tells. `ready`: what has to hold for the process to
-    serve; without it, being alive is enough. `more`: is added to `/metrics`. Raises UsageError if it cannot
-    listen.
+    Call this on the event loop whose life `/livez` tells. `ready` has the checks that must pass for the
+    process to serve; without it, being alive is enough. What `more` computes is added to `/metrics`. Raises
+    UsageError if it cannot listen.
     """
     host, _, port = address.rpartition(":")
     checks: dict[str, Check] = {"event-loop": _turn}
@@ -144,8 +149,11 @@ def serve_metrics(address: str, *, ready: Check | None = None, more: More | None
 
 
 def try_to_serve_metrics(address: str) -> None:
-    """Like `serve_metrics`, but only warn if it cannot listen. This is for a port that an upgrade has added:
-    nobody checked that it was free when the machine was installed."""
+    """Serve metrics as `serve_metrics` does, but only warn if the port cannot be opened.
+
+    This is for a port that an upgrade has added: nobody checked that it was free when the machine was
+    installed.
+    """
     try:
         serve_metrics(address)
     except UsageError as error:
@@ -153,8 +161,10 @@ def try_to_serve_metrics(address: str) -> None:
 
 
 class _Handler(_SilentHandler):
+    """A request handler that tells the application at which address it was reached."""
+
     def get_environ(self) -> dict[str, Any]:
-        """Adds the address that the client has connected to."""
+        """Return the request's environment, with the address that the client has connected to."""
         return {**super().get_environ(), "SERVER_ADDR": self.connection.getsockname()[0]}
 
 
@@ -164,7 +174,7 @@ def is_local(client: str, server: str) -> bool:
 
 
 async def _turn() -> None:
-    """Runs if the event loop does."""
+    """Do nothing. That this runs shows that the event loop does."""
 
 
 def _application(loop: asyncio.AbstractEventLoop, checks: dict[str, Check], more: More | None) -> _Wsgi:
@@ -193,8 +203,11 @@ def _application(loop: asyncio.AbstractEventLoop, checks: dict[str, Check], more
 
 
 def _with_more(plain: _Wsgi, loop: asyncio.AbstractEventLoop, more: More) -> _Wsgi:
-    """The text may have tens of megabytes. So one scrape at a time computes it, and a client that reads
-    slowly holds only its compressed form. `?states=false` leaves `more` out, `?states=only` the rest."""
+    """Return an application that adds the text of `more` to the metrics.
+
+    The text may have tens of megabytes. So one scrape at a time computes it, and a client that reads slowly
+    holds only its compressed form. `?states=false` leaves `more` out, and `?states=only` the rest.
+    """
     turn = threading.Lock()
 
     async def compute(is_from_here: bool) -> list[bytearray]:
@@ -240,7 +253,7 @@ def _with_more(plain: _Wsgi, loop: asyncio.AbstractEventLoop, more: More) -> _Ws
 
 
 def _problem(loop: asyncio.AbstractEventLoop, check: Check) -> str:
-    """Return what is wrong, "" where nothing is. Called on a thread of the server's."""
+    """Run a check on the event loop, from a thread of the server, and return what is wrong, or ""."""
 
     async def run() -> None:
         await check()
@@ -262,7 +275,8 @@ def _problem(loop: asyncio.AbstractEventLoop, check: Check) -> str:
 
 
 def _report(path: str, problems: dict[str, str], *, verbose: bool) -> tuple[str, str]:
-    """Status and text as Kubernetes has them; the status of a failure is etcd's."""
+    """Return the status and text of a health check as Kubernetes has them. The status of a failure is
+    etcd's."""
     failed = any(problems.values())
     if not failed and not verbose:
         return "200 OK", "ok"

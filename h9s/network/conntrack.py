@@ -43,16 +43,20 @@ class Flow(NamedTuple):
 
 
 class Conntrack:
-    """Works in the network namespace of the thread that creates it, for one thread at a time. Needs root."""
+    """A connection to the kernel's connection tracking, which needs root.
+
+    It works in the network namespace of the thread that creates it, for one thread at a time.
+    """
 
     def __init__(self) -> None:
-        """Raises OSError if the kernel has no connection tracking."""
+        """Open the socket. Raises OSError if the kernel has no connection tracking."""
         self._socket = NetfilterSocket()
 
     def flows(
         self, protocol: int, port: int = 0, destination: str = "", *, only_unanswered: bool = False
     ) -> list[Flow]:
-        """Return the flows to a port, 0: to any; `destination`: to an address, "": to any. Raises OSError."""
+        """Return the flows to a port and a destination address. Port 0 and address "" mean any. Raises
+        OSError."""
         flags = _BY_PROTOCOL
         proto = attribute(_PROTO_NUMBER, bytes([protocol]))
         if port:
@@ -75,7 +79,7 @@ class Conntrack:
         return flow in map(_flow, self._about(flow, _GET) or ())
 
     def delete(self, flow: Flow) -> bool:
-        """Delete a flow; False if it is gone already. Raises OSError."""
+        """Delete a flow, and return False if it was gone already. Raises OSError."""
         return self._about(flow, _DELETE) is not None
 
     def close(self) -> None:

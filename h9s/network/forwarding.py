@@ -21,12 +21,14 @@ _TIMEOUT_SECONDS = 10.0
 
 
 class ForwardingError(H9sError):
-    """`iptables` fails; the message is its own."""
+    """`iptables` has failed. The message is its own."""
 
 
 def corrections(listing: str, *, networks: tuple[IPv4Network, ...], comment: str) -> list[list[str]]:
-    """Return the `iptables` arguments that are still needed to forward packets from and to the networks, and
-    to remove our rules elsewhere. `listing`: the output of `iptables -S`. Pure."""
+    """Return the `iptables` arguments that are still needed to forward packets from and to the networks.
+
+    They also remove our rules elsewhere. `listing` is the output of `iptables -S`.
+    """
     lines = _lines(listing)
     chain = [line[2:] for line in lines if line[:2] == ["-A", "FORWARD"]]
     jumps = [number for number, rule in enumerate(chain, 1) if rule == ["-j", "DOCKER-USER"]]
@@ -45,7 +47,7 @@ def corrections(listing: str, *, networks: tuple[IPv4Network, ...], comment: str
 
 
 def present(listing: str, *, comment: str) -> list[list[str]]:
-    """Return the arguments that remove all rules with the comment. Pure."""
+    """Return the `iptables` arguments that remove all rules with the comment."""
     lines = _lines(listing)
     return [
         ["-D", *line[1:]] for line in lines if line[:1] == ["-A"] and ["--comment", comment] in _pairs(line)
@@ -53,22 +55,24 @@ def present(listing: str, *, comment: str) -> list[list[str]]:
 
 
 def allow(*networks: IPv4Network, comment: str) -> None:
-    """Allow forwarding from and to the networks, in this thread's network namespace. Blocks. Raises
-    ForwardingError."""
+    """Allow forwarding from and to the networks, in this thread's network namespace.
+
+    The call blocks. Raises ForwardingError.
+    """
     if (program := _program()) is not None:
         for arguments in corrections(_run(program, "-S"), networks=networks, comment=comment):
             _run(program, *arguments)
 
 
 def withdraw(*, comment: str) -> None:
-    """Remove all rules with the comment. Blocks. Raises ForwardingError."""
+    """Remove all rules with the comment. The call blocks. Raises ForwardingError."""
     if (program := _program()) is not None:
         for arguments in present(_run(program, "-S"), comment=comment):
             _run(program, *arguments)
 
 
 def _program() -> str | None:
-    """Return the path of `iptables`; None: it is not installed, so there are no rules."""
+    """Return the path of `iptables`, or None if it is not installed, so that there are no rules."""
     return shutil.which("iptables", path=f"{os.environ.get('PATH', '')}:{_SYSTEM_PATH}")
 
 

@@ -40,8 +40,11 @@ class LinkError(H9sError):
 
 @dataclass(frozen=True)
 class Link:
-    """A device. `kind`: bridge, veth, vxlan, "" for hardware. `master`: the index of its bridge, 0 for
-    none. The last three fields are for VXLAN devices."""
+    """A network device.
+
+    `kind` is bridge, veth, vxlan, or "" for hardware. `master` is the index of its bridge, or 0. The last
+    three fields are for VXLAN devices.
+    """
 
     index: int
     name: str
@@ -57,7 +60,7 @@ class Link:
 
 @dataclass(frozen=True)
 class KernelRoute:
-    """A route. `gateway` None: the destination is on the link."""
+    """A route. If `gateway` is None, the destination is on the link."""
 
     destination: IPv4Network
     gateway: IPv4Address | None
@@ -171,7 +174,8 @@ class Links:
         self.attach_to_bridge(name, bridge=0)
 
     def attach_to_bridge(self, name: str, bridge: int) -> None:
-        """Add a device to the bridge (0: it is there already), in hairpin mode."""
+        """Add a device to the bridge, in hairpin mode. If `bridge` is 0, the device is in its bridge
+        already."""
         with _step(f"attach {name} to its bridge"):
             index = socket.if_nametoindex(name)
             if bridge:
@@ -376,7 +380,8 @@ def _route(message: Any) -> KernelRoute:
 
 
 def _own_address(message: Any) -> str:
-    """On a point-to-point link, IFA_ADDRESS is the address of the other end."""
+    """Return the device's own address. On a point-to-point link, IFA_ADDRESS is the address of the other
+    end."""
     return str(message.get("IFA_LOCAL") or message.get("IFA_ADDRESS"))
 
 

@@ -32,14 +32,17 @@ def is_local(address: str) -> bool:
 
 
 def ensure_local(address: str) -> None:
-    """Add the address, unless the host has it. Blocks shortly; raises OSError (PermissionError without
-    root)."""
+    """Add the address, unless the host has it. The call blocks shortly.
+
+    Raises OSError, which is a PermissionError without root.
+    """
     if not is_local(address):
         _change("add", address, harmless=(errno.EEXIST,))
 
 
 def remove_local(address: str) -> None:
-    """Remove an address that `ensure_local` has added, if it is there. Blocks shortly; raises OSError."""
+    """Remove an address that `ensure_local` has added, if it is there. The call blocks shortly. Raises
+    OSError."""
     if address and not ipaddress.ip_address(address).is_loopback:
         _change("del", address, harmless=(errno.EADDRNOTAVAIL, errno.ENODEV))
 
@@ -55,7 +58,10 @@ def _change(command: str, address: str, *, harmless: tuple[int, ...]) -> None:
 
 
 def _may_bind_anywhere(family: socket.AddressFamily) -> bool:
-    """Hosts that take over addresses from others are often configured like this."""
+    """Return whether sockets may bind to addresses that the host lacks.
+
+    Hosts that take over addresses from others are often configured like this.
+    """
     name = "ipv6" if family == socket.AF_INET6 else "ipv4"
     try:
         return Path(f"/proc/sys/net/{name}/ip_nonlocal_bind").read_text(encoding="ascii").strip() != "0"

@@ -33,7 +33,8 @@ _RETRY_SECONDS = 2.0
 
 
 class ManagedTable:
-    """A table of the family `ip`, in the network namespace of the thread that creates this. Needs root."""
+    """An nftables table of the family `ip`, in the network namespace of the thread that creates this. It
+    needs root."""
 
     def __init__(
         self,
@@ -43,9 +44,12 @@ class ManagedTable:
         survey: Callable[[Nftables], None] = lambda _: None,
         on_made: Callable[[], None] = lambda: None,
     ) -> None:
-        """`whole`: returns the commands that create the complete table. `survey` is called
-        before them, and may read the old table; it does not block the event loop. `on_made`: called
-        whenever the whole table was replaced. Raises NftablesError or OSError if nftables cannot be used."""
+        """Open the sockets. Raises NftablesError or OSError if nftables cannot be used.
+
+        `whole` returns the commands that create the complete table. `survey` is called before them, and may
+        read the old table; it does not block the event loop. `on_made` is called whenever the whole table was
+        replaced.
+        """
         self.table = table
         self._whole = whole
         self._survey = survey

@@ -20,10 +20,10 @@ def namespace_of(process_id: int) -> Path:
 
 
 def run_inside(namespace: Path, work: Callable[[], T]) -> T:
-    """Run `work` in the network namespace; a socket that it creates stays there. Blocks.
+    """Run `work` in the network namespace, and wait for it. A socket that it creates stays there.
 
-    Raises FileNotFoundError if there is no such namespace (any more), PermissionError, and what `work`
-    raises. Runs in a new thread, since a thread has one namespace.
+    It runs in a new thread, since a thread has one namespace. Raises FileNotFoundError if there is no such
+    namespace (any more), PermissionError, and what `work` raises.
     """
     with ThreadPoolExecutor(1, thread_name_prefix="namespace") as thread:
         return thread.submit(_enter_and_do, namespace, work).result()

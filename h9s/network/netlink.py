@@ -26,7 +26,7 @@ _RECEIVE_BYTES = 1 << 18
 
 
 class Message(NamedTuple):
-    """A message. `payload` follows netfilter's own header, which contains `family`."""
+    """A netlink message. `payload` follows netfilter's own header, which contains `family`."""
 
     type: int
     sequence: int
@@ -36,7 +36,7 @@ class Message(NamedTuple):
 
 
 def attribute(number: int, value: bytes) -> bytes:
-    """One attribute, padded; use `number | NESTED` if it contains others."""
+    """Encode one attribute, with its padding. Use `number | NESTED` if it contains others."""
     length = _ATTRIBUTE.size + len(value)
     return _ATTRIBUTE.pack(length, number) + value + b"\0" * (-length % 4)
 
@@ -74,8 +74,10 @@ def messages(data: bytes) -> Iterator[Message]:
 
 
 class NetfilterSocket:
-    """Sends requests to netfilter. Works in the network namespace of the thread that creates it, for one
-    thread at a time."""
+    """A socket for requests to netfilter.
+
+    It works in the network namespace of the thread that creates it, for one thread at a time.
+    """
 
     def __init__(self) -> None:
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
@@ -124,8 +126,10 @@ class Request(NamedTuple):
 
 
 def exchange(requests: Sequence[Request], *, protocol: int = _NETLINK_ROUTE) -> list[Message]:
-    """Send several requests together. Returns the answers, acknowledgements included. Works in this
-    thread's network namespace. Raises OSError for the first refusal."""
+    """Send several requests together in this thread's network namespace, and return the answers.
+
+    Acknowledgements are included. Raises OSError for the first refusal.
+    """
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol) as kernel:
         kernel.bind((0, 0))
         kernel.send(

@@ -33,8 +33,11 @@ _BUFFER_BYTES = 1 << 20
 
 @dataclass
 class WatchFilter:
-    """What is relevant: devices by index, devices with static neighbour entries, routes by protocol
-    number, nftables tables by name. The devices may be changed at any time."""
+    """The things whose changes are relevant.
+
+    These are devices by index, devices with static neighbour entries, routes by protocol number, and nftables
+    tables by name. The devices may be changed at any time.
+    """
 
     route_protocol: int = 0
     links: set[int] = field(default_factory=set)
@@ -43,7 +46,7 @@ class WatchFilter:
 
 
 def matters(message_type: int, payload: bytes, watch_filter: WatchFilter) -> bool:
-    """Return whether a message reports a relevant change. Pure."""
+    """Return whether a message reports a relevant change."""
     if message_type == _NEW_ADDRESS:
         # The lifetimes of virtual addresses are extended every second.
         _, prefix_length, flags = struct.unpack_from("=BBB", payload)
@@ -68,7 +71,8 @@ def matters(message_type: int, payload: bytes, watch_filter: WatchFilter) -> boo
 
 
 class NetlinkWatch:
-    """Calls `on_change` on the event loop. Works in the network namespace of the thread that creates it."""
+    """A watch that calls `on_change` on the event loop. It works in the network namespace of the thread that
+    creates it."""
 
     def __init__(self, watch_filter: WatchFilter) -> None:
         self._filter = watch_filter

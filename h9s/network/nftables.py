@@ -25,11 +25,13 @@ class NftablesError(H9sError):
 
 
 class Nftables:
-    """A libnftables context in the network namespace of the thread that creates it. May be used from any
-    thread; calls block, one at a time in the whole process, without the interpreter lock."""
+    """A libnftables context in the network namespace of the thread that creates it.
+
+    Any thread may use it. Calls block, one at a time in the whole process, without the interpreter lock.
+    """
 
     def __init__(self) -> None:
-        """Raises NftablesError if the library is missing."""
+        """Create the context. Raises NftablesError if the library is missing."""
         library = _load()
         self._library = library
         with _LOCK:
@@ -54,8 +56,10 @@ class Nftables:
                 self._library.nft_ctx_set_dry_run(self._handle, False)
 
     def list_json(self, command: str, *, terse: bool = False) -> list[dict[str, Any]]:
-        """Return what a `list` command finds, as nft's JSON objects (`{"map": {...}}`). `terse`: without the
-        elements of sets and maps. Raises NftablesError."""
+        """Return what a `list` command finds, as nft's JSON objects (`{"map": {...}}`).
+
+        With `terse`, the elements of sets and maps are left out. Raises NftablesError.
+        """
         with _LOCK:
             self._library.nft_ctx_output_set_flags(
                 self._handle, _JSON_OUTPUT | (_TERSE_OUTPUT if terse else 0)

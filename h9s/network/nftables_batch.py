@@ -38,7 +38,7 @@ _ANONYMOUS_NOTES = struct.pack("=BBIBBIBBI", 0, 4, 1, 1, 4, 0, 6, 4, 0)
 
 
 class Batch:
-    """A transaction on one table, as a list of messages. Does no I/O."""
+    """A transaction on one table, as a list of messages. It does no I/O."""
 
     def __init__(self, family: int, table: str) -> None:
         self._family = family
@@ -60,7 +60,11 @@ class Batch:
         self._add(_DELETE_CHAIN, 0, attribute(3, _text(name)))
 
     def add_pick(self, chain: str, protocol: str, targets: Sequence[tuple[str, int]]) -> None:
-        """`meta l4proto PROTOCOL dnat ip to numgen random mod N map { 0 : ADDRESS . PORT, ... }`."""
+        """Add a rule that sends each connection to a random endpoint.
+
+        In nft's syntax, it is `meta l4proto PROTOCOL dnat ip to numgen random mod N map { 0 : ADDRESS . PORT,
+        ... }`.
+        """
         expressions = [
             _expression("meta", _number(2, 16) + _number(1, 1)),
             _expression(
@@ -135,10 +139,10 @@ class Batch:
 
 
 class BatchSocket:
-    """Sends batches, in the network namespace of the thread that creates it."""
+    """A socket that sends batches, in the network namespace of the thread that creates it."""
 
     def __init__(self) -> None:
-        """Raises OSError."""
+        """Open the socket. Raises OSError."""
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
         self._socket.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, _SEND_BYTES)
         self._socket.bind((0, 0))

@@ -39,10 +39,10 @@ class TableChanges:
 
 
 class TableEvents:
-    """Listens for changes to one table, in the network namespace of the thread that creates it."""
+    """A listener for changes to one table, in the network namespace of the thread that creates it."""
 
     def __init__(self, family: int, table: str) -> None:
-        """`family`: the number of nftables, 2 for `ip`. Raises OSError."""
+        """Start listening. `family` is nftables' number of the family, 2 for `ip`. Raises OSError."""
         self._family = family
         self._name = attribute(_TABLE_NAME, table.encode() + b"\0")
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
@@ -51,11 +51,11 @@ class TableEvents:
         self._socket.setblocking(False)
 
     def fileno(self) -> int:
-        """Readable when there are events."""
+        """Return a descriptor that is readable when there are events."""
         return self._socket.fileno()
 
     def take(self) -> TableChanges:
-        """Return the new changes. Does not block."""
+        """Return the new changes, without blocking."""
         seen = TableChanges()
         while True:
             try:

@@ -14,8 +14,11 @@ FOLDER = Path("/run/h9s-name-servers")
 
 
 def announce(pod_ip: str, file: Path | None) -> None:
-    """`file` has the servers' addresses, one per line. None: the pod has none, whichever had its address
-    before. Raises OSError."""
+    """Tell the DNS which name servers the pod with this address has. Raises OSError.
+
+    `file` has the servers' addresses, one per line. None means that the pod has none, whichever pod had its
+    address before.
+    """
     link = _link(pod_ip)
     if file is None:
         link.unlink(missing_ok=True)
@@ -39,5 +42,6 @@ def _link(pod_ip: str) -> Path:
 
 @cache
 def _network() -> int:
-    """Clusters in different network namespaces may share /run, and have the same addresses."""
+    """Return the id of this network namespace. Clusters in different ones may share /run, and have the same
+    addresses."""
     return os.stat("/proc/self/ns/net").st_ino

@@ -10,7 +10,7 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class MainRoute:
-    """Where packets for a range leave."""
+    """A route of the main table, which says where packets for a range leave."""
 
     destination: IPv4Network
     device: str

@@ -19,7 +19,10 @@ _DEVICE = "lo"
 
 
 def ensure_route(service_range: str, source: str) -> None:
-    """Add or replace the route. `source`: the host's address, used if it is local. Blocks; raises OSError."""
+    """Add or replace the route. The call blocks. Raises OSError.
+
+    `source` is the host's address, which is used if it is local.
+    """
     with IPRoute() as route:
         (index,) = route.link_lookup(ifname=_DEVICE)
         wanted = {"prefsrc": source} if source and is_local(source) else {}
@@ -30,7 +33,7 @@ def ensure_route(service_range: str, source: str) -> None:
 
 
 def remove_route(service_range: str) -> None:
-    """Remove the route, if it is there. Blocks shortly; raises OSError."""
+    """Remove the route, if it is there. The call blocks shortly. Raises OSError."""
     with IPRoute() as route:
         try:
             route.route("del", dst=service_range, proto=PROTOCOL, scope="link")

@@ -6,8 +6,10 @@ import socket
 
 
 def source_towards(host: str, port: int) -> str:
-    """Return the address from which this machine would send there. Sends nothing. Raises OSError without a
-    route."""
+    """Return the address from which this machine would send to the host, without sending anything.
+
+    Raises OSError if there is no route.
+    """
     family, kind, _, _, target = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM)[0]
     with socket.socket(family, kind) as probe:
         probe.connect(target)

@@ -22,7 +22,7 @@ _BASE_CHAIN = re.compile(r"chain (\S+) \{\s+type \w+ hook ")
 
 
 def removal(table: str) -> str:
-    """Commands that delete the table, whether or not it exists."""
+    """Return commands that delete the table, whether or not it exists."""
     return f"add table {FAMILY} {table}\ndelete table {FAMILY} {table}\n"
 
 
@@ -52,7 +52,7 @@ def _contents(nftables: Nftables, table: str) -> dict[str, list[Mapping[str, Any
 
 
 def _emptying(table: str, contents: Mapping[str, list[Mapping[str, Any]]], kept: Iterable[str]) -> str:
-    """Commands that delete all of `contents` but the base chains `kept`."""
+    """Return commands that delete all of `contents` but the base chains in `kept`."""
     target, staying = f"{FAMILY} {table}", set(kept)
     lines = [f"add table {target}", f"flush table {target}"]
     for kind in ("map", "set"):

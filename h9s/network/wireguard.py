@@ -35,8 +35,11 @@ _TIMEOUT_SECONDS = 30.0
 
 @dataclass(frozen=True)
 class WireGuardPeer:
-    """The other end of a tunnel. `endpoint`: its address and port; None: unknown, or to be left as it is.
-    `handshake`: the wall-clock time of the last one; 0: never."""
+    """The other end of a tunnel.
+
+    `endpoint` is its address and port, or None if that is unknown or is to be left as it is. `handshake` is
+    the wall-clock time of the last handshake, or 0 if there was none.
+    """
 
     ranges: frozenset[IPv4Network] = frozenset()
     endpoint: tuple[str, int] | None = None
@@ -45,7 +48,7 @@ class WireGuardPeer:
 
 @dataclass
 class Configuration:
-    """What a device has; peers by their public key."""
+    """The configuration of a device. Its peers are listed by their public keys."""
 
     private_key: str = field(default="", repr=False)
     port: int = 0
@@ -56,10 +59,10 @@ class WireGuardDevice(Protocol):
     """An existing device. Failures raise LinkError."""
 
     def read(self) -> Configuration:
-        """Its present configuration."""
+        """Return the device's present configuration."""
 
     def listen(self, private_key: str) -> None:
-        """Use this key, at PORT."""
+        """Listen at PORT with this key."""
 
     def set_peer(self, key: str, peer: WireGuardPeer | None) -> None:
         """Add or change a peer, which keeps its session; None removes it."""
@@ -84,7 +87,7 @@ def create(links: Links, name: str) -> None:
 
 
 def device(link: Link) -> WireGuardDevice:
-    """Return the configuration of a device that `create` has made."""
+    """Return the object through which a device that `create` has made is configured."""
     return _KernelDevice(link.name) if link.kind == "wireguard" else _ProgramDevice(link.name)
 
 
@@ -93,8 +96,11 @@ def _program() -> str | None:
 
 
 def _start(program: str, name: str) -> None:
-    """The program goes to the background when the device exists, and ends when the device is removed. So it
-    outlives this process, as a device of the kernel does."""
+    """Create a device with the program `wireguard-go`.
+
+    The program goes to the background when the device exists, and ends when the device is removed. So it
+    outlives this process, as a device of the kernel does.
+    """
     # With a log level, it would keep its output open in the background.
     environment = {"PATH": f"{Path(program).parent}:/usr/bin"}
     with _doing(f"start {_PROGRAM}"), tempfile.TemporaryFile("w+") as output:
@@ -112,6 +118,8 @@ def _start(program: str, name: str) -> None:
 
 
 class _KernelDevice:
+    """A device of the kernel's WireGuard, which is configured through netlink."""
+
     def __init__(self, name: str) -> None:
         self._name = name
 
@@ -159,7 +167,8 @@ def _kernel_peer(entry: Any) -> WireGuardPeer:
 
 
 class _ProgramDevice:
-    """Speaks WireGuard's cross-platform protocol: lines of `name=value`, with keys in hexadecimal."""
+    """A device of `wireguard-go`. Its cross-platform protocol has lines of `name=value`, with keys in
+    hexadecimal."""
 
     def __init__(self, name: str) -> None:
         self._name = name

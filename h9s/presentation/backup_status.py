@@ -11,7 +11,7 @@ from h9s.syntax.durations import human_duration
 
 
 def ages(target: BackupTarget, now: float) -> str:
-    """`last complete 5h ago, last proven never`."""
+    """Return the ages of a target's backups, such as `last complete 5h ago, last proven never`."""
     complete, proven = (
         f"{human_duration(max(now - time.seconds, 0))} ago" if time.seconds else "never"
         for time in (target.status.last_complete_time, target.status.last_proven_time)
@@ -30,7 +30,7 @@ def lines(targets: Sequence[BackupTarget], now: float) -> list[str]:
 
 
 def document(target: BackupTarget, now: float) -> dict[str, Any]:
-    """Return the same for programs. What has never happened is None."""
+    """Return a target's warnings and times as a document for programs. What has never happened is None."""
     status = target.status
     found: dict[str, Any] = {"name": target.metadata.name}
     for key, time in (("lastComplete", status.last_complete_time), ("lastProven", status.last_proven_time)):

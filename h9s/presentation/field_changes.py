@@ -33,7 +33,7 @@ _LONGEST_VALUE = 100
 
 
 class Absent(Enum):
-    """Marks a field that does not exist."""
+    """The mark for a field that does not exist."""
 
     ABSENT = "absent"
 
@@ -69,15 +69,18 @@ def field_changes(before: ApiObject, after: ApiObject, *, show_secrets: bool = F
 
 
 def document_changes(before: Mapping[str, Any], after: Mapping[str, Any]) -> list[FieldChange]:
-    """As `field_changes`, for objects as manifests have them."""
+    """Return the fields that differ, as `field_changes` does, for objects as manifests have them."""
     return list(_changes("", before, after))
 
 
 def without_secret_values(
     before: ApiObject | None, after: ApiObject | None
 ) -> tuple[ApiObject | None, ApiObject | None]:
-    """Two states of an object. Those of a Secret are copies, with marks that show only which values differ.
-    That includes annotations: tools keep copies of the whole Secret in them."""
+    """Return two states of an object, without the values of a Secret.
+
+    Those of a Secret are copies, with marks that show only which values differ. That includes annotations:
+    tools keep copies of the whole Secret in them.
+    """
     if not isinstance(before or after, Secret):
         return before, after
     old, new = (copy.deepcopy(each) if isinstance(each, Secret) else Secret() for each in (before, after))
@@ -94,8 +97,10 @@ def without_secret_values(
 
 
 def hide_secrets(old: dict[str, Any], new: dict[str, Any]) -> None:
-    """If the documents are two states of a Secret, replace their values, in place, by marks that show only
-    which differ."""
+    """Replace the values of two states of a Secret, in place, by marks that show only which differ.
+
+    Documents of other kinds stay as they are.
+    """
     if ((new or old).get("apiVersion"), (new or old).get("kind")) == ("v1", "Secret"):
         for field in ("data", "stringData"):
             hide_values(old.get(field, {}), new.get(field, {}))

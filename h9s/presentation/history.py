@@ -27,7 +27,7 @@ class PointInTime:
 
     @property
     def is_now(self) -> bool:
-        """Whether neither is set."""
+        """Whether neither a revision nor a time is set."""
         return not self.revision and not self.time
 
 

@@ -43,7 +43,7 @@ _COMPARISONS: dict[str, Callable[[Any, Any], bool]] = {
 
 @dataclass(frozen=True)
 class _Filter:
-    """`?(@.x=="y")`; without a comparison: whether the field exists."""
+    """A filter such as `?(@.x=="y")`. Without a comparison, it tests whether the field exists."""
 
     path: Path
     compare: Callable[[Any, Any], bool] | None = None
@@ -62,7 +62,8 @@ _Step: TypeAlias = str | int | slice | _Filter | None
 
 @dataclass(frozen=True)
 class Path:
-    """`.items[*].metadata.name`: a path from the whole document, or from the current item of a range."""
+    """A path such as `.items[*].metadata.name`, from the whole document or from the current item of a
+    range."""
 
     steps: tuple[_Step, ...]
     #: The indexes of the steps after `..`, which search all levels below.
@@ -99,6 +100,8 @@ class Path:
 
 @dataclass(frozen=True)
 class _Range:
+    """The parts between `{range PATH}` and `{end}`, which are repeated for each value at the path."""
+
     path: Path
     parts: tuple[_Part, ...]
 

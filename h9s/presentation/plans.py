@@ -26,12 +26,12 @@ def problems(*outcomes: PlanOutcome) -> list[PlanFinding]:
 
 
 def severity_of(*outcomes: PlanOutcome) -> str:
-    """Return the worst of their findings'."""
+    """Return the worst severity among the findings of these outcomes."""
     return min((each.severity for each in problems(*outcomes)), key=SEVERITIES.index, default=NOTICE)
 
 
 def verdict(losses: Sequence[PlanOutcome], *, any_node: bool) -> str:
-    """One sentence: whether the cluster survives."""
+    """Return one sentence that says whether the cluster survives the losses."""
     worst = severity_of(*losses)
     named = _some([" and ".join(each.nodes) for each in losses if severity_of(each) == worst], last=" or ")
     if worst == OUTAGE:
@@ -43,19 +43,19 @@ def verdict(losses: Sequence[PlanOutcome], *, any_node: bool) -> str:
 
 
 def document(plan: PlanResponse, *, any_node: bool) -> dict[str, Any]:
-    """For JSON."""
+    """Return a plan as a document for JSON."""
     found = MessageToDict(plan, always_print_fields_with_no_presence=True)
     found |= {"revision": plan.revision, "severity": severity_of(plan.change, *plan.losses)}
     return found | ({"verdict": verdict(plan.losses, any_node=any_node)} if plan.losses else {})
 
 
 def title(key: ObjectKey) -> str:
-    """`deployment/web in shop`."""
+    """Return what messages call an object, such as `deployment/web in shop`."""
     return f"{key.kind.lower()}/{key.name}" + (f" in {key.namespace}" if key.namespace else "")
 
 
 def sentence(finding: PlanFinding) -> str:
-    """Its message, after the name of its object."""
+    """Return a finding's message, after the name of its object."""
     return f"{title(finding.object)} {finding.message}" if finding.object.name else finding.message
 
 
@@ -69,7 +69,7 @@ def headline(loss: PlanOutcome) -> str:
 
 
 def pod_lines(outcome: PlanOutcome) -> Iterator[str]:
-    """Each workload, and below it its pods by their fate."""
+    """Yield a line for each workload, and below it the lines of its pods by their fate."""
     found: defaultdict[str, defaultdict[str, Counter[tuple[str, str]]]] = defaultdict(
         lambda: defaultdict(Counter)
     )
@@ -86,7 +86,7 @@ def pod_lines(outcome: PlanOutcome) -> Iterator[str]:
 
 
 def finding_lines(findings: Iterable[PlanFinding]) -> Iterator[str]:
-    """Each finding, with what to change."""
+    """Yield the line of each finding, and one with its advice."""
     for each in findings:
         yield f"  {each.severity + ':':<9} {sentence(each)}"
         if each.advice:

@@ -13,7 +13,7 @@ from h9s.syntax.quantity import format_bytes
 
 
 def claim_of(record: ReplicatedVolume) -> str:
-    """`default/data`."""
+    """Return the volume's claim, such as `default/data`."""
     return f"{record.spec.claim_namespace}/{record.spec.claim_name}"
 
 
@@ -37,7 +37,8 @@ def resync_of(record: ReplicatedVolume) -> CopyReport | None:
 
 
 def state_of(record: ReplicatedVolume, copy: VolumeCopy, ready: Collection[str] | None = None) -> str:
-    """`Stale, resync 40%, 2m left`. `ready`: the nodes that are, if that is known."""
+    """Return the state of a copy, such as `Stale, resync 40%, 2m left`. `ready` has the ready nodes, if they
+    are known."""
     words = ["Failed" if copy.failure else copy.state]
     if record.status.restored:
         words = ["Unknown"]
@@ -57,6 +58,6 @@ def state_of(record: ReplicatedVolume, copy: VolumeCopy, ready: Collection[str] 
 
 
 def copies_of(record: ReplicatedVolume, ready: Collection[str] | None = None) -> str:
-    """`n1 (Current, primary), n2 (Current)`."""
+    """Return the copies of a volume with their states, such as `n1 (Current, primary), n2 (Current)`."""
     texts = (f"{each.node_name} ({state_of(record, each, ready)})" for each in record.status.copies)
     return ", ".join(texts) or NONE

@@ -15,7 +15,8 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def goes_on_despite(question: str, *, yes: bool) -> bool:
-    """Ask a person at a terminal. Scripts, which were written before there was a question, go on."""
+    """Ask a person at a terminal whether to go on. Scripts go on, because they were written before there was
+    a question."""
     return yes or not _is_at_terminal() or click.confirm(question, err=True)
 
 
@@ -53,7 +54,7 @@ def combined(*decorators: Callable[[Any], Any]) -> Callable[[F], F]:
 
 
 def run_command(command: click.Command, *, name: str, interrupted: str) -> int:
-    """Run a click command and return its exit code. `interrupted`: the message after Ctrl-C.
+    """Run a click command and return its exit code. `interrupted` is the message after Ctrl-C.
 
     Unexpected errors are raised, with their traceback.
     """

@@ -77,7 +77,8 @@ class DaemonCommand(click.Command):
 
 
 class LineFormatter(logging.Formatter):
-    """One line per record: time (UTC), level, logger, message; a traceback is folded into the line."""
+    """A formatter that writes one line per record: time (UTC), level, logger and message, with any traceback
+    folded in."""
 
     def format(self, record: logging.LogRecord) -> str:
         if writer := _writer.get():
@@ -85,7 +86,7 @@ class LineFormatter(logging.Formatter):
         return with_priority(super().format(record).replace("\n", "\\n"), record.levelno)
 
     def formatTime(self, record: logging.LogRecord, datefmt: str | None = None) -> str:
-        """ISO 8601 with milliseconds, in UTC."""
+        """Return the record's time in ISO 8601 with milliseconds, in UTC."""
         del datefmt
         moment = datetime.datetime.fromtimestamp(record.created, tz=datetime.UTC)
         return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
@@ -157,7 +158,7 @@ def run_daemon(main: Callable[[], Coroutine[Any, Any, None]], *, name: str, leve
 
 
 def _run(main: Callable[[], Coroutine[Any, Any, None]], name: str) -> int:
-    """Return the exit code."""
+    """Run `main()` until it ends or a signal comes, and return the exit code."""
     try:
         asyncio.Runner(loop_factory=uvloop.new_event_loop).run(_supervise(main, name))
     except _StoppedError:
@@ -237,8 +238,11 @@ async def _supervise(main: Callable[[], Coroutine[Any, Any, None]], name: str) -
 
 
 def _is_ours(error: BaseException) -> bool:
-    """Return whether h9s's code was running when it was raised. A library's loose end (a destructor, a
-    poller's spurious wake-up) is logged and must not take a replica down."""
+    """Return whether h9s's code was running when the error was raised.
+
+    A library's loose end (a destructor, a poller's spurious wake-up) is logged and must not take a replica
+    down.
+    """
     frames = traceback.walk_tb(error.__traceback__)
     return any(str(frame.f_globals.get("__name__", "")).startswith("h9s.") for frame, _ in frames)
 
@@ -275,8 +279,11 @@ _ATTEMPTS, _ATTEMPT_SECONDS = 20, 0.1
 
 
 def _switch_seconds() -> float:
-    """`_SWITCH_SECONDS`, or more on a machine so slow that threads would spend their time waking up: each one
-    that waits for the interpreter does so at this interval."""
+    """Return the interval at which threads take turns in the interpreter.
+
+    It is `_SWITCH_SECONDS`, or more on a machine so slow that threads would spend their time waking up: each
+    one that waits for the interpreter wakes at this interval.
+    """
     costs, never = [], threading.Lock()
     with never:
         for _ in range(5):

@@ -80,7 +80,10 @@ def internal_error(error: BaseException) -> InternalError:
 
 
 def _answer(work: Callable[[], object], pipe: int, seconds: float, memory_bytes: int) -> NoReturn:
-    """The child. Nothing may return into the parent's code, or clean up the parent's objects."""
+    """Do the work in the child, write its outcome to the pipe, and exit.
+
+    Nothing may return into the parent's code, or clean up the parent's objects.
+    """
     code = 1
     try:
         gc.freeze()

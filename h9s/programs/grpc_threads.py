@@ -21,8 +21,10 @@ _SLACK_NANOSECONDS = 50_000_000
 
 @asynccontextmanager
 async def grpc_timer_slack() -> AsyncIterator[None]:
-    """Within this, the timers of gRPC's threads may be late. Enter it before anything else uses gRPC, on the
-    event loop that will."""
+    """Let the timers of gRPC's threads be late within the block.
+
+    Enter it before anything else uses gRPC, on the event loop that will.
+    """
     libc = ctypes.CDLL(None)
     libc.prctl(_PR_SET_TIMERSLACK, ctypes.c_ulong(_SLACK_NANOSECONDS), 0, 0, 0)
     try:

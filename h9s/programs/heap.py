@@ -22,7 +22,7 @@ _COLLECT_SECONDS, _RARELY_SECONDS, _MANY_BLOCKS = 120.0, 6 * 3600.0, 200_000
 
 
 class _Statistics(ctypes.Structure):
-    """See mallinfo(3)."""
+    """The C library's statistics of its heap. See mallinfo(3)."""
 
     _fields_ = (("others", 8 * ctypes.c_int), ("free", ctypes.c_int), ("free_at_end", ctypes.c_int))
 

@@ -34,7 +34,7 @@ class ProcessRecord:
         return _start_ticks(self.pid) == self.start_ticks and _boot_id() == self.boot_id
 
     def command(self) -> list[str]:
-        """Return the words of its command line; none if it has ended."""
+        """Return the words of the process's command line, or an empty list if it has ended."""
         try:
             return os.fsdecode(Path(f"/proc/{self.pid}/cmdline").read_bytes()).split("\0")[:-1]
         except (FileNotFoundError, ProcessLookupError):
@@ -51,11 +51,11 @@ class ProcessRecord:
         return True
 
     def wait(self, timeout: float) -> bool:
-        """Wait up to `timeout` seconds until it ends; return whether it did."""
+        """Wait up to `timeout` seconds until the process ends; return whether it did."""
         return becomes_true(lambda: not self.is_alive(), timeout=timeout, interval=0.01)
 
     def kill(self, timeout: float = 10.0) -> bool:
-        """Send SIGKILL and wait until it ends; return whether it did."""
+        """Send SIGKILL and wait until the process ends; return whether it did."""
         self.signal(signal.SIGKILL)
         return self.wait(timeout)
 
@@ -167,7 +167,7 @@ def _boot_id() -> str:
 
 
 def _reap(pid: int) -> None:
-    """Collect the exit status if it is a child, so that it does not stay a zombie."""
+    """Collect the exit status if the process is a child, so that it does not stay a zombie."""
     try:
         os.waitpid(pid, os.WNOHANG)
     except ChildProcessError:

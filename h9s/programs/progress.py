@@ -26,8 +26,8 @@ class Step:
 
 
 class Progress:
-    """Prints steps. On a terminal, the line of the current step is rewritten; in a log, every change is a
-    line."""
+    """A printer of steps. On a terminal, the line of the current step is rewritten; in a log, every change is
+    a line."""
 
     def __init__(self, out: TextIO | None = None, *, clock: Clock | None = None) -> None:
         self._out = out or sys.stdout
@@ -61,7 +61,7 @@ class Progress:
 
 
 class NoProgress(Progress):
-    """Prints nothing."""
+    """A Progress that prints nothing."""
 
     def show(self, title: str, text: str, *, done: bool) -> None:
         pass

@@ -49,7 +49,7 @@ class WorkerLimitError(InvalidError):
 
 
 class Workers(Protocol):
-    """Runs pure module-level functions."""
+    """Something that runs pure module-level functions."""
 
     async def run(
         self, function: Callable[[*Arguments], R], *arguments: *Arguments, seconds: float, queue: str = ""
@@ -157,7 +157,7 @@ class WorkerProcesses:
 
 
 class _Turns:
-    """Decides whose job runs next: one job of a queue at a time, and the queues in rotation."""
+    """The order of jobs: one job of a queue at a time, and the queues in rotation."""
 
     def __init__(self, processes: int) -> None:
         self._processes = processes
@@ -243,7 +243,7 @@ class _Process:
         return await reader.readexactly(int.from_bytes(await reader.readexactly(_LENGTH_BYTES)))
 
     def kill(self) -> asyncio.Future[int]:
-        """Kill it. The result is its exit status."""
+        """Kill the child, and return the future of its exit status."""
         self._child.kill()
         if self._streams is None:
             self._socket.close()
@@ -257,7 +257,7 @@ def _framed(message: bytes) -> bytes:
 
 
 def _serve() -> None:
-    """The child: answers jobs until the socket is closed."""
+    """Answer jobs, in the child, until the socket is closed."""
     if sys.platform == "linux":
         import ctypes
 

@@ -17,17 +17,19 @@ class BackendError(H9sError):
 
 
 class Backend(Protocol):
-    """Forwards connections to Services."""
+    """Something that forwards connections to Services."""
 
     #: Its name in the option `--mode`.
     mode: str
 
     async def apply(self, changes: Changes) -> None:
-        """On return, new connections follow these rules. The first call has all Services. Raises
-        BackendError."""
+        """Apply the rules, so that new connections follow them on return. The first call has all Services.
+
+        Raises BackendError.
+        """
 
     async def run(self) -> NoReturn:
-        """Until cancelled, repair the applied rules if other programs change them."""
+        """Repair the applied rules whenever other programs change them, until cancelled."""
 
     async def close(self) -> None:
         """Release all resources. Rules in the kernel stay."""

@@ -57,7 +57,8 @@ def _sources(nodes: Iterable[Node]) -> frozenset[str]:
 
 
 def keeping_addresses(rules: ServiceRules, paths: ClientPaths, local: Collection[str]) -> ServiceRules:
-    """Return the rules of a Service that keeps clients' addresses. `local`: its endpoints on this machine."""
+    """Return the rules of a Service that keeps clients' addresses. `local` are its endpoints on this
+    machine."""
 
     def is_reached(target: EndpointAddress) -> bool:
         address = IPv4Address(target.address)

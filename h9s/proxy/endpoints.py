@@ -32,8 +32,10 @@ class Candidate:
 def candidates(
     slices: Iterable[services_pb2.EndpointSlice], port_name: str, protocol: str, nodes: frozenset[str]
 ) -> list[Candidate]:
-    """Return the endpoints of a port, each target once; `nodes`: those on this machine. If two slices have
-    the same target with different conditions, "ready" has priority, then "serving"."""
+    """Return the endpoints of a port, each address once. `nodes` are those on this machine.
+
+    If two slices have the same endpoint with different conditions, "ready" has priority, then "serving".
+    """
     found: dict[EndpointAddress, Candidate] = {}
     for endpoint_slice in slices:
         if endpoint_slice.address_type not in ("IPv4", ""):
@@ -51,7 +53,7 @@ def candidates(
 
 
 def choose(known: Sequence[Candidate]) -> tuple[EndpointAddress, ...]:
-    """Return the targets that get traffic, sorted."""
+    """Return the endpoints that get traffic, sorted."""
     chosen = [each for each in known if each.ready]
     if not chosen:
         chosen = [each for each in known if each.serving and each.terminating]
@@ -59,7 +61,7 @@ def choose(known: Sequence[Candidate]) -> tuple[EndpointAddress, ...]:
 
 
 def choose_local(known: Sequence[Candidate]) -> tuple[EndpointAddress, ...]:
-    """Return the targets on this machine that get traffic, sorted."""
+    """Return the endpoints on this machine that get traffic, sorted."""
     return choose([each for each in known if each.local])
 
 

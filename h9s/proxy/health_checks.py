@@ -21,7 +21,10 @@ _FREEBIND = 15
 
 
 class HealthChecks:
-    """Listens at the addresses of this machine's nodes. If it cannot, it logs that once and retries."""
+    """The health check servers, which listen at the addresses of this machine's nodes.
+
+    A failure to listen is logged once and retried.
+    """
 
     def __init__(self, *, retry_seconds: float = _RETRY_SECONDS) -> None:
         self._retry_seconds = retry_seconds
@@ -32,7 +35,7 @@ class HealthChecks:
         self._failed: set[tuple[str, int]] = set()
 
     async def update(self, changed: dict[ServiceKey, HealthCheck | None], addresses: frozenset[str]) -> None:
-        """Change the checks of these Services; `addresses`: all addresses to listen at now."""
+        """Change the checks of these Services. `addresses` are all addresses to listen at from now on."""
         for service, check in changed.items():
             if check is None:
                 self._checks.pop(service, None)
@@ -99,7 +102,8 @@ class HealthChecks:
 
 
 def _listener(address: str, port: int) -> socket.socket:
-    """Other machines may have the address now, if several share it. Raises OSError."""
+    """Return a socket for the address, which another machine may have now if several share it. Raises
+    OSError."""
     listener = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

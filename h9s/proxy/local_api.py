@@ -30,7 +30,7 @@ _BACKLOG = 1024
 
 @dataclass(frozen=True)
 class Timings:
-    """In seconds."""
+    """The time limits for connections to gateways, in seconds."""
 
     #: How long a gateway may be silent before the next one is asked too.
     next_gateway: float = 0.25
@@ -53,7 +53,7 @@ class _Answer(NamedTuple):
 
 
 class LocalApi:
-    """Forwards the connections of one address."""
+    """A listener that forwards the connections of one address to the gateways."""
 
     def __init__(
         self,
@@ -63,7 +63,8 @@ class LocalApi:
         rng: random.Random,
         timings: Timings = Timings(),
     ) -> None:
-        """`own`: gateways of this machine. They are asked first while they are listed, else last."""
+        """Prepare the listener. `own` are this machine's gateways, which are asked first while they are
+        listed, and else last."""
         self._address = (LOCAL_API_HOST, port)
         self._own = own
         self._rng = rng
@@ -74,7 +75,7 @@ class LocalApi:
         self._draining: dict[Address, asyncio.TimerHandle] = {}
 
     def set_gateways(self, addresses: Iterable[Address]) -> None:
-        """These gateways are ready now. If none is, the last ones are still tried."""
+        """Record which gateways are ready now. If none is, the last ones are still tried."""
         listed = set(addresses) or self._listed
         loop = asyncio.get_running_loop()
         for gateway in self._listed - listed:
@@ -99,7 +100,8 @@ class LocalApi:
         raise AssertionError("nothing sets the event")
 
     async def _listen(self, group: asyncio.TaskGroup) -> asyncio.Server:
-        """Wait for the port if it is taken: the process has other work, which must go on."""
+        """Start listening, and wait for the port if it is taken: the process has other work, which must go
+        on."""
 
         def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             serving = self._serve(reader, writer)
@@ -137,7 +139,10 @@ class LocalApi:
             writer.close()
 
     async def _first_answer(self, hello: bytes) -> _Answer:
-        """Raises ConnectionError if all gateways refuse."""
+        """Send the client's first record to one gateway after another, and return the first answer.
+
+        Raises ConnectionError if all gateways refuse.
+        """
         others = sorted(self._listed.difference(self._own))
         untried = [*self._own, *self._rng.sample(others, len(others))]
         untried.sort(key=lambda gateway: gateway not in self._listed)
@@ -171,7 +176,8 @@ async def _read_client_hello(reader: asyncio.StreamReader, writer: asyncio.Strea
 
 
 async def _ask(gateway: Address, hello: bytes) -> _Answer | None:
-    """Return None if the gateway refuses or closes the connection."""
+    """Send the client's first record to a gateway, and return its answer, or None if it refuses or closes the
+    connection."""
     writer, data = None, b""
     try:
         reader, writer = await asyncio.open_connection(*gateway, limit=_BUFFER_BYTES)

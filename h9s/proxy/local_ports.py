@@ -91,8 +91,8 @@ def has_listener(lines: Iterable[str], key: FrontendKey) -> bool:
 class LocalPortFilter:
     """A `Backend` that passes rules on to another one, without frontends whose port is in use.
 
-    `reserved`: TCP ports of this machine's node addresses that no Service may take. `on_conflict` is called
-    once for each port that a Service does not get.
+    `reserved` are the TCP ports of this machine's node addresses that no Service may take. `on_conflict` is
+    called once for each port that a Service does not get.
     """
 
     def __init__(
@@ -142,7 +142,7 @@ class LocalPortFilter:
         await self._inner.close()
 
     async def _keep_checking(self) -> NoReturn:
-        """There is no notification of new and closed listeners."""
+        """Check the ports periodically, because there is no notification of new and closed listeners."""
         while True:
             await asyncio.sleep(_CHECK_SECONDS)
             async with self._lock:

@@ -27,9 +27,11 @@ _LOOPBACK = ipaddress.IPv4Network("127.0.0.0/8")
 async def open_backend(
     mode: str, machine: Machine, *, table: str, clock: Clock, rng: random.Random, warn: Warn
 ) -> Backend:
-    """Return the backend for `--mode`. `auto`: userspace if Services have loopback addresses, because then
-    pods are processes of this machine; else nftables if that works. Raises UsageError if the requested mode
-    does not work."""
+    """Return the backend for `--mode`. Raises UsageError if the requested mode does not work.
+
+    `auto` chooses userspace if Services have loopback addresses, because then pods are processes of this
+    machine. Otherwise it chooses nftables if that works.
+    """
     if mode == "auto" and machine.service_range and _is_loopback(machine.service_range):
         mode = "userspace"
     if mode != "userspace":

@@ -31,7 +31,7 @@ _RETRY_SECONDS = 1.0
 
 
 class Proxy:
-    """Others may add handlers to `informers` before `run`."""
+    """The proxy of one machine. Others may add handlers to `informers` before `run`."""
 
     def __init__(
         self,
@@ -43,8 +43,10 @@ class Proxy:
         checkpoint: CheckpointFile | None,
         clock: Clock,
     ) -> None:
-        """`name`: of this proxy in its reports; `nodes`: those on this machine. `open_backend` is called once
-        the cluster's addresses are known."""
+        """Prepare the proxy for the `nodes` on this machine.
+
+        `name` identifies it in its reports. `open_backend` is called once the cluster's addresses are known.
+        """
         self.informers = SharedInformers(client, _CLASSES, checkpoint=checkpoint)
         self._checkpoint = checkpoint
         self._clock = clock
@@ -149,7 +151,8 @@ class Proxy:
         return self.informers.of(services_pb2.EndpointSlice).revision if self.informers.has_synced else 0
 
     def _report(self, revision: int) -> None:
-        """All changes up to `revision` are applied; newer ones, which arrived meanwhile, are not."""
+        """Report that all changes up to `revision` are applied. Newer ones, which arrived meanwhile, are
+        not."""
         if revision:
             self._reporter.applied(revision)
             metrics.APPLIED_REVISION.set(revision)

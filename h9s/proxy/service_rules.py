@@ -31,8 +31,10 @@ class EndpointAddress(NamedTuple):
 
 
 class FrontendKey(NamedTuple):
-    """An address and port, which only one Service can have. For node ports `address` is "": all addresses of
-    this machine."""
+    """An address and port, which only one Service can have.
+
+    For node ports, `address` is "", which means all addresses of this machine.
+    """
 
     address: str
     protocol: str
@@ -104,7 +106,7 @@ class ServiceRules:
 
     @property
     def keeps_client_address(self) -> bool:
-        """Whether one of its frontends does."""
+        """Whether one of the Service's frontends keeps the addresses of clients."""
         return any(each.keeps_client_address for each in self.frontends)
 
 

@@ -48,7 +48,10 @@ def rules_of(
     paths: ClientPaths | None = None,
 ) -> ServiceRules:
     """Return a Service's rules on the machine with these nodes, if no other Service claims the same address
-    and port. `paths`: only for a Service that keeps clients' addresses."""
+    and port.
+
+    `paths` is given only for a Service that keeps clients' addresses.
+    """
     spec = service.spec
     if spec.type == "ExternalName" or spec.cluster_ip == "None":
         return NO_RULES
@@ -143,10 +146,11 @@ def _affinity_seconds(spec: services_pb2.ServiceSpec) -> int:
 
 
 class ProxyState:
-    """Keeps the objects, and returns the rules that have changed since the last call of `take_changes`."""
+    """The objects that a proxy's rules depend on. `take_changes` returns the rules that have changed since
+    its last call."""
 
     def __init__(self, nodes: Iterable[str]) -> None:
-        """`nodes`: those on this machine."""
+        """Start without objects, for the `nodes` on this machine."""
         self._nodes = frozenset(nodes)
         self._services: dict[ServiceKey, services_pb2.Service] = {}
         self._slices: defaultdict[ServiceKey, dict[str, services_pb2.EndpointSlice]] = defaultdict(dict)
@@ -169,7 +173,7 @@ class ProxyState:
         self._machine_dirty = False
 
     def service_changed(self, old: services_pb2.Service | None, new: services_pb2.Service | None) -> None:
-        """A Service was created, changed or deleted."""
+        """Note that a Service was created, changed or deleted."""
         if old is not None:
             self._services.pop(key_of(old), None)
             self._dirty.add(key_of(old))
@@ -189,7 +193,7 @@ class ProxyState:
     def slice_changed(
         self, old: services_pb2.EndpointSlice | None, new: services_pb2.EndpointSlice | None
     ) -> None:
-        """An EndpointSlice was created, changed or deleted."""
+        """Note that an EndpointSlice was created, changed or deleted."""
         for obj in (old, new):
             key = None if obj is None else service_of(obj)
             if obj is None or key is None:
@@ -203,7 +207,7 @@ class ProxyState:
                     del self._slices[key]
 
     def node_changed(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> None:
-        """A Node was created, changed or deleted."""
+        """Note that a Node was created, changed or deleted."""
         if old is not None:
             self._all_nodes.pop(old.metadata.name, None)
         if new is not None:
@@ -213,7 +217,7 @@ class ProxyState:
     def network_changed(
         self, _: network_pb2.ClusterNetwork | None, new: network_pb2.ClusterNetwork | None
     ) -> None:
-        """The ClusterNetwork was created, changed or deleted."""
+        """Note that the ClusterNetwork was created, changed or deleted."""
         before = self._network.spec.dns_address
         self._network = network_pb2.ClusterNetwork() if new is None else new
         self._machine_dirty = True

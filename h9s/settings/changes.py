@@ -27,7 +27,10 @@ class Changes:
     """What applying a document would do. No line, warning or error quotes a credential."""
 
     def __init__(self, given: Any, found: InForce) -> None:
-        """Raises InvalidError with all mistakes, or RefusedError if the document is out of date."""
+        """Compare the document with the settings in force.
+
+        Raises InvalidError with all mistakes, or RefusedError if the document is out of date.
+        """
         #: The objects of `InForce` as they should become.
         self.objects = dict(zip(found.objects, copy.deepcopy(list(found.objects.values())), strict=True))
         #: The new values of the groups that change and are not turned off.
@@ -126,7 +129,8 @@ class Changes:
             self.lines.append(f"{path}.{field.name}: " + ("replaced" if was == now else f"{was} -> {now}"))
 
     def _warn_of_deleted_lines(self, given: dict[str, Any]) -> None:
-        """Whoever deletes lines from the printed document may expect that to remove the settings."""
+        """Warn about lines that were deleted from the printed document. The user may expect that to remove
+        the settings."""
         missing = [
             _first_missing(given, path)
             for section in document.sections(self._found)

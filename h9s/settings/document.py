@@ -46,8 +46,11 @@ class InForce:
 
     @property
     def version(self) -> str:
-        """Changes whenever a setting does. Credentials count by the revisions of their Secrets, since a
-        digest of them would let a reader test guesses."""
+        """A value that changes whenever a setting does.
+
+        Credentials count by the revisions of their Secrets, since a digest of them would let a reader test
+        guesses.
+        """
         rows = [(row.path, row.value) for group in GROUPS.values() for row in _section(group, self).rows]
         secrets = (each for place, found in self.objects.items() if place.kind is Secret for each in found)
         revisions = [each.metadata.resource_version for each in secrets]
@@ -75,7 +78,7 @@ class Section(NamedTuple):
 
 
 def sections(found: InForce) -> list[Section]:
-    """Return all that a user is shown."""
+    """Return all sections that a user is shown."""
     about = MACHINES_ABOUT + " Older machines and local clusters do not report it."
     rows = [Row(path, value) for path, value in machine_values(found).items()]
     machines = Section(MACHINES, about, "files on each machine", rows, found.problems.get(MACHINES, ""))

@@ -137,7 +137,7 @@ def _write_dns(values: table.AcmeDns, secret: Any) -> None:
 
 
 def _default_class(place: Place, classes: Sequence[Any]) -> str:
-    """Return the class that acts, also if several are marked as the default."""
+    """Return the class that acts as the default, also if several are marked so."""
     found: Any
     if place.kind is StorageClass:
         found = storage.default_class(classes)

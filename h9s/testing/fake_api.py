@@ -62,7 +62,7 @@ class FakeApi(FakeServers):
             raise TimeoutExpiredError(f"{server}: no answer in {timeout} s") from None
 
     async def stream(self, server: str, method: Method[Q, R], request: Q) -> AsyncGenerator[R, None]:
-        """Watches only."""
+        """Serve a watch. Other streams are refused."""
         if not isinstance(request, api_pb2.WatchRequest):
             raise InvalidError(
                 f"{method.name} is not there", field_errors=[FieldError("method", method.name)]
@@ -84,7 +84,7 @@ class FakeApi(FakeServers):
             await self._wait_or_bookmark()
 
     def duplex(self, server: str, method: Method[Q, R]) -> Duplex[Q, R]:
-        """Commit streams, heartbeats and reports of proxies only."""
+        """Open a stream of commits, heartbeats or a proxy's reports. There are no others."""
         if method.path == methods.REPORT.path:
             return FakeReportStream(self, server, method)
         if method.path == methods.HEARTBEAT_STREAM.path:

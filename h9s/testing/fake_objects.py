@@ -38,7 +38,7 @@ class FakeObjects:
     outcomes: dict[bytes, api_pb2.CommitResponse | H9sError] = field(default_factory=dict)
 
     def get(self, request: api_pb2.GetRequest) -> api_pb2.GetResponse:
-        """Return the RPC, without support for old revisions."""
+        """Answer a Get, without support for old revisions."""
         key = request.key
         stored = self.objects.get((key.group, key.kind, key.namespace, key.name))
         if stored is None:
@@ -46,8 +46,8 @@ class FakeObjects:
         return api_pb2.GetResponse(object=stored, revision=self.revision)
 
     def list(self, request: api_pb2.ListRequest) -> api_pb2.ListResponse:
-        """Return the RPC, including `continue_token`; but later pages have the current objects, not those of
-        the first page."""
+        """Answer a List, with `continue_token`. But later pages have the current objects, not those of the
+        first page."""
         found = [
             stored
             for _, stored in sorted(self.objects.items(), key=lambda item: item[0])
@@ -73,7 +73,7 @@ class FakeObjects:
                 yield api_pb2.WatchResponse(revision=response.revision, events=events)
 
     def commit(self, request: api_pb2.CommitRequest) -> api_pb2.CommitResponse:
-        """Return the RPC: atomic, and executed once for each request id."""
+        """Execute a Commit atomically, and once for each request id."""
         nonce = request.request_id.nonce
         outcome = self.outcomes.get(nonce)
         if outcome is None:
@@ -198,7 +198,8 @@ def _check_preconditions(operation: api_pb2.Operation, key: Key, stored: api_pb2
 
 
 def _merged(operation: api_pb2.Operation, sent: ApiObject, current: ApiObject) -> ApiObject:
-    """UPDATE keeps the stored status, UPDATE_STATUS everything else; both keep the uid."""
+    """Return the object that an update stores. UPDATE keeps the stored status, UPDATE_STATUS everything else,
+    and both keep the uid."""
     if operation.verb == api_pb2.Operation.UPDATE_STATUS:
         base, status_of = current, sent
     else:

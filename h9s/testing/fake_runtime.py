@@ -50,7 +50,7 @@ _TERMINATED = 143
 
 
 class FakeRuntime:
-    """Every image exists but those in `missing_images`."""
+    """A runtime whose containers are only records. Every image exists but those in `missing_images`."""
 
     name = "fake"
     has_own_files = True
@@ -169,7 +169,7 @@ class FakeRuntime:
         return container_id
 
     async def start_container(self, container_id: str) -> None:
-        """Fails if a run of the container exists that is still running."""
+        """Mark the container as running. An assertion fails if another run of it is still running."""
         self._begin("start_container")
         pod, container = self._container(container_id)
         twins = [
@@ -225,7 +225,7 @@ class FakeRuntime:
         return {pod.uid: self._observe(pod.uid) for pod in owners}
 
     async def sample(self, container_ids: Sequence[str]) -> dict[str, ContainerSample]:
-        """Returns what a test has put into `samples`."""
+        """Return what a test has put into `samples`."""
         self._begin("sample")
         return {each: self.samples[each] for each in container_ids if each in self.samples}
 
@@ -234,16 +234,16 @@ class FakeRuntime:
         return {each: ContainerStats(found.cpu_nanos, found.memory_bytes) for each, found in samples.items()}
 
     async def disk_use(self, pod: ObservedPod) -> dict[str, DiskUse]:
-        """Returns what a test has put into `disk`."""
+        """Return what a test has put into `disk`."""
         return {run.id: self.disk[run.id] for run in pod.containers if run.id in self.disk}
 
     async def interfaces(self, sandbox_ids: Sequence[str]) -> dict[str, tuple[Interface, ...]]:
-        """Pods have none of their own."""
+        """Return nothing, because these pods have no interfaces of their own."""
         del sandbox_ids
         return {}
 
     async def log_file(self, container_id: str) -> Path | None:
-        """There is no such file."""
+        """Return a path at which there is no file."""
         return Path("/nonexistent", container_id)
 
     async def events(self) -> AsyncGenerator[str, None]:
@@ -257,7 +257,7 @@ class FakeRuntime:
             self._listeners.remove(queue)
 
     async def logs(self, container_id: str, options: LogOptions) -> AsyncGenerator[bytes, None]:
-        """Following is not supported."""
+        """Yield what the container has written so far. Following is not supported."""
         self._begin("logs")
         self._container(container_id)
         lines = self._output.get(container_id, [])
@@ -265,18 +265,18 @@ class FakeRuntime:
             yield line
 
     async def exec(self, container_id: str, options: ExecOptions) -> ExecSession:
-        """Not supported."""
+        """Raise RuntimeFailureError, because these containers have no processes."""
         self._begin("exec")
         raise RuntimeFailureError(f"cannot run {options.command} in {container_id}: it has no processes")
 
     async def attach(self, container_id: str, options: AttachOptions) -> ExecSession:
-        """Not supported."""
+        """Raise RuntimeFailureError, because these containers have no processes."""
         del options
         self._begin("attach")
         raise RuntimeFailureError(f"cannot join {container_id}: it has no processes")
 
     async def connect(self, sandbox_id: str, port: int) -> socket.socket:
-        """Return the other end of the connection goes to the function in `listeners`."""
+        """Return one end of a connection. The other end goes to the function in `listeners`."""
         self._begin("connect")
         if sandbox_id not in self._sandboxes:
             raise GoneError(f"there is no sandbox {sandbox_id}")
@@ -290,11 +290,11 @@ class FakeRuntime:
     # -- the outside world
 
     def exit(self, container_id: str, code: int = 0, *, reason: str = "") -> None:
-        """The container's program ends by itself, or is killed (137)."""
+        """Let the container's program end by itself, or be killed (137)."""
         self._end(container_id, code, reason=reason)
 
     def lose_container(self, container_id: str) -> None:
-        """The container is removed from outside."""
+        """Remove the container, as somebody outside h9s might."""
         pod, _ = self._containers.pop(container_id)
         self._notify(pod.uid)
 
@@ -304,14 +304,14 @@ class FakeRuntime:
         self._sandboxes[sandbox_id] = (pod, replace(sandbox, is_outdated=True))
 
     def lose_sandbox(self, sandbox_id: str, *, leave_dead: bool = False) -> None:
-        """The sandbox is killed, and removed unless `leave_dead`, from outside."""
+        """Kill the sandbox, as somebody outside h9s might, and remove it unless `leave_dead` is set."""
         pod, sandbox = self._sandboxes.pop(sandbox_id)
         if leave_dead:
             self._sandboxes[sandbox_id] = (pod, replace(sandbox, ready=False, address=""))
         self._notify(pod.uid)
 
     def write(self, container_id: str, line: bytes) -> None:
-        """The container's program writes a line."""
+        """Let the container's program write a line."""
         self._output.setdefault(container_id, []).append(line)
 
     def running(self) -> list[ObservedContainer]:
@@ -319,7 +319,7 @@ class FakeRuntime:
         return [one for _, one in self._containers.values() if one.state is State.RUNNING]
 
     def everything(self, pod_uid: str) -> ObservedPod:
-        """Like `observe`, for assertions."""
+        """Return what `observe` would, for assertions."""
         return self._observe(pod_uid)
 
     # -- inside

@@ -53,7 +53,7 @@ class FakeServers:
         self._changed = asyncio.Event()
 
     def kill(self, server: str) -> None:
-        """Close all its connections and refuse new ones."""
+        """Close all connections of the server, and refuse new ones."""
         self.down.add(server)
         self.break_connections(server)
 
@@ -73,12 +73,12 @@ class FakeServers:
         self.notify()
 
     def notify(self) -> None:
-        """Something has changed: wake the watches."""
+        """Wake the watches, because something has changed."""
         self._changed.set()
         self._changed = asyncio.Event()
 
     async def reach(self, server: str) -> int:
-        """Connect. Returns the generation of the connection."""
+        """Connect to the server, and return the generation of the connection."""
         if server in self.down:
             raise NotConnectedError(f"{server}: connection refused")
         generation = self._generation[server]
@@ -102,7 +102,7 @@ class FakeServers:
         await self._changed.wait()
 
     def record(self, server: str, method: Method[Any, Any], request: Message) -> None:
-        """A request has reached a server."""
+        """Record that a request has reached a server, and pass it to `intercept`."""
         self.requests.append((server, method.name))
         if self.intercept is not None:
             self.intercept(server, method.name, request)

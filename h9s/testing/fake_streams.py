@@ -122,7 +122,7 @@ class FakeHeartbeatStream(Generic[Q, R]):
         pass
 
     async def read(self) -> R | None:
-        """The first answer comes at once; there is no other."""
+        """Return the first answer at once. There is no other."""
         await self._check()
         if not self._answered:
             self._answered = True

@@ -10,7 +10,7 @@ from h9s.store.model import KeyRange, KeyValue, RevisionRecord
 
 
 class MemoryArchive:
-    """Implements `h9s.raft.history.archive.HistoryArchive`."""
+    """An `h9s.raft.history.archive.HistoryArchive` in memory."""
 
     def __init__(self, *, first_revision: int = 0) -> None:
         self.first_revision = first_revision

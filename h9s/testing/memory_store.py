@@ -22,8 +22,8 @@ OnOutcome: TypeAlias = Callable[[Outcome | H9sError], None]
 
 
 class MemoryStore:
-    """Applies everything that is proposed in one turn of the event loop as one entry, at the end of the
-    turn.
+    """A store that applies everything that is proposed in one turn of the event loop as one entry, at the end
+    of the turn.
 
     A test can take the leadership away with `set_leadership`, and delay proposals with `hold`.
     """
@@ -46,7 +46,7 @@ class MemoryStore:
         return self._machine.revision
 
     def require_current(self) -> None:
-        """It is always up to date."""
+        """Do nothing, because this store is always up to date."""
 
     @property
     def compact_revision(self) -> int:
@@ -112,7 +112,7 @@ class MemoryStore:
         self._pending.append((transaction, on_outcome))
 
     def flush(self) -> None:
-        """Does nothing: everything is applied at the end of the turn."""
+        """Do nothing, because everything is applied at the end of the turn."""
 
     def hold(self) -> None:
         """Do not apply proposals until `release`."""
@@ -185,6 +185,6 @@ class MemoryStore:
         )
 
     def recent_activity(self, seconds: int) -> cluster_pb2.RecentActivity:
-        """Empty: there is neither a disk nor an election."""
+        """Return no activity, because there is neither a disk nor an election."""
         del seconds
         return cluster_pb2.RecentActivity()

@@ -17,10 +17,11 @@ _CLONE_NEWNET = 0x40000000
 
 
 class NetworkNamespace:
-    """One, with its `lo` up. `close` removes it with everything in it."""
+    """A network namespace with its `lo` up. `close` removes it with everything in it."""
 
     def __init__(self, name: str) -> None:
-        """`name`: unique on this machine; one that a crash left is replaced."""
+        """Create the namespace. `name` must be unique on this machine; one that a crash has left is
+        replaced."""
         self.name = name
         if self.path.exists():
             self.close()
@@ -29,15 +30,17 @@ class NetworkNamespace:
 
     @property
     def path(self) -> Path:
-        """What stands for it among the files."""
+        """The file that stands for the namespace."""
         return Path("/run/netns") / self.name
 
     def run(self, *command: str, text: str | None = None) -> str:
-        """Run a command in it; gives its output. Raises AssertionError, with what it says, where it fails."""
+        """Run a command in the namespace, and return its output. Raises AssertionError with its message if it
+        fails."""
         return _run("ip", "netns", "exec", self.name, *command, text=text)
 
     def call(self, function: Callable[[], T]) -> T:
-        """Run a function on a thread in it: sockets, and threads, that it makes are in it too."""
+        """Run a function on a thread in the namespace. The sockets and threads that it makes are in there
+        too."""
         results: list[T] = []
         errors: list[BaseException] = []
 
@@ -57,7 +60,10 @@ class NetworkNamespace:
 
     @contextmanager
     def loop(self) -> Iterator[Callable[[Coroutine[Any, Any, T]], T]]:
-        """An event loop on a thread in it: what is given runs a coroutine there and waits for its result."""
+        """Run an event loop on a thread in the namespace.
+
+        The block gets a function that runs a coroutine there and waits for its result.
+        """
         loop = asyncio.new_event_loop()
 
         def body() -> None:
@@ -74,8 +80,11 @@ class NetworkNamespace:
             loop.close()
 
     def join(self, other: NetworkNamespace, mine: str, others: str) -> None:
-        """Connect the two with a veth pair: `mine` and `others` are the addresses of its ends, as in
-        "10.0.0.1/24". Interfaces are named as the namespace at the other end."""
+        """Connect this namespace and another with a veth pair.
+
+        `mine` and `others` are the addresses of its ends, as in "10.0.0.1/24". Each interface is named after
+        the namespace at the other end.
+        """
         _run(
             *("ip", "-netns", self.name, "link", "add", other.name, "type", "veth"),
             *("peer", "name", self.name, "netns", other.name),
@@ -85,7 +94,7 @@ class NetworkNamespace:
             end.run("ip", "link", "set", peer.name, "up")
 
     def close(self) -> None:
-        """Remove it."""
+        """Remove the namespace."""
         _run("ip", "netns", "delete", self.name)
 
     def _enter(self) -> None:

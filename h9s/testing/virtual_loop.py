@@ -28,7 +28,7 @@ _MOST_TURNS_AT_ONCE = 100_000
 
 
 class InlineExecutor(Executor):
-    """Does the work at once, without a thread."""
+    """An executor that does the work at once, without a thread."""
 
     def submit(self, work: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
         done: Future[Any] = Future()
@@ -50,7 +50,7 @@ class VirtualTimeLoop(asyncio.BaseEventLoop):
         self._selector = self
 
     def time(self) -> float:
-        """Virtual seconds since the start."""
+        """Return the virtual seconds since the start."""
         return self._now
 
     def select(self, timeout: float | None) -> list[object]:
@@ -71,10 +71,10 @@ class VirtualTimeLoop(asyncio.BaseEventLoop):
         return super().run_in_executor(InlineExecutor(), work, *args)
 
     def _process_events(self, event_list: list[object]) -> None:
-        """There are no descriptors, hence no events."""
+        """Do nothing, because there are no descriptors and so no events."""
 
     def _write_to_self(self) -> None:
-        """Nobody sleeps, hence nobody has to be woken."""
+        """Do nothing, because nobody sleeps who would have to be woken."""
 
 
 def run_virtual(

@@ -11,7 +11,8 @@ from h9s.syntax.durations import human_duration
 
 
 def used_of(quota: config_pb2.ResourceQuota, *, limits: bool) -> str:
-    """Return `pods: 2/10, requests.cpu: 1/4`: only the limits, or everything else."""
+    """Return a quota's use, such as `pods: 2/10, requests.cpu: 1/4`: with `limits` only the limits, and else
+    all the rest."""
     hard, used = quota.spec.hard, quota.status.used
     return ", ".join(
         f"{name}: {used.get(name) or '?'}/{hard[name]}"

@@ -24,7 +24,8 @@ def event_time(event: core_pb2.Event) -> Timestamp:
 
 
 def event_order(event: core_pb2.Event) -> tuple[int, int, str]:
-    """Sort key: the time, and within a second the order in which the events were written."""
+    """Return a key that sorts events by their time, and within a second in the order in which they were
+    written."""
     revision = event.metadata.resource_version
     return event_time(event).seconds, int(revision) if revision.isdecimal() else 0, event.metadata.name
 

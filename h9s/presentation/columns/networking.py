@@ -29,7 +29,7 @@ def external_address(service: services_pb2.Service) -> str:
 
 
 def port_text(port: services_pb2.ServicePort) -> str:
-    """Return `80:30080/TCP`."""
+    """Return a Service's port as text, such as `80:30080/TCP`."""
     node_port = f":{port.node_port}" if port.node_port else ""
     return f"{port.port}{node_port}/{port.protocol or 'TCP'}"
 
@@ -50,7 +50,7 @@ def shortened(texts: Sequence[str], *, most: int = 3) -> str:
 
 
 def owner_text(allocation: network_pb2.Allocation) -> str:
-    """Return `service/default/web` or `node/n1`."""
+    """Return the owner of an allocation, such as `service/default/web` or `node/n1`."""
     owner = allocation.spec.owner
     return "/".join(part for part in (owner.kind.lower(), owner.namespace, owner.name) if part) or NONE
 

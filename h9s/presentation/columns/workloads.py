@@ -31,7 +31,7 @@ def int_or_string_field(message: Any, field: str) -> str:
 
 
 def reference_text(reference: autoscaling_pb2.CrossVersionObjectReference) -> str:
-    """Return `Deployment/web`."""
+    """Return the kind and name of a reference, such as `Deployment/web`."""
     return f"{reference.kind}/{reference.name}"
 
 
@@ -61,7 +61,7 @@ def _metric_key(metric: autoscaling_pb2.MetricSpec | autoscaling_pb2.MetricStatu
 
 
 def _value_text(value: Any, target_type: str) -> str:
-    """`value`: a target, or what was measured for it."""
+    """Return the text for a metric's target, or for what was measured for it."""
     if target_type == "Utilization":
         return f"{value.average_utilization}%"
     return _shorten_bytes(value.average_value)

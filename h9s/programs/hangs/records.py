@@ -29,7 +29,7 @@ class Hang:
     components: Sequence[str] = ()
 
     def is_current(self, now: float) -> bool:
-        """Return whether it goes on, or has ended only a short time ago."""
+        """Return whether the hang goes on, or has ended only a short time ago."""
         return self.trouble is not Trouble.HUNG or 0 <= now - self.time < REPORTED_SECONDS
 
     def __str__(self) -> str:

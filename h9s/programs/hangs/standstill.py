@@ -32,7 +32,7 @@ BLOCKED_SECONDS = 6.0
 
 
 class Limits(NamedTuple):
-    """For how many seconds an event loop may wait or compute. Half of each counts as much as all of one."""
+    """The seconds for which an event loop may wait or compute. Half of each counts as much as all of one."""
 
     waiting: float
     computing: float

@@ -19,7 +19,7 @@ _SUSPECT_SECONDS = 0.5
 
 
 class HangWatch:
-    """Watches one run of one process. The watcher calls `look` about once a second."""
+    """The watch over one run of one process. The watcher calls `look` about once a second."""
 
     def __init__(
         self,
@@ -32,8 +32,11 @@ class HangWatch:
         may_restart: bool = True,
         limits_at_start: Limits = STARTING,
     ) -> None:
-        """Without `records`, a hang is only logged. `components` is as in `Hang`. Unless the watcher
-        `may_restart` the process, it is reported as stalled for as long as it stands still."""
+        """Begin to watch a process.
+
+        Without `records`, a hang is only logged. `components` is as in `Hang`. Unless the watcher
+        `may_restart` the process, it is reported as stalled for as long as it stands still.
+        """
         self._may_restart = may_restart
         self._limits_at_start = limits_at_start
         self._process = process

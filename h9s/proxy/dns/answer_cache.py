@@ -21,7 +21,7 @@ _MAX_NEGATIVE_TTL = 30
 
 
 class Question(NamedTuple):
-    """A question; names compare case-insensitively."""
+    """The question of a DNS query. Names compare case-insensitively."""
 
     name: Name
     kind: RdataType
@@ -46,7 +46,7 @@ def answer_of(reply: Message) -> Answer:
 
 
 def ttl_of(answer: Answer) -> int:
-    """Return how many seconds an answer may be cached; 0: not at all."""
+    """Return for how many seconds an answer may be cached, which is 0 if it must not be."""
     if answer.rcode == dns.rcode.NOERROR and answer.answer:
         return max(0, min(_MAX_TTL, *(one.ttl for one in (*answer.answer, *answer.authority))))
     if answer.rcode in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN):
@@ -63,7 +63,7 @@ def aged(answer: Answer, seconds: int) -> Answer:
 
 
 class AnswerCache:
-    """An LRU cache."""
+    """An LRU cache of upstream answers."""
 
     def __init__(self, clock: Clock, *, capacity: int = 10_000) -> None:
         self._clock = clock

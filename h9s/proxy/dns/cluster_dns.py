@@ -50,8 +50,11 @@ _Part: TypeAlias = tuple[str, str, str]
 
 
 class ClusterDns:
-    """Use `*_changed` as handlers of informers, call `mark_ready` once all objects are known, and keep `run`
-    running. `follow` does all this."""
+    """The DNS server of one machine, with the records of the cluster's Services.
+
+    Use `*_changed` as handlers of informers, call `mark_ready` once all objects are known, and keep `run`
+    running. `follow` does all this.
+    """
 
     def __init__(
         self,
@@ -64,7 +67,8 @@ class ClusterDns:
         exchange: Exchange | None = None,
         add_address: Callable[[str], None] = ensure_local,
     ) -> None:
-        """`nodes`: those on this machine. `add_address` adds an address to it if it does not have it."""
+        """Prepare the server for the `nodes` on this machine. `add_address` gives the machine an address that
+        it lacks."""
         self._forwards_all_ports = True
         self._clock = clock
         self._port = port
@@ -96,7 +100,8 @@ class ClusterDns:
         self.address: tuple[str, int] | None = None
 
     def service_changed(self, old: services_pb2.Service | None, new: services_pb2.Service | None) -> None:
-        """A Service was created, changed or deleted; a handler for `Informer.add_handler`."""
+        """Note that a Service was created, changed or deleted. This is a handler for
+        `Informer.add_handler`."""
         self.shared.service_changed(old, new)
         if new is not None:
             key = new.metadata.namespace, new.metadata.name
@@ -112,7 +117,7 @@ class ClusterDns:
     def slice_changed(
         self, old: services_pb2.EndpointSlice | None, new: services_pb2.EndpointSlice | None
     ) -> None:
-        """An EndpointSlice was created, changed or deleted."""
+        """Note that an EndpointSlice was created, changed or deleted."""
         if old is not None and (service := service_of(old)) is not None:
             self._slices[service].pop(old.metadata.name, None)
             if not self._slices[service]:
@@ -125,7 +130,7 @@ class ClusterDns:
     def network_changed(
         self, old: network_pb2.ClusterNetwork | None, new: network_pb2.ClusterNetwork | None
     ) -> None:
-        """The ClusterNetwork was created, changed or deleted."""
+        """Note that the ClusterNetwork was created, changed or deleted."""
         del old
         if new is None or new.spec == self._network:
             return
@@ -135,19 +140,22 @@ class ClusterDns:
         self._has_work.set()
 
     def bypass_cluster_ips(self) -> None:
-        """For a proxy that forwards only listed ports: names of Services that want all lead to endpoints."""
+        """Let the names of Services that want all ports lead to their endpoints.
+
+        This is for a proxy that forwards only the listed ports.
+        """
         self._forwards_all_ports = False
         for service in list(self._services.values()):
             if has_all_ports(service):
                 self.service_changed(service, service)
 
     def mark_ready(self) -> None:
-        """All objects are known: unknown names do not exist."""
+        """Note that all objects are known, so that unknown names do not exist."""
         self._is_complete = True
         self._has_work.set()
 
     async def follow(self, informers: SharedInformers, ready: asyncio.Event) -> NoReturn:
-        """`run` with a proxy's informers; `ready` is set when they know all objects."""
+        """Run the server with a proxy's informers. The caller sets `ready` when they know all objects."""
         informers.of(services_pb2.Service).add_handler(self.service_changed)
         informers.of(services_pb2.EndpointSlice).add_handler(self.slice_changed)
         informers.of(network_pb2.ClusterNetwork).add_handler(self.network_changed)

@@ -34,7 +34,7 @@ _REFUSED_TYPES = (AXFR, IXFR, OPT, TSIG)
 
 
 class RefusedError(Exception):
-    """An invalid or refused query. `reply`: the error response; empty: send nothing."""
+    """A query is invalid or refused. `reply` is the error response, or empty if none is to be sent."""
 
     def __init__(self, reply: bytes, rcode: Rcode) -> None:
         super().__init__(dns.rcode.to_text(rcode))
@@ -120,7 +120,7 @@ def udp_limit(query: Message) -> int:
 
 
 def negative_ttl(authority: Iterable[dns.rrset.RRset]) -> int | None:
-    """Return how long a negative answer may be cached (RFC 2308); None: not at all."""
+    """Return how long a negative answer may be cached (RFC 2308), or None if it must not be."""
     for one in authority:
         if one.rdtype == SOA:
             return min([one.ttl, *(int(record.minimum) for record in one)])
@@ -135,5 +135,5 @@ def _refused(query: Message, wire: bytes, rcode: Rcode) -> RefusedError:
 
 
 def bare_reply(wire: bytes, rcode: Rcode) -> bytes:
-    """Only a header, with the query's id, opcode and RD flag."""
+    """Return a response that is only a header, with the query's id, opcode and RD flag."""
     return wire[:2] + bytes([_RESPONSE_BIT | wire[2] & 0x79, 0x80 | rcode & 0x0F]) + bytes(8)

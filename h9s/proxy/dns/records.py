@@ -48,7 +48,7 @@ class _Target(NamedTuple):
 
 
 def service_name(service: services_pb2.Service, domain: Name) -> Name:
-    """`web.default.svc.cluster.local.`."""
+    """Return a Service's full name, such as `web.default.svc.cluster.local.`."""
     return _below(services_domain(domain), service.metadata.name, service.metadata.namespace)
 
 
@@ -58,7 +58,7 @@ def services_domain(domain: Name) -> Name:
 
 
 def service_records(service: services_pb2.Service, *, domain: Name) -> Records:
-    """Return the records that do not depend on endpoints; `domain`: the cluster's.
+    """Return the records of a Service that do not depend on endpoints. `domain` is the cluster's.
 
     A headless Service, and one without an address yet, has none. Invalid names and addresses are ignored:
     objects may come from a damaged checkpoint.
@@ -113,7 +113,7 @@ def slice_records(
 
 
 def as_headless(service: services_pb2.Service) -> services_pb2.Service:
-    """Return a copy whose name stands for its endpoints, ready or not."""
+    """Return a copy of the Service whose name stands for its endpoints, ready or not."""
     copied = copy.deepcopy(service)
     copied.spec.cluster_ip = _HEADLESS
     copied.spec.publish_not_ready_addresses = True
@@ -197,7 +197,7 @@ def _try_below(domain: Name, *labels: str) -> Name | None:
 
 
 class _Collector:
-    """Collects records without duplicates."""
+    """A collection of records without duplicates."""
 
     def __init__(self) -> None:
         # Dictionaries as ordered sets.

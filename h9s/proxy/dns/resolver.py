@@ -34,6 +34,8 @@ _MAX_WITH_ADDRESSES = 100
 
 
 class Resolver:
+    """The source of responses, which asks the cluster's zone or upstream servers."""
+
     def __init__(
         self,
         zone: Zone,
@@ -41,7 +43,8 @@ class Resolver:
         own_upstream: Callable[[str], Upstream | None] = lambda _: None,
         shared: SharedNames | None = None,
     ) -> None:
-        """`own_upstream`: what takes the place of `upstream` for the client with that address."""
+        """Make a resolver. `own_upstream` returns what takes the place of `upstream` for the client with an
+        address."""
         self._upstream_of: Callable[[str], Upstream] = lambda client: own_upstream(client) or upstream
         #: The cluster's records; may be replaced.
         self.zone = zone
@@ -87,7 +90,7 @@ class Resolver:
         )
 
     def _answer_bare(self, query: Message, client: str, found: LookupResult) -> Message | None:
-        """Return the response if a stack has the name, alone or below a namespace. `found`: what the zone
+        """Return the response if a stack has the name, alone or below a namespace. `found` is what the zone
         says."""
         question = query.question[0]
         bare, namespace = self.zone.searched(question.name)

@@ -35,7 +35,7 @@ _FAILED = "cannot answer a query: %s"
 
 
 class DnsServer:
-    """Answers until it is closed. Use `DnsServer.open`."""
+    """A server that answers until it is closed. `DnsServer.open` makes one."""
 
     def __init__(self, resolver: Resolver, *, clock: Clock) -> None:
         self._resolver = resolver
@@ -50,7 +50,7 @@ class DnsServer:
 
     @classmethod
     async def open(cls, resolver: Resolver, *, host: str, port: int, clock: Clock) -> Self:
-        """Listen for UDP and TCP; other processes may listen there too. Port 0: any. Raises OSError."""
+        """Listen for UDP and TCP, where other processes may listen too. Port 0 means any. Raises OSError."""
         server = cls(resolver, clock=clock)
         with_udp = _bound(socket.SOCK_DGRAM, host, port)
         try:
@@ -75,7 +75,7 @@ class DnsServer:
         await cancel_and_wait(*self._tasks)
 
     def answer_datagram(self, wire: bytes, reply: Callable[[bytes], None], client: str = "") -> None:
-        """Answer a UDP query from the address `client`, now or later. Only for the socket."""
+        """Answer a UDP query from the address `client`, now or later. Only the socket calls this."""
         if (cached := self._packet_cache.get(wire)) is not None:
             reply(cached)
             return
@@ -188,7 +188,7 @@ class _Datagrams(asyncio.DatagramProtocol):
         self._on_datagram(data, lambda made: self._send(made, addr), addr[0])
 
     def error_received(self, exc: Exception) -> None:
-        """The client is gone or unreachable."""
+        """Log that a client is gone or unreachable."""
         logger.debug("cannot send a response: %r", exc)
 
     def _send(self, made: bytes, addr: tuple[Any, ...]) -> None:

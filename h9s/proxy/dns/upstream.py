@@ -61,7 +61,7 @@ _TOGETHER_SECONDS = 0.01
 
 
 class Exchange(Protocol):
-    """Sends a query to one server, once."""
+    """A function that sends a query to one server, once."""
 
     def __call__(self, query: Message, server: Server, *, timeout: float) -> Awaitable[Message]:
         """Return the response to the query. Raises OSError (including TimeoutError) or DNSException."""
@@ -69,7 +69,7 @@ class Exchange(Protocol):
 
 
 def parse_server(text: str) -> Server:
-    """ "address", "address:port" or "[address]:port". Raises ValueError."""
+    """Parse "address", "address:port" or "[address]:port". Raises ValueError."""
     host, port = text.strip(), ""
     if host.startswith("["):
         host, _, port = host[1:].partition("]")
@@ -84,7 +84,8 @@ def parse_server(text: str) -> Server:
 
 
 def parse_resolv_conf(resolv_conf: str, *, exclude: Iterable[str] = ()) -> list[Server]:
-    """Return the name servers in a resolv.conf. `exclude`: this server's own address, to prevent a loop."""
+    """Return the name servers in a resolv.conf. `exclude` is this server's own address, which would make a
+    loop."""
     excluded = set(exclude)
     found = []
     for line in resolv_conf.splitlines():
@@ -120,6 +121,8 @@ class ResolvConfServers:
 
 
 class Upstream:
+    """The upstream name servers, with a cache of their answers."""
+
     def __init__(
         self,
         servers: Callable[[], Sequence[Server]],
@@ -130,7 +133,11 @@ class Upstream:
         timeout: float = _TIMEOUT,
         behind_systemd: Callable[[], Sequence[Server]] = tuple,
     ) -> None:
-        """`servers`: in order of preference. `behind_systemd`: those that systemd-resolved forwards to."""
+        """Start with an empty cache.
+
+        `servers` returns the servers in order of preference, and `behind_systemd` those that systemd-resolved
+        forwards to.
+        """
         self._behind_systemd = behind_systemd
         self._servers = servers
         self._clock = clock
@@ -208,8 +215,11 @@ class Upstream:
         return UpstreamError(f"{question.name}: {reason}")
 
     async def _ask_stub_briefly(self, query: Message) -> Message:
-        """Raises as an Exchange does, but waits for no LLMNR. The stub may also just be late on a busy
-        machine. It reads queries in order, so its answer to a later one tells the two apart."""
+        """Ask systemd-resolved's stub without waiting for LLMNR. Raises as an Exchange does.
+
+        The stub may also just be late on a busy machine. It reads queries in order, so its answer to a later
+        one tells the two apart.
+        """
         asking = asyncio.ensure_future(self._exchange(query, _SYSTEMD_STUB, timeout=self._timeout))
         try:
             await asyncio.wait([asking], timeout=_SHORT_NAME_TIMEOUT)
@@ -283,7 +293,7 @@ async def _ask_tcp(query: Message, server: Server) -> Message:
 
 
 class _Waiting(asyncio.DatagramProtocol):
-    """Waits for the response, and ignores packets that do not match the query."""
+    """A socket that waits for the response, and ignores packets that do not match the query."""
 
     def __init__(self, query: Message) -> None:
         self._query = query
@@ -299,6 +309,6 @@ class _Waiting(asyncio.DatagramProtocol):
             self.reply.set_result(reply)
 
     def error_received(self, exc: Exception) -> None:
-        """The server's port is closed."""
+        """Fail the query, because the server's port is closed."""
         if not self.reply.done():
             self.reply.set_exception(exc)

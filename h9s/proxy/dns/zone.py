@@ -59,8 +59,11 @@ class Zone:
     """The names of one cluster."""
 
     def __init__(self, *, domain: str, dns_address: str, ranges: Iterable[str] = ()) -> None:
-        """`ranges`: the addresses of pods and Services ("10.96.0.0/16"); the zone includes their reverse
-        names."""
+        """Make a zone without Services.
+
+        `ranges` are the addresses of pods and Services, such as "10.96.0.0/16". The zone includes their
+        reverse names.
+        """
         self.domain = dns.name.from_text(domain)
         #: Increases with every change.
         self.version = 0
@@ -111,7 +114,8 @@ class Zone:
         return _key(name) in self._at
 
     def searched(self, name: Name) -> tuple[str, str]:
-        """NAME and NAMESPACE of `NAME.NAMESPACE.svc.DOMAIN`, which a pod tries first; else empty texts."""
+        """Return NAME and NAMESPACE of `NAME.NAMESPACE.svc.DOMAIN`, which a pod tries first, or empty texts
+        for other names."""
         key = _key(name)
         if key[2:] != (b"svc", *self._domain_key):
             return "", ""
@@ -160,7 +164,8 @@ class Zone:
         return [kinds for owner, kinds in there.items() if owner[1:2] == service] or there.values()
 
     def _pod(self, name: Name, kind: RdataType) -> LookupResult:
-        """`10-244-1-7.default.pod.cluster.local` resolves to that address, even if no pod has it."""
+        """Look up a name such as `10-244-1-7.default.pod.cluster.local`. It resolves to that address, even if
+        no pod has it."""
         labels = name.relativize(self._pods).labels
         if len(labels) == 1:
             # The zone does not know which namespaces exist.
@@ -186,7 +191,7 @@ class Zone:
         return records
 
     def _labels_of_apex(self, key: _Key) -> int:
-        """Return how many of the name's labels belong to its apex; 0: the name is not in the zone."""
+        """Return how many of the name's labels belong to its apex, or 0 if the name is not in the zone."""
         if key[-len(self._domain_key) :] == self._domain_key:
             return len(self._domain_key)
         if key[-len(_REVERSE) :] == _REVERSE:

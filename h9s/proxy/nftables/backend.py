@@ -46,7 +46,7 @@ _ROUTE_LOOPBACK = Path("/proc/sys/net/ipv4/conf/all/route_localnet")
 
 
 def table_name(cluster: str) -> str:
-    """Return the name of a cluster's table; `cluster`: its label."""
+    """Return the name of the table of the cluster with this label."""
     return f"{_TABLE_PREFIX}{cluster[:8]}"
 
 
@@ -104,12 +104,13 @@ def _prepare(machine: Machine) -> None:
 
 
 class NftablesBackend:
-    """Needs root. Uses the network namespace of the thread that creates it."""
+    """A Backend with rules in the kernel. It needs root, and uses the network namespace of the thread that
+    creates it."""
 
     mode = "nftables"
 
     def __init__(self, table: str, warn: Warn = lambda _service, _text: None) -> None:
-        """Raises NftablesError or OSError if this machine does not support it."""
+        """Open the sockets. Raises NftablesError or OSError if this machine does not support the rules."""
         self._desired = DesiredTable(table)
         self._warn = warn
         self._applying = asyncio.Lock()
@@ -168,13 +169,18 @@ class NftablesBackend:
             self._opening.put_nowait(stale)
 
     def _take(self, changes: Changes) -> str | Batch | None:
-        """Return the paths of clients change as seldom as the nodes, so the whole table is written then."""
+        """Add the changes to the desired table, and return the transaction, or None to have the whole table
+        written.
+
+        That happens when the paths of clients change, which is as seldom as the nodes do.
+        """
         paths = self._desired.machine.client_paths
         transaction = self._desired.update(changes)
         return transaction.change if paths == self._desired.machine.client_paths else None
 
     async def _update_tunnel(self, machine: Machine) -> None:
-        """A failure is only reported, because the other Services must not wait for it."""
+        """Bring the client tunnel up to date. A failure is only reported, because the other Services must not
+        wait for it."""
         try:
             devices = await self._kept.ask(lambda _: client_tunnel.reconcile(self._kept.table, machine))
         except (LinkError, OSError) as error:
@@ -195,8 +201,12 @@ class NftablesBackend:
         raise AssertionError("the table is kept until this is cancelled")
 
     async def _keep_route(self) -> NoReturn:
-        """The kernel removes the route with its source address, which a DHCP client may take for a moment.
-        Network managers remove routing rules that they do not know."""
+        """Restore the route for the Services and the client tunnel whenever they are changed, until
+        cancelled.
+
+        The kernel removes the route with its source address, which a DHCP client may take for a moment.
+        Network managers remove routing rules that they do not know.
+        """
         changed = self._routes_changed
         with closing(await self._kept.ask(lambda _: NetlinkWatch(self._watched))) as watch:
             watch.start(changed.set)
@@ -209,7 +219,7 @@ class NftablesBackend:
                         await self._update_tunnel(self._desired.machine)
 
     async def _redirect_unanswered(self) -> NoReturn:
-        """Whenever endpoints were removed, let new connections begin anew that these do not answer."""
+        """Let the connections that removed endpoints have not answered begin anew, after each removal."""
         while True:
             stale = await self._opening.get()
             while not self._opening.empty():

@@ -58,7 +58,7 @@ def mark_of(end: IPv4Address, pod_range: str) -> int:
 
 
 def client_chains(table: str, paths: ClientPaths, pod_range: str) -> str:
-    """Commands that add this part to the common part of the table."""
+    """Return the commands that add this part to the common part of the table."""
     device = device_name(table)
     ends = {end for _, end in paths.peers}
     marks = (f"{hardware_address(end)} : {mark_of(end, pod_range)}" for end in ends)

@@ -33,8 +33,11 @@ _PROTOCOLS = {"UDP": UDP, "TCP": TCP}
 
 @dataclass(frozen=True)
 class StaleFlows:
-    """An address and port that may have stale flows. `address`: "" for node ports. `port`: 0 for all ports
-    of the address; then the ports in `allowed` are 0 too."""
+    """An address and port that may have stale flows.
+
+    `address` is "" for node ports. `port` is 0 for all ports of the address; then the ports in `allowed` are
+    0 too.
+    """
 
     address: str
     port: int
@@ -72,7 +75,7 @@ def unanswered_connections(
 
 
 def delete_unanswered(conntrack: Conntrack, connections: Iterable[Flow]) -> None:
-    """Delete those that are still not answered. Raises OSError."""
+    """Delete those of the connections that are still not answered. Raises OSError."""
     for flow in connections:
         # It may have been answered since it was listed. Without its entry, an open connection would go to
         # another endpoint, which resets it.
@@ -102,7 +105,7 @@ def _stale(
 def _other_ports(
     old: ServiceRules, new: ServiceRules
 ) -> dict[FrontendKey, tuple[frozenset[EndpointAddress], frozenset[EndpointAddress]]]:
-    """Return the old and new targets of all ports."""
+    """Return the old and new endpoints of all ports."""
     either = old.other_ports or new.other_ports
     if either is None:
         return {}

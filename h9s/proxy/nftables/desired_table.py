@@ -15,7 +15,7 @@ AffinityMap = Mapping[str, tuple[str, int]]
 
 
 class DesiredTable:
-    """The contents after all changes so far."""
+    """The contents that the table should have after all changes so far."""
 
     def __init__(self, table: str) -> None:
         self.table = table
@@ -61,8 +61,8 @@ class DesiredTable:
         return transaction
 
     def full_ruleset(self, affinities: Mapping[str, AffinityMap]) -> str:
-        """Commands that create the whole table. `affinities`: the session affinity to keep, by the name of
-        the map."""
+        """Return the commands that create the whole table. `affinities` has the session affinity to keep, by
+        the name of the map."""
         transaction = Transaction(self.table)
         transaction.machine(Machine(), self.machine)
         for chains in self._chains.values():
@@ -77,7 +77,7 @@ class DesiredTable:
         return base(self.table) + clients + transaction.text
 
     def affinity_targets(self, services: set[ServiceKey] | None = None) -> dict[str, set[str]]:
-        """Return the valid targets in each session affinity map; `services`: only of these."""
+        """Return the valid endpoints in each session affinity map, of all Services or only of `services`."""
         found: dict[str, set[str]] = {}
         for service in self.rules if services is None else self.rules.keys() & services:
             found.update(affinity_targets(service, self.rules[service]))

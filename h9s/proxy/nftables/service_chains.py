@@ -32,13 +32,13 @@ ENTERED_HERE = 0x68000000
 
 @dataclass(frozen=True)
 class Pick:
-    """A rule that picks a random target."""
+    """A rule that picks a random endpoint."""
 
     protocol: str
     targets: tuple[EndpointAddress, ...]
 
     def __str__(self) -> str:
-        """In the syntax of `nft`."""
+        """Return the rule in the syntax of `nft`."""
         prefix = f"meta l4proto {self.protocol} dnat ip to"
         if len(self.targets) == 1:
             return f"{prefix} {self.targets[0].address}:{self.targets[0].port}"
@@ -80,7 +80,8 @@ def chains_of(service: ServiceKey, rules: ServiceRules) -> ServiceChains:
 
 
 def affinity_targets(service: ServiceKey, rules: ServiceRules) -> dict[str, set[str]]:
-    """Return the valid targets in each session affinity map, in the syntax of nft. No targets, no map."""
+    """Return the valid endpoints in each session affinity map, in the syntax of nft. Without endpoints, there
+    is no map."""
     found: dict[str, set[str]] = {}
     for frontend in rules.frontends:
         if frontend.affinity_seconds:
@@ -92,7 +93,7 @@ def affinity_targets(service: ServiceKey, rules: ServiceRules) -> dict[str, set[
 
 
 class _ChainBuilder:
-    """Adds the chains and elements of one frontend to those of its Service."""
+    """A builder that adds the chains and elements of one frontend to those of its Service."""
 
     def __init__(self, service: ServiceKey, frontend: Frontend, result: ServiceChains) -> None:
         self._frontend = frontend
@@ -128,7 +129,7 @@ class _ChainBuilder:
         return f"affinity/{self._frontend.affinity_seconds}/{self._scope(group)}/{self._name}"
 
     def _pick_from(self, group: EndpointGroup) -> str:
-        """Return a verdict that picks one of the targets; "" if there are none."""
+        """Return a verdict that picks one of the endpoints, or "" if there are none."""
         if not group.targets:
             return ""
         rules: list[Rule] = [Pick(self._protocol, group.targets)]

@@ -151,12 +151,12 @@ table {FAMILY} TABLE {{
 
 
 def base(table: str) -> str:
-    """Commands that create the table without any Service."""
+    """Return the commands that create the table without any Service."""
     return _BASE.replace("TABLE", table)
 
 
 class Transaction:
-    """Collects changes; `change` has them in an order that the kernel accepts."""
+    """A collection of changes to the table. `change` has them in an order that the kernel accepts."""
 
     def __init__(self, table: str) -> None:
         self._table = table
@@ -173,7 +173,7 @@ class Transaction:
         self._has_ranges = False
 
     def service(self, old: ServiceChains, new: ServiceChains) -> None:
-        """The chains of a Service change."""
+        """Add the changes between the old and the new chains of a Service."""
         self._new_maps += [each for each in new.affinities.items() if each[0] not in old.affinities]
         self._old_maps += [name for name in old.affinities if name not in new.affinities]
         self._old_chains += [name for name in old.chains if name not in new.chains]
@@ -193,7 +193,7 @@ class Transaction:
                 self._added[name].append((key, verdict))
 
     def machine(self, old: Machine, new: Machine) -> None:
-        """The addresses of the machine or the cluster change."""
+        """Add the changes between the old and the new addresses of the machine and the cluster."""
         self.members("node-addresses", old.node_addresses, new.node_addresses)
         self._ranges("own-pod-ranges", old.own_pod_ranges, new.own_pod_ranges)
         self._ranges(POD_RANGES, _some(old.pod_range), _some(new.pod_range))
@@ -205,12 +205,12 @@ class Transaction:
             self._rules.append((GUARD, rules))
 
     def members(self, name: str, old: Iterable[str], new: Iterable[str]) -> None:
-        """The members of a set change."""
+        """Add the changes between the old and the new members of a set."""
         self._removed[name].extend(sorted(set(old) - set(new)))
         self._added[name].extend((key, "") for key in sorted(set(new) - set(old)))
 
     def affinity(self, name: str, elements: Mapping[str, tuple[str, int]]) -> None:
-        """Add elements to a session affinity map: target and remaining seconds, by client."""
+        """Add elements to a session affinity map: the endpoint and the remaining seconds of each client."""
         if elements:
             listed = ", ".join(
                 f"{client} expires {seconds}s : {target}" for client, (target, seconds) in elements.items()

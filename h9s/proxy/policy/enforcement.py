@@ -37,7 +37,7 @@ _RETRY_SECONDS = 1.0
 
 
 def policy_table_name(cluster: str) -> str:
-    """Return the name of a cluster's table; `cluster`: its label."""
+    """Return the name of the table of the cluster with this label."""
     return f"h9s-policies-{cluster[:8]}"
 
 
@@ -61,6 +61,8 @@ class Table(Protocol):
 
 
 class PolicyEnforcement:
+    """The task that watches NetworkPolicies and pods, and keeps this machine's table up to date."""
+
     def __init__(
         self,
         client: Client,
@@ -71,7 +73,8 @@ class PolicyEnforcement:
         clock: Clock,
         open_table: Callable[[str, Callable[[], str]], Table] = ManagedTable,
     ) -> None:
-        """`nodes`: those on this machine. `open_table`: takes the arguments of ManagedTable."""
+        """Prepare the enforcement for the `nodes` on this machine. `open_table` takes the arguments of
+        ManagedTable."""
         self._client = client
         self._nodes = frozenset(nodes)
         self._table = table
@@ -87,8 +90,8 @@ class PolicyEnforcement:
         self.ready = asyncio.Event()
 
     async def run(self, mode: Awaitable[str]) -> NoReturn:
-        """Run until cancelled. `mode`: how this proxy forwards services. Raises errors that a retry would not
-        fix."""
+        """Run until cancelled. `mode` is how this proxy forwards Services. Raises errors that a retry would
+        not fix."""
         work = self._enforce if await mode == ENFORCING_MODE else self._report_unenforced
         self.informers.of(networking_pb2.NetworkPolicy).add_handler(self._on_policy)
         self.informers.of(core_pb2.Namespace).add_handler(self._on_namespace)

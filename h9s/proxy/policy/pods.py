@@ -13,7 +13,7 @@ from h9s.proxy.endpoints import is_ipv4
 
 @dataclass(frozen=True, slots=True)
 class NamedPort:
-    """A named port of a container. `protocol` as in manifests."""
+    """A named port of a container. `protocol` is written as in manifests."""
 
     protocol: str
     name: str
@@ -38,7 +38,10 @@ class PodInfo:
 
 
 def pod_info(pod: core_pb2.Pod) -> PodInfo | None:
-    """None if policies do not apply to the pod: it has terminated, or uses the host's network."""
+    """Return what policies need to know of a pod.
+
+    Return None if they do not apply to it, because it has terminated or uses the host's network.
+    """
     if is_terminal(pod) or pod.spec.host_network:
         return None
     given = (pod.status.pod_ip, *(each.ip for each in pod.status.pod_ips))

@@ -33,8 +33,10 @@ _ALL_PORTS = (0, 65535)
 
 @dataclass(frozen=True, slots=True)
 class AddressSet:
-    """The addresses of the pods that match `pods`, in the namespaces that match `namespaces` (None: only in
-    `namespace`)."""
+    """The addresses of the pods that match `pods`, in the namespaces that match `namespaces`.
+
+    If `namespaces` is None, only the pods in `namespace` count.
+    """
 
     namespace: str
     namespaces: Selector | None
@@ -48,7 +50,7 @@ class AddressSet:
         return _short("pods", f"{self.namespace}|{self.namespaces}|{self.pods}")
 
     def keys(self, pod: PodInfo, namespace_labels: Mapping[str, str] | None) -> tuple[str, ...]:
-        """Return the set's elements for a pod. `namespace_labels` None: the namespace does not exist."""
+        """Return the set's elements for a pod. `namespace_labels` is None if the namespace does not exist."""
         if self.namespaces is None:
             matches = pod.namespace == self.namespace
         else:
@@ -58,7 +60,7 @@ class AddressSet:
 
 @dataclass(frozen=True, slots=True)
 class PortSet:
-    """The addresses and numbers of a named port. `protocol` as in manifests."""
+    """The addresses and numbers of a named port. `protocol` is written as in manifests."""
 
     protocol: str
     port_name: str
@@ -111,7 +113,7 @@ class Policy:
 
 
 def compile_policy(policy: networking_pb2.NetworkPolicy) -> Policy | None:
-    """None for an invalid policy, which the apiserver would refuse."""
+    """Compile a NetworkPolicy. Return None for an invalid one, which the apiserver would refuse."""
     spec = policy.spec
     namespace = policy.metadata.namespace
     pods = _selector(spec.pod_selector)
@@ -151,7 +153,7 @@ def _rule_list(
 def _peers(
     side: str, namespace: str, peers: Iterable[networking_pb2.NetworkPolicyPeer], sets: set[NamedSet]
 ) -> list[str]:
-    """Expressions of which one must match; an empty one always matches."""
+    """Return expressions for the peers, of which one must match. An empty one always matches."""
     peers = list(peers)
     if not peers:
         return [""]
@@ -200,7 +202,7 @@ def _parse(text: str) -> list[ipaddress.IPv4Network]:
 
 
 def _ports(ports: Iterable[networking_pb2.NetworkPolicyPort], sets: set[NamedSet]) -> list[str]:
-    """Expressions of which one must match; an empty one always matches."""
+    """Return expressions for the ports, of which one must match. An empty one always matches."""
     ranges: defaultdict[str, list[tuple[int, int]]] = defaultdict(list)
     matches: list[str] = []
     ports = list(ports)

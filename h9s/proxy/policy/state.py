@@ -42,10 +42,10 @@ PolicySet: TypeAlias = tuple[Key, ...]
 
 
 class PolicyState:
-    """Keeps the objects, and the desired rules in `table`."""
+    """The objects that policies depend on, and the desired rules, which are in `table`."""
 
     def __init__(self, nodes: Iterable[str]) -> None:
-        """`nodes`: those on this machine."""
+        """Start without objects, for the `nodes` on this machine."""
         self.table = PolicyTable()
         self._nodes = frozenset(nodes)
         self._pods: dict[Key, PodInfo] = {}
@@ -72,7 +72,7 @@ class PolicyState:
     def policy_changed(
         self, old: networking_pb2.NetworkPolicy | None, new: networking_pb2.NetworkPolicy | None
     ) -> None:
-        """A NetworkPolicy was created, changed or deleted."""
+        """Note that a NetworkPolicy was created, changed or deleted."""
         obj = old if new is None else new
         if obj is None:
             return
@@ -88,7 +88,8 @@ class PolicyState:
         self._dirty_policies.add(key)
 
     def pod_changed(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> bool:
-        """A Pod was created, changed or deleted. Returns whether the change matters for policies."""
+        """Note that a Pod was created, changed or deleted, and return whether the change matters for
+        policies."""
         obj = old if new is None else new
         if obj is None:
             return False
@@ -111,7 +112,7 @@ class PolicyState:
         return True
 
     def namespace_changed(self, old: core_pb2.Namespace | None, new: core_pb2.Namespace | None) -> None:
-        """A Namespace was created, changed or deleted."""
+        """Note that a Namespace was created, changed or deleted."""
         obj = old if new is None else new
         if obj is None:
             return
@@ -126,7 +127,7 @@ class PolicyState:
             }
 
     def ranges_changed(self, ranges: frozenset[str]) -> None:
-        """The address ranges of this machine's pods have changed; they must not overlap."""
+        """Note the new address ranges of this machine's pods, which must not overlap."""
         for gone in self._ranges - ranges:
             self.table.element("own-pod-ranges", gone, None)
         for new in ranges - self._ranges:
@@ -137,7 +138,7 @@ class PolicyState:
         self._ranges = ranges
 
     def take_changes(self, table: str) -> str:
-        """Commands of nft for the changes since the last call; "" if there are none."""
+        """Return nft's commands for the changes since the last call, or "" if there are none."""
         namespaces = {namespace for namespace, _ in self._dirty_policies}
         affected = {
             pod.address for pod in self._local.values() if pod.namespace in namespaces and pod.address

@@ -107,7 +107,7 @@ class PolicyTable:
         _set_or_delete(self.elements[name], key, value)
 
     def take_changes(self, table: str) -> str:
-        """Commands for the changes since the last call; "" if there are none."""
+        """Return the commands for the changes since the last call, or "" if there are none."""
         target = f"{FAMILY} {table}"
         start: list[str] = []
         end: list[str] = []
@@ -138,7 +138,7 @@ class PolicyTable:
         return _text(lines)
 
     def full_ruleset(self, table: str) -> str:
-        """Commands that create the whole table."""
+        """Return the commands that create the whole table."""
         target = f"{FAMILY} {table}"
         base = _BASE.replace("TABLE", table).replace("FAMILY", FAMILY)
         lines = [f"add set {target} {name} {{ type {kind}; }}" for name, kind in self.sets.items()]

@@ -36,6 +36,8 @@ _RETRY_SECONDS = 1.0
 
 
 class UserspaceBackend:
+    """A Backend with a listener in this process for each address and port of a Service."""
+
     mode = "userspace"
 
     def __init__(
@@ -60,7 +62,8 @@ class UserspaceBackend:
         self._lock = asyncio.Lock()
 
     async def apply(self, changes: Changes) -> None:
-        """A listener that cannot be opened is no BackendError: the other Services must not wait for it."""
+        """Apply the rules. A listener that cannot be opened is no BackendError: the other Services must not
+        wait for it."""
         async with self._lock:
             affected = set(changes.services)
             if changes.machine is not None:

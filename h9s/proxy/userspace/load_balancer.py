@@ -17,7 +17,7 @@ _ATTEMPTS = 5
 
 
 class LoadBalancer:
-    """Balances the connections of one frontend, which may change."""
+    """The choice of endpoints for the connections of one frontend, which may change."""
 
     def __init__(self, frontend: Frontend, machine: Machine, *, clock: Clock, rng: random.Random) -> None:
         self._frontend = frontend
@@ -28,16 +28,18 @@ class LoadBalancer:
         self._affinity: OrderedDict[str, tuple[EndpointAddress, float]] = OrderedDict()
 
     def update(self, frontend: Frontend, machine: Machine) -> None:
-        """Use these targets and addresses from now on."""
+        """Use these endpoints and addresses from now on."""
         self._frontend, self._machine = frontend, machine
 
     def has_target(self, target: EndpointAddress) -> bool:
-        """Return whether the frontend still has this target."""
+        """Return whether the frontend still has this endpoint."""
         return target in self._frontend.internal.targets or target in self._frontend.external.targets
 
     def targets_for(self, client: str) -> list[EndpointAddress]:
-        """Return a few targets for a connection from this address, in the order in which to try them; none if
-        the address is outside the allowed source ranges."""
+        """Return a few endpoints for a connection from this address, in the order in which to try them.
+
+        There are none if the address is outside the allowed source ranges.
+        """
         if self._frontend.source_ranges and not _is_in(client, self._frontend.source_ranges):
             return []
         all_targets = self._target_group(client).targets
@@ -48,7 +50,7 @@ class LoadBalancer:
         return targets
 
     def record(self, client: str, target: EndpointAddress) -> None:
-        """The client's connection goes to this target; session affinity depends on it."""
+        """Record that the client's connection goes to this endpoint, for session affinity."""
         seconds = self._frontend.affinity_seconds
         if not seconds:
             return

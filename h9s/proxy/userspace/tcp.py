@@ -28,7 +28,7 @@ _KEEPALIVE = {socket.TCP_KEEPIDLE: 60, socket.TCP_KEEPINTVL: 10, socket.TCP_KEEP
 
 
 class TcpListener:
-    """Listens at one address and port. Open connections continue after `close`, until `abort`."""
+    """A listener at one address and port. Open connections continue after `close`, until `abort`."""
 
     def __init__(self, key: FrontendKey, load_balancer: LoadBalancer) -> None:
         self.key = key
@@ -37,7 +37,7 @@ class TcpListener:
         self._connections: set[_Client] = set()
 
     async def open(self) -> None:
-        """Listen. Raises OSError."""
+        """Start listening. Raises OSError."""
         loop = asyncio.get_running_loop()
         sock = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
         try:
@@ -51,7 +51,7 @@ class TcpListener:
             raise
 
     def targets_changed(self) -> None:
-        """Open connections keep their endpoints."""
+        """Do nothing, because open connections keep their endpoints."""
 
     def close(self) -> None:
         """Accept no more connections."""
@@ -85,11 +85,11 @@ class _Side(asyncio.Protocol):
 
     @property
     def open_transport(self) -> asyncio.Transport | None:
-        """Its transport, or None if that is closed."""
+        """The transport of this side, or None if that is closed."""
         return None if self.transport is None or self.transport.is_closing() else self.transport
 
     def connect(self, other: _Side) -> None:
-        """From now on, forward both sides' bytes to each other."""
+        """Forward the bytes of both sides to each other from now on."""
         self.other, other.other = other, self
         for side in (self, other):
             side.start()

@@ -45,7 +45,7 @@ class _Datagrams(asyncio.DatagramProtocol):
 
 
 class UdpListener(_Datagrams):
-    """One address and port."""
+    """A listener for datagrams at one address and port."""
 
     def __init__(self, key: FrontendKey, load_balancer: LoadBalancer, *, clock: Clock) -> None:
         super().__init__()
@@ -56,7 +56,7 @@ class UdpListener(_Datagrams):
         self._flows: OrderedDict[_Address, _Flow] = OrderedDict()
 
     async def open(self) -> None:
-        """Listen. Raises OSError."""
+        """Start listening. Raises OSError."""
         loop = asyncio.get_running_loop()
         sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         try:
@@ -69,7 +69,7 @@ class UdpListener(_Datagrams):
             raise
 
     def targets_changed(self) -> None:
-        """Clients of removed endpoints get another one."""
+        """End the flows to removed endpoints, so that their clients get another one."""
         for flow in [flow for flow in self._flows.values() if not self.load_balancer.has_target(flow.target)]:
             flow.end()
 
@@ -81,12 +81,12 @@ class UdpListener(_Datagrams):
             self._transport.close()
 
     def abort(self) -> None:
-        """The same as `close`: UDP has no connections that could go on."""
+        """Close the listener. UDP has no connections that could go on."""
         self.close()
 
     @property
     def is_idle(self) -> bool:
-        """Always true: nothing goes on after `close`."""
+        """Whether no connection is open, which is always so: nothing goes on after `close`."""
         return True
 
     def datagram_received(self, data: bytes, addr: Any) -> None:
@@ -107,10 +107,10 @@ class UdpListener(_Datagrams):
         flow.send(data)
 
     def error_received(self, exc: Exception) -> None:
-        """A client is gone; its flow ends when it is idle."""
+        """Ignore that a client is gone. Its flow ends when it is idle."""
 
     def mark_active(self, client: _Address, flow: _Flow) -> None:
-        """The flow had a datagram, in either direction."""
+        """Record that the flow had a datagram, in either direction."""
         flow.last_active = self._clock.monotonic()
         self._flows[client] = flow
         self._flows.move_to_end(client)
@@ -120,7 +120,7 @@ class UdpListener(_Datagrams):
         self._send(data, client)
 
     def remove(self, client: _Address, flow: _Flow) -> None:
-        """The flow has ended."""
+        """Forget a flow that has ended."""
         if self._flows.get(client) is flow:
             del self._flows[client]
 
