@@ -277,6 +277,9 @@ class Arguments:
 
     def settings(self, address: str, *, has_docker: bool) -> HowbeletSettings:
         """Return the settings of the node with this address. Raises UsageError."""
+        fence_config = None
+        if self.replicated_volumes:
+            fence_config = self.client_config or config_path(self.data_dir)
         return HowbeletSettings(
             node_name=self.node_name,
             address=address,
@@ -297,9 +300,7 @@ class Arguments:
             node_taints=parse_node_taints(self.node_taint),
             components=parse_components(self.component_metrics),
             devices=parse_devices(self.device),
-            fence_config=(self.client_config or config_path(self.data_dir))
-            if self.replicated_volumes
-            else None,
+            fence_config=fence_config,
             gpus=self.gpus and has_docker,
             image_gc=self.image_gc(address),
             eviction=self.eviction(address),

@@ -305,7 +305,9 @@ class Howbelet:
 
     async def _reclaim_copies(self) -> bool:
         assert self.captures is not None
-        return await self.captures.give_way() | await self._replication.give_way()
+        had_staging_copies = await self.captures.give_way()
+        replication_gave_way = await self._replication.give_way()
+        return had_staging_copies or replication_gave_way
 
     async def image_id(self, uid: str, name: str) -> str:
         """Return what the image name of a pod's container means now; see `IMAGE_ID_PATH`. Raises H9sError."""

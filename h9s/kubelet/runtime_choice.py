@@ -101,7 +101,8 @@ async def open_runtime(
             )
             reason = "as requested" if wish == "docker" else f"a Docker Engine responds at {address}"
             if known is not None and problem:
-                reason, preparing = f"as before, but {problem}", runtime.prepare_from(known, problem)
+                reason = f"as before, but {problem}"
+                preparing = runtime.prepare_from(known, problem)
             else:
                 preparing = runtime.prepare()
             prepared = await _prepare_docker(runtime, preparing, network, reason)

@@ -49,7 +49,12 @@ def hook_of(pod: core_pb2.Pod, *, is_before: bool) -> Hook | None:
             raise ValueError(f"{own} has a command too")
         if on_error not in ("Fail", "Continue"):
             raise ValueError("on-error must be Fail or Continue")
-        command = ["sh", "-c", script] if script else json.loads(text) if text[0] == "[" else [text]
+        if script:
+            command = ["sh", "-c", script]
+        elif text.startswith("["):
+            command = json.loads(text)
+        else:
+            command = [text]
         if not command or not all(isinstance(word, str) for word in command):
             raise ValueError("the command must be a list of strings")
         seconds = parse_duration(
@@ -91,10 +96,8 @@ async def _run(runtime: Runtime, pod: core_pb2.Pod, hook: Hook, warn: Callable[[
         ids = {each.name: each.id for each in (await runtime.observe(pod.metadata.uid)).running}
         if container is None or hook.container not in ids:
             raise RefusedError(f"no container {hook.container!r} runs")
-        target, action = (
-            ProbedContainer(container, ids[hook.container], ""),
-            probes_pb2.ExecAction(command=hook.command),
-        )
+        target = ProbedContainer(container, ids[hook.container], "")
+        action = probes_pb2.ExecAction(command=hook.command)
         await run_command(runtime, target, action, timeout_seconds=hook.seconds)
     except (H9sError, TimeoutError, ValueError) as error:
         cause = f"it took more than {hook.seconds:g} s" if isinstance(error, TimeoutError) else str(error)

@@ -142,8 +142,12 @@ class Transfers:
 
     async def _is_captured(self, part: BackupPart) -> bool:
         """A stack's host folder is taken at one instant, as a claim is. A single file is only read."""
-        if part.type == backups.CLAIM or part.live or not part.volume_name:
-            return part.type == backups.CLAIM and not part.live
+        if part.live:
+            return False
+        if part.type == backups.CLAIM:
+            return True
+        if not part.volume_name:
+            return False
         async with self._opened(part) as folder:
             return await in_thread(folder.is_dir)
 
@@ -225,7 +229,10 @@ class Transfers:
                 content = await self._fetch(part, scratch)
                 if await asyncio.to_thread(_has_data, folder):
                     raise RefusedError("something has written to it in the meantime")
-                await in_thread(_move_entries if is_there else os.rename, content, folder)
+                if is_there:
+                    await in_thread(_move_entries, content, folder)
+                else:
+                    await in_thread(os.rename, content, folder)
             await _sync(folder)
 
     async def _fetch(self, part: BackupPart, folder: Path, *, is_trial: bool = False) -> Path:
@@ -360,11 +367,9 @@ def _has_keys(folder: Path, data_dir: Path, volumes: Path) -> bool:
 def _has_data(path: Path) -> bool:
     if (path / _UNFINISHED).exists():
         raise RefusedError(f"an earlier restore was interrupted, and has left {_UNFINISHED} in it: empty it")
-    return (
-        any(each.name not in (_INCOMING, "lost+found") for each in path.iterdir())
-        if path.is_dir()
-        else path.exists()
-    )
+    if not path.is_dir():
+        return path.exists()
+    return any(each.name not in (_INCOMING, "lost+found") for each in path.iterdir())
 
 
 def _move_entries(content: Path, folder: Path) -> None:

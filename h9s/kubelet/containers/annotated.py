@@ -53,7 +53,10 @@ def gateway_names(pod: core_pb2.Pod) -> tuple[str, ...]:
 def _of_all(pod: core_pb2.Pod, annotation: str, read: Callable[[str], str]) -> tuple[str, ...]:
     """For what the containers share."""
     containers = (*pod.spec.init_containers, *pod.spec.containers)
-    return tuple(dict.fromkeys(e for each in containers for e in _entries(pod, each, annotation, ",", read)))
+    entries: list[str] = []
+    for container in containers:
+        entries += _entries(pod, container, annotation, ",", read)
+    return tuple(dict.fromkeys(entries))
 
 
 def _entries(

@@ -59,6 +59,8 @@ class Network(Protocol):
 
 
 class ClusterNamesWatch:
+    """Probes the cluster's DNS on this node, and tells pods which domain and server to use."""
+
     def __init__(
         self,
         network: Network,

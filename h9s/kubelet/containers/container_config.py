@@ -72,7 +72,9 @@ def _pod_size(pod: core_pb2.Pod) -> Size | None:
 
 def _within(own: int, of_pod: int) -> int:
     """A container has its pod's limit at most: programs that size themselves see only their own."""
-    return min(own or of_pod, of_pod or own)
+    if own and of_pod:
+        return min(own, of_pod)
+    return own or of_pod
 
 
 def _memory_request(pod: core_pb2.Pod, container: core_pb2.Container) -> int:
@@ -180,9 +182,10 @@ def _marked_for_filling(
     paths = stack_labels.container_annotation(
         pod.metadata.annotations, stack_labels.FILL_FROM_IMAGE, container.name
     )
-    return tuple(
-        replace(mount, fill_from_image=True)
-        if mount.container_path in paths.splitlines() and not mount.read_only
-        else mount
-        for mount in mounts
-    )
+    marked = []
+    for mount in mounts:
+        if mount.container_path in paths.splitlines() and not mount.read_only:
+            marked.append(replace(mount, fill_from_image=True))
+        else:
+            marked.append(mount)
+    return tuple(marked)

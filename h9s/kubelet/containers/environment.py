@@ -129,11 +129,11 @@ def _value(
     """Return the value; None where it is optional and not there."""
     if source.HasField("config_map_key_ref"):
         config_map = referenced.config_maps.get(source.config_map_key_ref.name)
-        return _entry("configmap", source.config_map_key_ref, config_map and config_map.data)
+        return _entry("configmap", source.config_map_key_ref, None if config_map is None else config_map.data)
     if source.HasField("secret_key_ref"):
         wanted = source.secret_key_ref
         secret = referenced.secrets.get(wanted.name)
-        value = _entry("secret", wanted, secret and secret.data)
+        value = _entry("secret", wanted, None if secret is None else secret.data)
         return None if value is None else _text(value, wanted.name, wanted.key)
     if source.HasField("resource_field_ref"):
         return resource_value(pod, container, source.resource_field_ref, allocatable)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 from fractions import Fraction
 
@@ -48,7 +49,7 @@ def resource_value(
         amount = _of_node(resource, allocatable)
     # Kubernetes counts cpu in thousandths before it divides, so that 0.5 of a divisor of 1 is 1.
     divisor = quantity.parse(selector.divisor or "1") or Fraction(1)
-    return str(-(-amount // divisor))
+    return str(math.ceil(amount / divisor))
 
 
 def _owner(pod: core_pb2.Pod, container: core_pb2.Container | None, name: str) -> core_pb2.Container:

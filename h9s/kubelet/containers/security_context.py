@@ -78,7 +78,9 @@ def _first(
 
 def _profile(context: security_pb2.SecurityContext | security_pb2.PodSecurityContext, field: str) -> str:
     profile = getattr(context, field)
-    return profile.localhost_profile if profile.type == "Localhost" else profile.type or "RuntimeDefault"
+    if profile.type == "Localhost":
+        return str(profile.localhost_profile)
+    return profile.type or "RuntimeDefault"
 
 
 def _selinux(

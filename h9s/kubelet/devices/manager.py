@@ -53,7 +53,9 @@ class DeviceManager:
         self._on_offer = on_offer
         self._has_driver = discovery.has_nvidia_driver()
         self._offers_gpus = context.settings.gpus and self._has_driver
-        self._offered = {resource for resource, _ in self._patterns} | ({GPU} if self._offers_gpus else set())
+        self._offered = {resource for resource, _ in self._patterns}
+        if self._offers_gpus:
+            self._offered.add(GPU)
         #: A resource is missing until its devices have been looked for.
         self._present: Devices = {}
         #: `_known`: all resources that this node has ever offered. `_held`: by uid.
@@ -123,13 +125,7 @@ class DeviceManager:
         uid = pod.metadata.uid
         async with self._lock:
             before = self._held.get(uid, {})
-            busy = {
-                device.identity
-                for other, held in self._held.items()
-                for found in held.values()
-                for device in found
-                if other != uid
-            }
+            busy = self._held_by_others(uid)
             after: Devices = {}
             mine: Devices = {}
             for resource in resources:
@@ -153,6 +149,15 @@ class DeviceManager:
                 self._waiting.discard(uid)
                 self._wake_waiting()
         return mine
+
+    def _held_by_others(self, uid: str) -> set[str]:
+        """Return the identities of the devices that all other pods hold."""
+        identities: set[str] = set()
+        for other, held in self._held.items():
+            if other != uid:
+                for found in held.values():
+                    identities.update(device.identity for device in found)
+        return identities
 
     def _shortage(self, resource: str, count: int, held: Sequence[Device], busy: set[str]) -> str:
         if resource not in self._offered:
@@ -213,12 +218,15 @@ class DeviceManager:
     def _announce(self, resource: str, before: Sequence[Device] | None, now: Sequence[Device]) -> None:
         """One event for each change; at the start, only for what pods have lost meanwhile."""
         holders = {one.name: uid for uid, held in self._held.items() for one in held.get(resource, ())}
-        old, new = set(holders) if before is None else {one.name for one in before}, {one.name for one in now}
+        old = set(holders) if before is None else {one.name for one in before}
+        new = {one.name for one in now}
         for name in sorted(old - new):
             pod = self._context.desired.get(holders[name]) if name in holders else None
             message = f"{name} ({resource}) was unplugged from node {self._context.settings.node_name}"
             self._record(pod or self._context.node, "Warning", "DeviceUnplugged", message)
-        for name in sorted(new - old) if before is not None else ():
+        if before is None:
+            return
+        for name in sorted(new - old):
             self._record(self._context.node, "Normal", "DevicePlugged", f"{name} ({resource}) was plugged in")
 
     def _warn_once(self, reason: str, message: str) -> None:

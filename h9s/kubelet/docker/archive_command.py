@@ -106,12 +106,12 @@ class DockerArchive:
 
     async def _reachable_volumes(self) -> list[str]:
         """Return where this machine has what is unpacked to. An engine on another machine is out of reach."""
-        return [
-            mount["Source"]
-            for mount in await self._mounts()
-            if posixpath.dirname(mount["Destination"]) == self._path
-            if await asyncio.to_thread(os.access, mount["Source"], os.R_OK)
-        ]
+        reachable = []
+        for mount in await self._mounts():
+            is_unpacked_to = posixpath.dirname(mount["Destination"]) == self._path
+            if is_unpacked_to and await asyncio.to_thread(os.access, mount["Source"], os.R_OK):
+                reachable.append(mount["Source"])
+        return reachable
 
     async def write(self, data: bytes) -> None:
         if data and self._code is None:
@@ -150,7 +150,8 @@ def _names(volume: str) -> Generator[bytes, None, None]:
             with os.scandir(os.path.join(volume, folder)) as entries:
                 for entry in entries:
                     name = os.path.join(folder, entry.name)
-                    waiting += [name] if entry.is_dir(follow_symlinks=False) else []
+                    if entry.is_dir(follow_symlinks=False):
+                        waiting.append(name)
                     piece += os.fsencode(name) + b"\0"
                     if len(piece) >= _NAMES_BYTES:
                         yield bytes(piece)

@@ -154,10 +154,8 @@ class DockerClient:
         too old."""
         try:
             answer = await self._exchange("GET", "/version", b"")
-            version, parts = (
-                str(answer["ApiVersion"]),
-                {each["Name"]: str(each.get("Version")) for each in answer.get("Components") or ()},
-            )
+            version = str(answer["ApiVersion"])
+            parts = {each["Name"]: str(each.get("Version")) for each in answer.get("Components") or ()}
             numbers = tuple(map(int, version.split(".")))
         except RuntimeFailureError as error:
             raise RuntimeUnavailableError(
@@ -192,7 +190,7 @@ class DockerClient:
         target = self._target(path, query)
         started = self._clock.monotonic()
         try:
-            limit = self._stats if operation == "stats" else self._reads if method == "GET" else self._changes
+            limit = self._limit_for(operation, method)
             await limit.acquire()
             exchange = asyncio.create_task(self._exchange(method, target, body), name=f"docker {operation}")
             self._exchanges.add(exchange)
@@ -246,6 +244,11 @@ class DockerClient:
             writer.close()
             with suppress(OSError):
                 await writer.wait_closed()
+
+    def _limit_for(self, operation: str, method: str) -> asyncio.Semaphore:
+        if operation == "stats":
+            return self._stats
+        return self._reads if method == "GET" else self._changes
 
     def _target(self, path: str, query: Mapping[str, Any] | None) -> str:
         if self._prefix is None:

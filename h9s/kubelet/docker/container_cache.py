@@ -201,16 +201,16 @@ class ContainerCache:
             logger.warning("container %s waits for its host name forever: creating it again", container_id)
             await self._remove(container_id)
             raise GoneError(f"container {container_id} has never run its program")
-        problem = await self._connect(inspected) if is_sandbox else ""
-        if not is_sandbox:
+        found: ObservedContainer | ObservedSandbox
+        if is_sandbox:
+            problem = await self._connect(inspected)
+            found = _sandbox(inspected, problem)
+        else:
+            problem = ""
             state["OOMKilled"] = await self._oom_events.is_oom_killed(inspected)
-        found = (
-            _sandbox(inspected, problem)
-            if is_sandbox
-            else engine_answers.observed_container(
+            found = engine_answers.observed_container(
                 inspected, now=self._clock.wall(), held_up_until=self._held_up_until
             )
-        )
         if (
             isinstance(found, ObservedContainer)
             and self._begins_to_time_out(found)
@@ -243,7 +243,8 @@ class ContainerCache:
         began = self._clock.monotonic()
         # For its version, the engine asks containerd.
         await self._engine.connect()
-        if is_late := self._engine.misses_containerd or self._clock.monotonic() - began > health.LATE_SECONDS:
+        is_late = self._engine.misses_containerd or self._clock.monotonic() - began > health.LATE_SECONDS
+        if is_late:
             self._held_up_until = self._clock.wall() + _BACKLOG_SECONDS
         return is_late
 
@@ -271,9 +272,9 @@ class ContainerCache:
         """The cached inspection of a legacy sandbox is valid until an event for it arrives; every resync
         compares it with the engine's list."""
         known = self._known.get(sandbox_id)
-        return (
-            known if known is not None and known.is_running else await self._inspect_unless_gone(sandbox_id)
-        )
+        if known is not None and known.is_running:
+            return known
+        return await self._inspect_unless_gone(sandbox_id)
 
     async def _inspect_unless_gone(self, container_id: str) -> InspectedContainer | None:
         try:

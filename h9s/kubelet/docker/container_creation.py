@@ -69,11 +69,15 @@ class ContainerCreator:
                 f"{_LOG_BUFFER} from log-opts in /etc/docker/daemon.json, and restart Docker"
             )
         if self.info.get("CgroupDriver") == "systemd" and not self._cdi_gpus.issuperset(config.devices.gpus):
-            turn_on = 'put "features": {"cdi": true} into /etc/docker/daemon.json of Docker 25 or later, '
+            turn_on = ""
+            if not self.info.get("CDISpecDirs"):
+                turn_on = (
+                    'put "features": {"cdi": true} into /etc/docker/daemon.json of Docker 25 or later, '
+                    "restart Docker, "
+                )
             yield (
                 "it loses its GPUs at `systemctl daemon-reload`, since they do not come through CDI: "
-                f"{'' if self.info.get('CDISpecDirs') else f'{turn_on}restart Docker, '}"
-                f"run `{cdi.GENERATE}` on the node, and restart the pod"
+                f"{turn_on}run `{cdi.GENERATE}` on the node, and restart the pod"
             )
         is_confined = not (config.security.privileged or config.host_pid or config.host_ipc)
         foreign = [mount.container_path for mount in config.mounts if not mount.is_ours]

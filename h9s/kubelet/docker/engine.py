@@ -80,9 +80,9 @@ class DockerEngine:
         self.sees_processes = self.sees_processes or any(
             CgroupReader().is_of(container_id, each.process_id) for container_id, each in running.items()
         )
-        if self._file is not None and (
-            self._saved is None or self._saved[1:3] != (info, self.sees_processes)
-        ):
+        saved = self._saved
+        is_saved = saved is not None and saved.info == info and saved.sees_processes == self.sees_processes
+        if self._file is not None and not is_saved:
             self._saved = EngineMemory(_boot_id(), info, self.sees_processes, self._connects_pods)
             await asyncio.to_thread(_checkpoint(self._file).try_save, self._saved, "the engine's properties")
 

@@ -70,13 +70,13 @@ def observed_sandbox(inspected: Mapping[str, Any]) -> ObservedSandbox:
     own = address_of(inspected)
     networks = inspected["NetworkSettings"].get("Networks") or {}
     addresses = [str(own.ip) if own else "", *(network.get("IPAddress") for network in networks.values())]
+    if is_legacy:
+        _, attempt = legacy_sandboxes.assigned_pod(inspected["Name"])
+    else:
+        attempt = _number(inspected, labels.ATTEMPT)
     return ObservedSandbox(
         id=inspected["Id"],
-        attempt=(
-            legacy_sandboxes.assigned_pod(inspected["Name"])[1]
-            if is_legacy
-            else _number(inspected, labels.ATTEMPT)
-        ),
+        attempt=attempt,
         ready=state["Status"] == "running",
         address=next((address for address in addresses if address), ""),
         created_at=seconds(inspected["Created"]) or 0.0,
@@ -161,12 +161,17 @@ def runtime_info(info: Mapping[str, Any]) -> RuntimeInfo:
         os_image=info["OperatingSystem"],
         operating_system=info["OSType"],
         architecture=GO_ARCHITECTURES.get(architecture, architecture),
-        warning=SNAP_PROBLEM
-        if is_snap(info)
-        else _PODMAN_PROBLEM
-        if _is_podman(info)
-        else live_restore_problem(info),
+        warning=_warning(info),
     )
+
+
+def _warning(info: Mapping[str, Any]) -> str:
+    """Return the most serious problem of the engine, or "" if it has none."""
+    if is_snap(info):
+        return SNAP_PROBLEM
+    if _is_podman(info):
+        return _PODMAN_PROBLEM
+    return live_restore_problem(info)
 
 
 def is_snap(info: Mapping[str, Any]) -> bool:

@@ -158,17 +158,18 @@ def cpu_shares(size: Size) -> int:
 def cpu_quota(size: Size) -> int:
     """Return the microseconds that it may use in each period; 0: all."""
     quota = size.cpu_limit_millis * CPU_PERIOD_MICROSECONDS // 1000
-    return quota and max(quota, _MINIMUM_CPU_QUOTA_MICROSECONDS)
+    return max(quota, _MINIMUM_CPU_QUOTA_MICROSECONDS) if quota else 0
 
 
 def memory_limit(size: Size) -> int:
     """In bytes; 0: none."""
-    return size.memory_limit_bytes and max(size.memory_limit_bytes, _MINIMUM_MEMORY_BYTES)
+    return max(size.memory_limit_bytes, _MINIMUM_MEMORY_BYTES) if size.memory_limit_bytes else 0
 
 
 def unsupported(size: Size) -> tuple[str, ...]:
     """Return what a container does not get of its size, as texts for people."""
-    if 0 < (limit := size.memory_limit_bytes) < _MINIMUM_MEMORY_BYTES:
+    limit = size.memory_limit_bytes
+    if 0 < limit < _MINIMUM_MEMORY_BYTES:
         return (f"its memory limit of {limit} bytes is raised to 6Mi, the minimum that Docker accepts",)
     return ()
 

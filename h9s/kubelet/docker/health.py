@@ -58,7 +58,7 @@ def verdict(inspected: Mapping[str, Any], *, now: float = 0.0, held_up_until: fl
             return UNKNOWN, ""
         return UNHEALTHY, f"exit code {log[-1]['ExitCode']}: {log[-1]['Output'].strip()}".removesuffix(": ")
     has_succeeded = health["Status"] == HEALTHY or any(each["ExitCode"] == 0 for each in log)
-    return HEALTHY if has_succeeded else STARTING, ""
+    return (HEALTHY if has_succeeded else STARTING), ""
 
 
 def _have_run(

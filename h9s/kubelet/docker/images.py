@@ -123,7 +123,12 @@ class Images:
         cached = before if self._allow_cached else None
         is_newer = cached is not None and (fallback is None or cached.created_at >= fallback.created_at)
         spare = cached if is_newer else fallback
-        timeout = _URGENT_SECONDS if fallback else _TIMEOUT_SECONDS if cached else _STALL_SECONDS
+        if fallback:
+            timeout = _URGENT_SECONDS
+        elif cached:
+            timeout = _TIMEOUT_SECONDS
+        else:
+            timeout = _STALL_SECONDS
         registry = parse_reference(image)[0]
         try:
             if spare is not None and self._avoided_until.get(registry, 0.0) > self._clock.monotonic():
@@ -255,7 +260,8 @@ class Images:
                     async for line in lines:
                         raise_if_failed(line)
                         progress = line.get("status"), line.get("progressDetail")
-                        if last_lines.get(layer := str(line.get("id"))) != progress:
+                        layer = str(line.get("id"))
+                        if last_lines.get(layer) != progress:
                             last_lines[layer] = progress
                             limit.reschedule(asyncio.get_running_loop().time() + stall)
         except TimeoutError:
@@ -267,7 +273,9 @@ class Images:
         except RuntimeFailureError as error:
             if not _UNREACHABLE.search(error.message):
                 raise
-            raise (BrokenPullError if last_lines else RegistryUnreachableError)(error.message) from error
+            if last_lines:
+                raise BrokenPullError(error.message) from error
+            raise RegistryUnreachableError(error.message) from error
 
 
 def _seconds(text: object) -> float:

@@ -60,15 +60,20 @@ async def _from_engine(
                 async for piece in pieces:
                     yield piece
             return
-        line_ended = {False: True, True: True}
+        # The streams, stdout and stderr, whose last frame did not end its line.
+        unfinished: set[str] = set()
         async with aclosing(response.frame_blocks()) as blocks:
             async for block in blocks:
                 parts = []
                 for frame in block:
+                    stream = "stderr" if frame.is_stderr else "stdout"
                     # The engine splits long lines, and puts a time stamp before each part.
-                    is_stamped = options.timestamps and not line_ended[frame.is_stderr]
+                    is_stamped = options.timestamps and stream in unfinished
                     parts.append(frame.data.partition(b" ")[2] if is_stamped else frame.data)
-                    line_ended[frame.is_stderr] = frame.data.endswith(b"\n")
+                    if frame.data.endswith(b"\n"):
+                        unfinished.discard(stream)
+                    else:
+                        unfinished.add(stream)
                 yield b"".join(parts)
 
 
@@ -103,7 +108,10 @@ class JsonFormatter:
             # A power loss may damage a line; the engine skips it too.
             return None
         begins = stream not in self._unfinished
-        (self._unfinished.discard if text.endswith("\n") else self._unfinished.add)(stream)
+        if text.endswith("\n"):
+            self._unfinished.discard(stream)
+        else:
+            self._unfinished.add(stream)
         if self._options.since is not None and parse_seconds(moment) < self._options.since:
             return None
         piece: bytes = text.encode(errors="replace")

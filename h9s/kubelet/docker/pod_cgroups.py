@@ -103,9 +103,10 @@ class PodCgroups:
                 self.uids.discard(uid)
                 try:
                     folders = await asyncio.to_thread(self._folders, uid)
-                    for name in {folder.name for folder in folders} if self._is_systemd else ():
-                        await self._systemctl("stop", name)
-                        await self._systemctl("revert", "--no-reload", name)
+                    if self._is_systemd:
+                        for name in {folder.name for folder in folders}:
+                            await self._systemctl("stop", name)
+                            await self._systemctl("revert", "--no-reload", name)
                     await asyncio.to_thread(_remove_folders, folders)
                 except OSError as error:
                     logger.warning("the cgroup of pod %s stays until the howbelet restarts: %s", uid, error)
@@ -148,14 +149,15 @@ class PodCgroups:
         for name, value in {**weight, **self._limits(size)}.items():
             file = self._file(path, name)
             file.parent.mkdir(parents=True, exist_ok=True)
-            for above in reversed(path.parents) if self._is_version_2 else ():
+            if self._is_version_2:
                 controller = name.partition(".")[0]
-                (self._mount / above / "cgroup.subtree_control").write_text(
-                    f"+{controller}", encoding="ascii"
-                )
+                for above in reversed(path.parents):
+                    subtree_control = self._mount / above / "cgroup.subtree_control"
+                    subtree_control.write_text(f"+{controller}", encoding="ascii")
             file.write_text(str(value), encoding="ascii")
         # Version 1 lets a cgroup at its limit go on in swap; in version 2, no container with a limit has any.
-        if memory_limit(size) and (with_swap := self._file(path, "memory.memsw.limit_in_bytes")).exists():
+        with_swap = self._file(path, "memory.memsw.limit_in_bytes")
+        if memory_limit(size) and with_swap.exists():
             with_swap.write_text(str(memory_limit(size)), encoding="ascii")
 
     def _properties(self, size: Size) -> list[str]:
@@ -186,14 +188,19 @@ class PodCgroups:
 def cpu_weight(shares: int, components: Mapping[str, str]) -> int:
     """Convert shares of 2 to 262,144 to a weight of 1 to 10,000, as an engine with these parts does for its
     containers, with which the pod's cgroup competes. Pure."""
-    if not any(
-        runtime in name and tuple(map(int, re.findall(r"\d+", version)[:3])) >= since
-        for name, version in components.items()
-        for runtime, since in _CURVED_SINCE.items()
-    ):
+    if not _converts_along_curve(components):
         return 1 + (shares - 2) * 9999 // 262142
     bits = math.log2(shares)
     return math.ceil(math.pow(10, (bits - 1) * (bits + 126) / 612))
+
+
+def _converts_along_curve(components: Mapping[str, str]) -> bool:
+    """Return whether one of the engine's parts is a runtime that is as new as `_CURVED_SINCE` says."""
+    for name, version in components.items():
+        for runtime, since in _CURVED_SINCE.items():
+            if runtime in name and tuple(map(int, re.findall(r"\d+", version)[:3])) >= since:
+                return True
+    return False
 
 
 def _remove_folders(folders: Sequence[Path]) -> None:

@@ -30,8 +30,10 @@ def find_processes(
         try:
             groups = _read(proc, pid, "cgroup")
             container_id = next((each for each in container_ids if each in groups), "")
-            if not container_id and pod_uid and (other := _CONTAINER_ID.search(groups)):
-                container_id = other[1] if f"/messages/{pod_uid}." in _read(proc, pid, "mountinfo") else ""
+            if not container_id and pod_uid:
+                other = _CONTAINER_ID.search(groups)
+                if other and f"/messages/{pod_uid}." in _read(proc, pid, "mountinfo"):
+                    container_id = other[1]
             if not container_id:
                 continue
             status = dict(re.findall(r"^(\w+):\t(.*)", _read(proc, pid, "status"), re.MULTILINE))

@@ -74,6 +74,8 @@ def _is_local(address: str, root: str) -> bool:
 
 
 class DockerRuntime:
+    """The `Runtime` that runs pods as containers of one Docker Engine."""
+
     name = "docker"
     has_own_files = True
     has_own_network = True
@@ -225,10 +227,13 @@ class DockerRuntime:
             node_memory_bytes=self._node_memory_bytes,
             may_protect=self._may_protect,
         )
-        if (group := self.pods_cgroup) is not None:
+        group = self.pods_cgroup
+        if group is not None:
             body["HostConfig"].update(CgroupParent=group.parent, PidsLimit=group.container_pids)
-        if config.pod_size is not None and (parent := await self._limit_pod(config.pod.uid, config.pod_size)):
-            body["HostConfig"]["CgroupParent"] = parent
+        if config.pod_size is not None:
+            parent = await self._limit_pod(config.pod.uid, config.pod_size)
+            if parent:
+                body["HostConfig"]["CgroupParent"] = parent
         name = labels.container_name(config.pod, config.name, config.attempt)
         try:
             await self._filler.fill(config)

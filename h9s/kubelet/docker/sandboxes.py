@@ -92,8 +92,9 @@ class Sandboxes:
             raise SandboxError(f"cannot create the pod's sandbox: {error.message}") from error
         try:
             # Inspecting a sandbox connects it. Here the caller needs the reason if that failed.
-            if problem := (await self._cache.start(sandbox_id, lambda: self._start(sandbox_id))).problem:
-                raise SandboxError(problem)
+            inspection = await self._cache.start(sandbox_id, lambda: self._start(sandbox_id))
+            if inspection.problem:
+                raise SandboxError(inspection.problem)
         except RuntimeUnavailableError:
             raise
         except RuntimeFailureError as error:

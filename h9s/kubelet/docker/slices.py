@@ -25,7 +25,8 @@ def exempt(name: str, units: Path) -> None:
 
 def remove_drop_ins(units: Path = RUNTIME_UNITS) -> None:
     """Remove all that `exempt` has written. Raises OSError."""
-    for file in (found for name in (PODS, ONE_POD) for found in units.glob(f"{name}*.slice.d/{_FILE}")):
-        file.unlink()
-        if not any(file.parent.iterdir()):
-            file.parent.rmdir()
+    for name in (PODS, ONE_POD):
+        for file in units.glob(f"{name}*.slice.d/{_FILE}"):
+            file.unlink()
+            if not any(file.parent.iterdir()):
+                file.parent.rmdir()

@@ -22,6 +22,8 @@ _SERVER_SECONDS = 5.0
 
 
 class VolumeFiller:
+    """Fills empty volumes from the images of their containers, one container at a time for each volume."""
+
     def __init__(self, engine: DockerClient) -> None:
         self._engine = engine
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()

@@ -49,7 +49,8 @@ def entries_of(part: DockerViewPart) -> Entries:
 def changes(before: Mapping[str, Entry], after: Mapping[str, Entry]) -> Iterator[tuple[str, Entry]]:
     """Yield the actions of Docker's events that lead from some containers to others."""
     for key in {**after, **before}:
-        old, new = (each[key].inspection["State"] if key in each else {} for each in (before, after))
+        old = before[key].inspection["State"] if key in before else {}
+        new = after[key].inspection["State"] if key in after else {}
         is_same_run = old.get("Running") and new.get("Running") and _run(before[key]) == _run(after[key])
         if not old:
             yield "create", after[key]
@@ -184,7 +185,8 @@ class _Service:
         key, node = _swarm_id("task", container.pod_uid, self._name), _swarm_id("node", container.node_name)
         desired, state = "running", "starting"
         if container.state == "exited":
-            desired, state = "shutdown", "failed" if container.exit_code else "complete"
+            desired = "shutdown"
+            state = "failed" if container.exit_code else "complete"
         elif container.state == "running" and container.health in ("", "healthy"):
             state = "running"
         document = {
@@ -217,7 +219,10 @@ class _Service:
 
     def _container(self, container: DockerContainer, slot: int) -> Entry:
         described, key = self._described, _id(container.pod_uid, self._name)
-        name = (slot == 1 and described.container_name) or f"{self._service.stack}-{described.name}-{slot}"
+        if slot == 1 and described.container_name:
+            name = described.container_name
+        else:
+            name = f"{self._service.stack}-{described.name}-{slot}"
         networks = {
             network: {"NetworkID": network_id, "IPAddress": container.address}
             for network, network_id in self._networks.items()

@@ -32,7 +32,8 @@ async def serve(listener: socket.socket, api: DockerApi) -> NoReturn:
             connection, _ = await asyncio.get_running_loop().sock_accept(listener)
             reader, writer = await asyncio.open_unix_connection(sock=connection)
             if len(tasks) < _MAX_CONNECTIONS:
-                tasks.add(task := _Connection(reader, writer).start(api))
+                task = _Connection(reader, writer).start(api)
+                tasks.add(task)
                 task.add_done_callback(tasks.discard)
             else:
                 writer.close()

@@ -62,7 +62,8 @@ class Gauges:
     def _memory(self) -> Level:
         capacity = self._info.memory_bytes
         available = int(read_small(self._meminfo).partition(b"MemAvailable:")[2].split(None, 1)[0]) * 1024
-        if (limit := self._machine.memory_limit()) is not None and limit < capacity:
+        limit = self._machine.memory_limit()
+        if limit is not None and limit < capacity:
             capacity, available = limit, min(available, limit - (self._machine.memory_used() or 0))
         if self._pods is not None:
             self._pods.memory_bytes = capacity - self._policy.reserve("memory", capacity)
@@ -74,10 +75,8 @@ class Gauges:
         # The fourth word is "running/all".
         available = capacity - int(read_small(self._loadavg).split()[3].partition(b"/")[2])
         if (limit := self._machine.pid_limit()) is not None:
-            capacity, available = (
-                min(capacity, limit),
-                min(available, limit - (self._machine.pids_used() or 0)),
-            )
+            capacity = min(capacity, limit)
+            available = min(available, limit - (self._machine.pids_used() or 0))
         capacity = min(capacity, memory_bytes // _BYTES_PER_PID)
         if self._pods is not None:
             self._pods.pids = capacity - self._policy.reserve("pid", capacity)

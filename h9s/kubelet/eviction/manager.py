@@ -102,15 +102,14 @@ class EvictionManager:
 
     def conditions(self) -> list[meta_pb2.Condition]:
         """Return the node's."""
-        return [
-            meta_pb2.Condition(
-                type=condition,
-                status=str(condition in self._pressure),
-                reason=f"KubeletHas{bad if condition in self._pressure else good}",
-                message=self._pressure[condition][0] if condition in self._pressure else "",
-            )
-            for condition, (bad, good) in _STATES.items()
-        ]
+        found = []
+        for condition, (bad, good) in _STATES.items():
+            if condition in self._pressure:
+                status, reason, message = "True", f"KubeletHas{bad}", self._pressure[condition][0]
+            else:
+                status, reason, message = "False", f"KubeletHas{good}", ""
+            found.append(meta_pb2.Condition(type=condition, status=status, reason=reason, message=message))
+        return found
 
     def admit(self, pod: core_pb2.Pod, waited: float) -> Waiting | None:
         """Return what a new pod has to wait for; None if it may start, and is subject to all limits from now
@@ -193,7 +192,8 @@ class EvictionManager:
                 problem = ""
             except OSError as error:
                 if str(error) != problem:
-                    logger.warning("the machine's resources cannot be watched: %s", problem := str(error))
+                    problem = str(error)
+                    logger.warning("the machine's resources cannot be watched: %s", problem)
             for event in self._has_read.values():
                 event.set()
             seconds = decisions.pause(before, self.reading, self._clock.monotonic() - at)
@@ -259,13 +259,11 @@ class EvictionManager:
             await self._until_changed(condition, _SETTLE_SECONDS[condition])
         if condition == DISK_PRESSURE and self._reclaim_images is not None:
             # How many inodes an image has is not known: all that can go, go.
-            goals = [
-                self.reading.levels[signal].goal
-                if signal in (Signal.NODE_BYTES, Signal.IMAGE_BYTES)
-                else 1 << 62
-                for signal in self.reading.short(condition)
-                if signal in decisions.ON_IMAGE_DISK or self.reading.is_one_disk
-            ]
+            goals = []
+            for signal in self.reading.short(condition):
+                if signal in decisions.ON_IMAGE_DISK or self.reading.is_one_disk:
+                    is_in_bytes = signal in (Signal.NODE_BYTES, Signal.IMAGE_BYTES)
+                    goals.append(self.reading.levels[signal].goal if is_in_bytes else 1 << 62)
             if goals:
                 await self._reclaim_images(max(goals))
                 await self.measure()
@@ -284,11 +282,11 @@ class EvictionManager:
         return None
 
     async def _uses(self, signal: Signal) -> list[Use]:
-        known = [
-            (pod, worker.observed)
-            for uid, worker in self._workers.items()
-            if (pod := self._context.desired.get(uid)) is not None and not worker.is_evicted
-        ]
+        known = []
+        for uid, worker in self._workers.items():
+            pod = self._context.desired.get(uid)
+            if pod is not None and not worker.is_evicted:
+                known.append((pod, worker.observed))
         amounts = await self._meter.amounts(signal, known, is_one_disk=self.reading.is_one_disk)
         by_uid = {pod.metadata.uid: amount for (pod, _), amount in zip(known, amounts, strict=True)}
         baseline = self._baselines.setdefault(signal, by_uid)
@@ -302,7 +300,8 @@ class EvictionManager:
             return
         logger.warning("evicting pod %s/%s: %s", pod.metadata.namespace, pod.metadata.name, eviction.message)
         metrics.EVICTIONS.labels(condition or "Limit").inc()
-        if condition and not pods.is_terminal(pod) and (owner := controller_of(pod)) is not None:
+        owner = controller_of(pod)
+        if condition and not pods.is_terminal(pod) and owner is not None:
             self._losses[condition][owner.uid] += 1
         worker.evict(pod, eviction)
 

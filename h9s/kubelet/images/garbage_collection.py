@@ -117,7 +117,8 @@ class ImageGarbageCollector:
             self._warned_at = None
         elif is_due or self._warned_at is None:
             self._is_collecting = True
-        self._is_collecting &= usage.percent > self._policy.low_percent
+        if usage.percent <= self._policy.low_percent:
+            self._is_collecting = False
         if self._is_collecting:
             usage, refusals = await self._collect(
                 lambda found: found.above(self._policy.low_percent), self._policy.high_percent
@@ -206,10 +207,8 @@ class ImageGarbageCollector:
             while missing(usage) and sum(image.size for image in removed) < missing(before):
                 # Anew for each image: a pod may have come meanwhile.
                 tried = {*refused, *(image.id for image in removed)}
-                left, standby = (
-                    [each for each in await self._candidates() if each.id not in tried],
-                    self._standby_ids(),
-                )
+                left = [each for each in await self._candidates() if each.id not in tried]
+                standby = self._standby_ids()
                 image = min(left, key=lambda each: each.id in standby, default=None)
                 if image is None or (image.id in standby and usage.percent < standby_percent):
                     return usage, list(refused.values())

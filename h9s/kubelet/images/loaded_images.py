@@ -97,19 +97,20 @@ class LoadedImages:
 
     def engine_ids(self) -> frozenset[str]:
         """Return the engine's ids of the loaded images."""
-        return (
-            frozenset(each.engine_id for each in self._engine.records.values())
-            if self._engine
-            else frozenset()
-        )
+        if self._engine is None:
+            return frozenset()
+        return frozenset(each.engine_id for each in self._engine.records.values())
 
     def platforms(self, reference: str, engine_id: str) -> Sequence[PlatformImage]:
         """Return the images of the LoadedImage with this name, if the engine has it under this id."""
         name = short_name(reference)
         image = self._informer.get("", loaded_images.object_name(name))
         record = self._engine.records.get(name) if self._engine else None
-        is_it = image and record and (record.id, record.engine_id) == (self._own_id(image), engine_id)
-        return image.spec.platforms if image and is_it else ()
+        if image is None or record is None:
+            return ()
+        if (record.id, record.engine_id) != (self._own_id(image), engine_id):
+            return ()
+        return image.spec.platforms
 
     def uploaded(self) -> None:
         """The store has a new archive."""
@@ -151,7 +152,8 @@ class LoadedImages:
             while True:
                 self._changed.clear()
                 await self._replace_workers(group)
-                await is_set_within(self._changed, None if await self._clean_up() else _AGAIN_SECONDS)
+                is_clean = await self._clean_up()
+                await is_set_within(self._changed, None if is_clean else _AGAIN_SECONDS)
 
     async def _watch(self) -> NoReturn:
         while True:
@@ -265,11 +267,9 @@ class LoadedImages:
 
     def _holders(self, name: str) -> list[str]:
         image = self._informer.get("", name)
-        return (
-            []
-            if image is None
-            else [each for each in loaded_images.holders(image) if each != self._node_name]
-        )
+        if image is None:
+            return []
+        return [each for each in loaded_images.holders(image) if each != self._node_name]
 
     def _report(self, image: LoadedImage, state: str, message: str = "") -> None:
         report = LoadedImageReport(

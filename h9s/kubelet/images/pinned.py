@@ -39,10 +39,13 @@ def digest_of(image: Image, name: str) -> str:
     """Return the digest under which the registry in `name` has the image; "" if it is not from there."""
     repository, _, given = usual_name(name).partition("@")
     prefix = f"{repository if given else repository.rpartition(':')[0]}@"
-    found = (each.removeprefix(prefix) for each in map(usual_name, image.digests) if each.startswith(prefix))
-    return next(
-        (each for each in (given, *found, image.id * image.id_is_digest) if each.startswith("sha256:")), ""
-    )
+    candidates = [given]
+    for each in map(usual_name, image.digests):
+        if each.startswith(prefix):
+            candidates.append(each.removeprefix(prefix))
+    if image.id_is_digest:
+        candidates.append(image.id)
+    return next((each for each in candidates if each.startswith("sha256:")), "")
 
 
 class PinnedImages:
@@ -77,8 +80,10 @@ class PinnedImages:
 
     async def find(self, entry: PinnedImage) -> Image | None:
         """Return the entry's image, if it is here."""
-        ids = [each.id for each in entry.platforms if each.platform == self.platform]
-        for name in (*ids, *[_by_digest(entry)] * bool(entry.digest)):
+        names = [each.id for each in entry.platforms if each.platform == self.platform]
+        if entry.digest:
+            names.append(_by_digest(entry))
+        for name in names:
             if found := await self.puller.find(name):
                 return replace(found, by_id=True)
         return self._if_same(await self.puller.find(entry.image), entry)
@@ -101,7 +106,8 @@ class PinnedImages:
                     await self.puller.ensure(_by_digest(entry), "IfNotPresent", logins), by_id=True
                 )
             except ImagePullError as error:
-                if (fault := Details.of_error(error).fault) in ("", Fault.IMAGE_NOT_FOUND):
+                fault = Details.of_error(error).fault
+                if fault in ("", Fault.IMAGE_NOT_FOUND):
                     fault = Fault.PINNED_IMAGE_GONE
                 raise ImagePullError(error.waiting_reason, f"{lack}: {error.message}", fault) from error
         problem = ImagePullError(

@@ -137,7 +137,7 @@ class ImagePins:
         if run is None or not run.image_id or run.image not in (container.image, run.image_id):
             return None
         found = await self._puller.find(run.image_id)
-        return found and replace(found, by_id=True)
+        return None if found is None else replace(found, by_id=True)
 
     async def _last_run_here(self, pod: Pod, container: Container) -> Image | None:
         """Return the image that pods of this revision have run, if it is here."""
@@ -152,7 +152,7 @@ class ImagePins:
                 revision.pin = await self._stored(pod)
         except (H9sError, TimeoutError) as error:
             logger.info("cannot read which image %s has run: %r", pod.metadata.name, error)
-        entry = revision.pin and entry_of(revision.pin, container)
+        entry = entry_of(revision.pin, container) if revision.pin else None
         return None if entry is None else await self._images.find(entry)
 
     def _known_entry(self, pod: Pod, container: Container) -> PinnedImage | None:
@@ -203,11 +203,11 @@ class ImagePins:
         name, policy = container.image, container.image_pull_policy
         if loaded := await self._images.loaded(name):
             return loaded
-        entry = before and entry_of(before, container)
+        entry = entry_of(before, container) if before else None
         if policy == NEVER or (entry is None and NEW_IMAGE not in pod.metadata.annotations):
             return await self._puller.ensure(name, policy, logins)
         since = before.metadata.creation_timestamp.seconds if before else 0
-        ran = entry and await self._images.find(entry)
+        ran = await self._images.find(entry) if entry else None
         here = _current(await self._puller.find(name), ran, since)
         if here is None:
             return await self._puller.ensure(name, policy, logins)
@@ -215,7 +215,10 @@ class ImagePins:
         # store, such an image has a digest too, which is its id.
         digest = digest_of(here, name)
         is_tagged_anew = ran is not None and ran.id != here.id and here.tagged_at >= since
-        is_from_registry = self._was_pulled(here.id) if here.id_is_digest else digest and not is_tagged_anew
+        if here.id_is_digest:
+            is_from_registry = self._was_pulled(here.id)
+        else:
+            is_from_registry = bool(digest) and not is_tagged_anew
         if "@" in name or not is_from_registry:
             return here
         try:
@@ -230,7 +233,8 @@ class ImagePins:
         if uid not in self._states:
             for gone in self._states.keys() - self._context.desired.uids():
                 del self._states[gone]
-            revision, key = None, None if is_helper(pod) else image_pins.pin_key(pod)
+            revision = None
+            key = None if is_helper(pod) else image_pins.pin_key(pod)
             if key is not None:
                 # A workload that is deleted and created again has another pin under the same name.
                 owner = eventual_controller_of(pod)
@@ -278,7 +282,9 @@ class ImagePins:
         if pod is None or not observed.containers or not pods.is_active(pod):
             return
         state = self._state(pod)
-        for container in image_pins.containers(pod) if state.revision else ():
+        if state.revision is None:
+            return
+        for container in image_pins.containers(pod):
             run = observed.newest(container.name)
             if run is not None and state.seen.get(run.name) != run.image_id:
                 state.seen[run.name] = run.image_id
@@ -296,7 +302,8 @@ class ImagePins:
                     await self._record(key[0], run)
                 except H9sError as error:
                     if error.message != problem:
-                        logger.info("cannot record yet which images pods run: %s", problem := error.message)
+                        problem = error.message
+                        logger.info("cannot record yet which images pods run: %s", problem)
                     # The others would probably fail too. They come first in the next round.
                     self._unrecorded[key] = self._unrecorded.pop(key)
                     break
@@ -332,7 +339,7 @@ class ImagePins:
 
         if state.revision.pin is None or not is_recorded(state.revision.pin):
             await read_merge_write(self._client, partial(self._stored_or_new, pod), write)
-        entry = state.revision.pin and entry_of(state.revision.pin, container)
+        entry = entry_of(state.revision.pin, container) if state.revision.pin else None
         if (
             entry
             and image_pins.keeps_version(pod)

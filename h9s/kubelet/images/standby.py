@@ -11,7 +11,6 @@ from typing import NoReturn
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.image_pins_pb2 import PinnedImage, StandbyImage, StandbyImageSet, StandbyImageSetStatus
 from h9s.api.images import image_pins
-from h9s.api.images.image_pins import FAILED, PRESENT, PULLING
 from h9s.api.kinds import is_unknown_kind
 from h9s.api.objects import Key
 from h9s.client.caches.object_watches import ObjectWatches
@@ -112,10 +111,11 @@ class StandbyImages:
                 found = found or await self._images.find(each.image)
                 if found is None and each.image.any_build:
                     found = await self._images.puller.find(each.image.image)
-                entry.image_id, entry.checked_at = found.id if found else "", now
-                entry.problem = "" if found else entry.problem
-            state = PRESENT if entry.image_id else FAILED if entry.problem else PULLING
-            status.images.add(key=key, state=state, message=entry.problem)
+                entry.image_id = found.id if found else ""
+                entry.checked_at = now
+                if found:
+                    entry.problem = ""
+            status.images.add(key=key, state=entry.state, message=entry.problem)
         # First: the pull secrets are for nodes that lack the image.
         if status != stored.status:
             await self._client.update_status(StandbyImageSet(metadata=stored.metadata, status=status))

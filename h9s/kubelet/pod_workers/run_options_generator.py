@@ -139,7 +139,8 @@ class RunOptionsGenerator:
             if len(mounts) < len(container.volume_mounts):
                 no_token.append(f"{token_volume.PATH} would be inside a read-only volume")
             mounts += self._network_files(pod, mounts, pod_ip, names)
-        mounts += await self._sockets.mounts(pod, container) if self._sockets else ()
+        if self._sockets:
+            mounts += await self._sockets.mounts(pod, container)
         warnings = volume_manager.warnings(pod, may_mount=self._volumes.may_mount)
         warnings += tuple(
             PodWarning("NoServiceAccountToken", f"container {container.name} starts without a token: {why}")

@@ -60,13 +60,13 @@ def probe_grace(
     container: core_pb2.Container, run: ObservedContainer, sync_state: PodSyncState
 ) -> int | None:
     """Return the terminationGracePeriodSeconds of the failed probe; None: use the pod's."""
-    failed = (
-        container.startup_probe
-        if health_of(run, sync_state).startup is ProbeResult.FAILURE
-        else container.liveness_probe
-        if health_of(run, sync_state).liveness is ProbeResult.FAILURE
-        else None
-    )
-    if failed is None or not failed.HasField("termination_grace_period_seconds"):
+    health = health_of(run, sync_state)
+    if health.startup is ProbeResult.FAILURE:
+        failed = container.startup_probe
+    elif health.liveness is ProbeResult.FAILURE:
+        failed = container.liveness_probe
+    else:
+        return None
+    if not failed.HasField("termination_grace_period_seconds"):
         return None
     return failed.termination_grace_period_seconds

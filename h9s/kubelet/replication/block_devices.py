@@ -212,11 +212,10 @@ class DeviceStack:
     def copy_bytes(self) -> int:
         """Return the size that DRBD can use of the copy; 0 if its file is missing. Blocks."""
         try:
-            return (
-                _size(mapped)
-                if (mapped := self._mapped())
-                else (self.folder / DATA).stat().st_size // MIB * MIB
-            )
+            mapped = self._mapped()
+            if mapped:
+                return _size(mapped)
+            return (self.folder / DATA).stat().st_size // MIB * MIB
         except OSError:
             return 0
 
@@ -227,7 +226,8 @@ class DeviceStack:
         except OSError as error:
             # Its devices have gone first. A disk that has failed must not keep the others.
             logger.warning("the files of a snapshot of %s stay for now: %s", self.resource, error)
-        if (entry := LOOPS / self.folder.name).exists():
+        entry = LOOPS / self.folder.name
+        if entry.exists():
             await asyncio.to_thread(initialization.withdraw, entry)
         if loops := loops_in(self.folder):
             await run("drbdsetup", "down", self.resource)

@@ -174,7 +174,8 @@ class Arbiter:
             is_needed = name in attached and not attached[name][1].is_connected
             commit = decide.fence(name, self._node, led, devices, now) if is_needed else None
             verdicts[name] = handler.DENIED if commit is None else handler.GRANTED
-            changes.update({each.metadata.name: each for each in (commit.records if commit else ())})
+            if commit is not None:
+                changes.update({each.metadata.name: each for each in commit.records})
         if changes:
             await self._client.commit([operations.update_status(each) for each in changes.values()])
             logger.info("continuing without the peer: %s", ", ".join(changes))
@@ -217,7 +218,8 @@ class FenceServer:
     async def _answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         answer: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         try:
-            if (volume := (await reader.readline()).decode(errors="replace").strip()) == TRIAL:
+            volume = (await reader.readline()).decode(errors="replace").strip()
+            if volume == TRIAL:
                 answer.set_result(handler.GRANTED)
             else:
                 self._waiting[answer] = volume

@@ -90,10 +90,10 @@ class CopyFiles:
         """Return the note in each copy's folder; None if it cannot be read, or belongs into another
         folder."""
         found = {folder: _read_note(folder) for folder in sorted(self.root.glob("copies/*"))}
-        return {
-            folder: note if note and folder == self.folder(note.record.metadata.name, note.copy_id) else None
-            for folder, note in found.items()
-        }
+        for folder, note in found.items():
+            if note is not None and folder != self.folder(note.record.metadata.name, note.copy_id):
+                found[folder] = None
+        return found
 
     def free_bytes(self, *, without_snapshots: bool = False) -> int:
         """Return what copies may still take. `without_snapshots`: once those have given way."""
@@ -137,7 +137,8 @@ class CopyFiles:
         with self._allocating:
             free = self.free_bytes() // MIB
             size_bytes = min(volume_bytes, max(free // 2 * MIB, _SMALLEST_STORE_BYTES))
-            if not (why := Offer(free_bytes=free * MIB).obstacle(size_bytes)):
+            why = Offer(free_bytes=free * MIB).obstacle(size_bytes)
+            if not why:
                 try:
                     _extend(path, size_bytes, os.O_CREAT)
                 except OSError as error:

@@ -104,7 +104,8 @@ def was_just_full(device: str, usage: Usage) -> bool:
     room = usage.reserved_blocks + _FULL_BYTES // 4096
     with suppress(OSError, ValueError), open(f"/proc/fs/ext4/{device}/mb_groups", "rb", 1024) as groups:
         for line in itertools.islice(groups, 1, _MOST_GROUPS + 1):
-            if (room := room - int(line.partition(b":")[2].split()[0])) < 0:
+            room -= int(line.partition(b":")[2].split()[0])
+            if room < 0:
                 return False
         return not groups.read(1)
     return False
@@ -119,5 +120,6 @@ def set_brake(minor: int, *, is_on: bool, folder: Path = Path("/sys/class/bdi"))
             # In this order, since the ratio tells the next howbelet that the brake is on.
             names = ("max_ratio", "strict_limit") if is_on else ("strict_limit", "max_ratio")
             values = {"max_ratio": "0" if is_on else "100", "strict_limit": "1" if is_on else "0"}
-            for name in names if (device / "strict_limit").exists() else ():
-                (device / name).write_text(values[name])
+            if (device / "strict_limit").exists():
+                for name in names:
+                    (device / name).write_text(values[name])

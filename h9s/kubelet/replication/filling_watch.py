@@ -38,7 +38,8 @@ class _Watched:
 
     def brake(self, *, is_on: bool) -> None:
         if is_on != self.is_braked:
-            self.is_braked, stack = is_on, self.worker.copy.stack
+            self.is_braked = is_on
+            stack = self.worker.copy.stack
             try:
                 filling.set_brake(stack.minor, is_on=is_on)
             except OSError as error:
@@ -64,7 +65,10 @@ class FillingWatch:
                 while True:
                     if self.measure():
                         on_change()
-                    await (asyncio.sleep(_MEASURE_SECONDS) if self._watched else next_round())
+                    if self._watched:
+                        await asyncio.sleep(_MEASURE_SECONDS)
+                    else:
+                        await next_round()
             finally:
                 for each in self._watched.values():
                     each.brake(is_on=False)
@@ -73,7 +77,8 @@ class FillingWatch:
         """Measure all volumes that are in use. Returns whether that changes a report."""
         before, self._watched, has_changed = self._watched, {}, False
         for name, worker in self._workers.items():
-            if (record := worker.seen.record) is None or not (worker.copy.users and worker.copy.is_mounted):
+            record = worker.seen.record
+            if record is None or not (worker.copy.users and worker.copy.is_mounted):
                 continue
             try:
                 usage = filling.measure(worker.copy.stack.mount_point, self._clock.monotonic())
@@ -84,7 +89,8 @@ class FillingWatch:
                 watched = _Watched(worker, Gauge(usage))
             else:
                 watched.gauge.add(usage)
-            self._watched[name], gauge, grows = watched, watched.gauge, record.spec.auto_grow
+            self._watched[name] = watched
+            gauge, grows = watched.gauge, record.spec.auto_grow
             if usage.is_full:
                 self._tell(watched)
             watched.brake(is_on=grows and gauge.should_brake and CANNOT_GROW not in record.status.message)

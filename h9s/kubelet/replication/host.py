@@ -174,7 +174,8 @@ class ReplicationHost:
             self._must_try.set()
 
     def _announce(self, offer: Offer) -> None:
-        if (offer := offer._replace(fence_problem=self._fence_problem)) != self.offer:
+        offer = offer._replace(fence_problem=self._fence_problem)
+        if offer != self.offer:
             self.offer = offer
             self._on_offer()
 

@@ -86,7 +86,8 @@ class Initializer:
         for entry in sorted(self._folder.glob("*")):
             # It may just be made or withdrawn.
             with suppress(OSError, ValueError):
-                name, _, writes = (text := entry.read_text()).split()
+                text = entry.read_text()
+                name, _, writes = text.split()
                 offset = offsets[text] = self._offsets.get(text, 0)
                 is_busy = offset is not None and _writes(name) - int(writes) >= BUSY_WRITES
                 if is_busy and (offset or 0) < _size(name):
@@ -126,7 +127,9 @@ class Initializer:
         # A block that is in the cache does not count as a hole.
         os.posix_fadvise(file, 0, 0, os.POSIX_FADV_DONTNEED)
         for _ in range(_TURN_BYTES // _STEP_BYTES):
-            if offset >= size or (offset := os.lseek(file, offset, os.SEEK_HOLE)) >= size:
+            if offset < size:
+                offset = os.lseek(file, offset, os.SEEK_HOLE)
+            if offset >= size:
                 break
             _set_direct(device, is_direct=False)
             end = min(offset + _STEP_BYTES, size)

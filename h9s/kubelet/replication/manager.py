@@ -239,11 +239,9 @@ class ReplicationManager:
         status = stored.status
         if status.message and status.phase != replication.REPLICATED:
             return status.message
-        return (
-            "it is not mounted yet"
-            if status.primary in ("", self._node)
-            else f"{status.primary} still has it"
-        )
+        if status.primary in ("", self._node):
+            return "it is not mounted yet"
+        return f"{status.primary} still has it"
 
     async def _next_round(self) -> None:
         await self._round.wait()

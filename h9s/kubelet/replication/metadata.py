@@ -49,7 +49,11 @@ def from_zeros(meta_bytes: int, *, size_bytes: int, generation: int, is_first: b
     """For a copy of `size_bytes`. `generation`: 60 random bits. `is_first`: the copy is up to date; any other
     is Inconsistent."""
     # Small numbers and the lowest bit have a meaning. Without a size, DRBD would set all bits of the bitmap.
-    return _start(meta_bytes, size_bytes, 1 << 63 | generation << 1, ZEROS, _FLAGS | _FIRST_FLAGS * is_first)
+    current = 1 << 63 | generation << 1
+    flags = _FLAGS
+    if is_first:
+        flags |= _FIRST_FLAGS
+    return _start(meta_bytes, size_bytes, current, ZEROS, flags)
 
 
 def _start(meta_bytes: int, size_bytes: int, current: int, bitmap: int, flags: int) -> bytes:

@@ -70,7 +70,10 @@ class RollbackCounter:
             lease.metadata.name, lease.metadata.namespace = self._name, NAMESPACE
             lease.spec.holder_identity, lease.spec.lease_transitions = self._counter
             try:
-                await (self._client.update if lease.metadata.resource_version else self._client.create)(lease)
+                if lease.metadata.resource_version:
+                    await self._client.update(lease)
+                else:
+                    await self._client.create(lease)
             except ForbiddenError as error:
                 # Older apiservers refuse it during an upgrade, and so may a webhook or a quota.
                 if error.message != self._refusal:
@@ -89,7 +92,8 @@ class RollbackCounter:
         return spec.holder_identity == self._counter.disk and spec.lease_transitions > self._counter.value
 
     async def _check(self) -> Lease:
-        if self._is_behind(lease := await self._lease()):
+        lease = await self._lease()
+        if self._is_behind(lease):
             for record in (await self._client.list(ReplicatedVolume)).items:
                 if replication_records.rolled_back(record, self._node, now_timestamp(self._context.clock)):
                     await self._give_up(record.metadata.name)

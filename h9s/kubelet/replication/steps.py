@@ -117,7 +117,8 @@ class LocalCopy:
             case Step.DISCONNECT:
                 await stack.disconnect(self._attached.addresses)
             case Step.PROMOTE | Step.FORCE_PROMOTE if decide.is_alone(seen, record):
-                (leave := fencing.leave_file(stack.resource)).touch()
+                leave = fencing.leave_file(stack.resource)
+                leave.touch()
                 try:
                     await stack.setup(*_COMMANDS[step])
                 finally:
@@ -142,7 +143,10 @@ class LocalCopy:
                 self.file_system_bytes = (await asyncio.to_thread(files.superblock, stack.folder)).size_bytes
             case Step.MOUNT | Step.UNMOUNT:
                 try:
-                    await (stack.mount(record.spec.mount_options) if step is Step.MOUNT else stack.unmount())
+                    if step is Step.MOUNT:
+                        await stack.mount(record.spec.mount_options)
+                    else:
+                        await stack.unmount()
                 finally:
                     self.is_mounted, self.needs_repair = stack.is_mounted(), False
             case Step.GROW_VOLUME:
@@ -185,7 +189,8 @@ class LocalCopy:
         await asyncio.to_thread(self.adopt, note)
 
     def _write_metadata(self, path: Path, record: ReplicatedVolume, node: str) -> None:
-        start = metadata.plain(meta_bytes := path.stat().st_size)
+        meta_bytes = path.stat().st_size
+        start = metadata.plain(meta_bytes)
         if decide.begins_from_zeros(record, node):
             start = metadata.from_zeros(
                 meta_bytes,
@@ -239,7 +244,9 @@ class LocalCopy:
         self.update(endpoints=endpoints_of(record), addresses=addresses)
         # Whoever has left it, it must not be there once the peer can become current.
         fencing.leave_file(self.stack.resource).unlink(missing_ok=True)
-        options = (*drbd.NET_OPTIONS, *([] if own.state == CURRENT else ["--discard-my-data"]))
+        options = list(drbd.NET_OPTIONS)
+        if own.state != CURRENT:
+            options.append("--discard-my-data")
         await run(
             "drbdsetup", "connect", self.stack.resource, *addresses, *options, f"--shared-secret={secret}"
         )

@@ -27,10 +27,12 @@ def problem() -> str:
     if not linux_mounts.may_mount():
         return "h9s is not running as root"
     if missing := sorted({package for name, package in _PACKAGES.items() if not shutil.which(name)}):
-        return f"it needs the package{'s' * (len(missing) > 1)} {' and '.join(missing)}"
+        noun = "packages" if len(missing) > 1 else "package"
+        return f"it needs the {noun} {' and '.join(missing)}"
     if not _is_beside_the_kernel():
         return "h9s runs in a container, where the kernel's module drbd cannot be used"
-    if (why := load_module("drbd")) or not has_drbd():
+    why = load_module("drbd")
+    if why or not has_drbd():
         stale = "the DRBD that is loaded is not the installed one: run `modprobe --remove drbd`, or reboot"
         return kernel_modules.drbd_problem(os.uname().release) or why or stale
     return load_module("loop") or load_module("dm_mod")

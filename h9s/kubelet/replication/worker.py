@@ -186,7 +186,8 @@ class VolumeWorker:
             logger.warning("%s: %s", self.copy.stack.resource, problem)
         pause = min(_FIRST_PAUSE * 2 ** min(self._failures, 10), _LONGEST_PAUSE)
         self._not_before[step] = self._clock.monotonic() + pause
-        self._failed, self._problem = step, problem if self._failures else ""
+        self._failed = step
+        self._problem = problem if self._failures else ""
         self._failures += 1
 
     def _set_running(self, step: Step, value: Step | None) -> None:

@@ -55,9 +55,10 @@ def calling_node(context: Context) -> str:
 
 
 def _certificate(context: Context) -> bytes:
-    for certificate in context.auth_context().get("x509_pem_cert", ()):
-        return certificate
-    raise UnauthenticatedError("the call came without a client certificate")
+    certificate = next(iter(context.auth_context().get("x509_pem_cert", ())), None)
+    if certificate is None:
+        raise UnauthenticatedError("the call came without a client certificate")
+    return certificate
 
 
 async def abort(context: Context, error: H9sError) -> NoReturn:

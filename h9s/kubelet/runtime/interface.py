@@ -415,7 +415,9 @@ async def end_of_log(
             runtime.logs(container_id, LogOptions(tail_lines=lines, timestamps=timestamps))
         ) as pieces:
             async for piece in pieces:
-                output = (output + piece)[-max_bytes:]
+                output += piece
+                if max_bytes:
+                    output = output[-max_bytes:]
     except GoneError:
         return b""
     return output

@@ -28,7 +28,8 @@ def open_scrape_port(
     if not is_ip(address) or ip_address(address).is_loopback:
         # Several nodes share this address. At the usual port, one would be counted for all of them.
         return listen(0), ""
-    if owner := next((name for name in _KUBELETS if os.path.lexists(units / f"{name}.service")), ""):
+    owner = next((name for name in _KUBELETS if os.path.lexists(units / f"{name}.service")), "")
+    if owner:
         cause = f"is left to {owner}.service, which is enabled"
     else:
         try:

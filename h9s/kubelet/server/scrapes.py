@@ -73,7 +73,8 @@ class ScrapeServer:
         follows."""
         config, now = self._client.config, self._client.clock.wall()
         if self._tls is None or self._tls[1] != config.certificate or now >= self._tls[2]:
-            (key, request), seconds = make_csr("metrics"), _RENEW_SECONDS
+            key, request = make_csr("metrics")
+            seconds = _RENEW_SECONDS
             try:
                 certificate = await self._client.access.issue_metrics_certificate(
                     request, timeout=_CALL_SECONDS

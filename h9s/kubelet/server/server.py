@@ -116,8 +116,10 @@ class PodsServer(api_pb2_grpc.PodsServicer):
             if first is None or not first.start.command:
                 raise InvalidError("the first message of an exec must have start, with a command")
             if first.start.command[0] == stack_volumes.ARCHIVE:
-                is_replacing = first.start.command[1:] == [stack_volumes.REPLACE]
-                await (self._replace if is_replacing else self._archive)(first.start, requests, context)
+                if first.start.command[1:] == [stack_volumes.REPLACE]:
+                    await self._replace(first.start, requests, context)
+                else:
+                    await self._archive(first.start, requests, context)
                 return
             session = await self._start(first.start)
         except H9sError as error:
@@ -285,9 +287,13 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         """None if all its runs were removed, as after an eviction."""
         runs = await self._runs(request.namespace, request.pod, request.container)
         started = [run for run in runs if run.state is not State.CREATED]
-        if request.previous and len(started) == 1:
+        if not started:
+            return None
+        if not request.previous:
+            return started[-1]
+        if len(started) == 1:
             raise _no_log(request)
-        return started[-2 if request.previous else -1] if started else None
+        return started[-2]
 
     async def _saved_log(self, request: api_pb2.LogsRequest) -> bytes:
         pod, options = self._pod(request.namespace, request.pod), self._options(request)

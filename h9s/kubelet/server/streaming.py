@@ -77,11 +77,9 @@ async def _feed(session: ExecSession, requests: AsyncIterator[api_pb2.ExecReques
 
 
 def _response(piece: ExecOutput) -> api_pb2.ExecResponse:
-    return (
-        api_pb2.ExecResponse(stderr=piece.data)
-        if piece.is_stderr
-        else api_pb2.ExecResponse(stdout=piece.data)
-    )
+    if piece.is_stderr:
+        return api_pb2.ExecResponse(stderr=piece.data)
+    return api_pb2.ExecResponse(stdout=piece.data)
 
 
 #: Of one message.

@@ -82,7 +82,9 @@ class LinkFiles:
 def remove_all_links(data_dir: Path, log_dir: Path | None) -> None:
     """Remove a node's links, and the two directories unless others have links there. Raises OSError."""
     LinkFiles(data_dir).update({})
-    for folder in (log_dir / "containers", log_dir / "pods") if log_dir is not None else ():
+    if log_dir is None:
+        return
+    for folder in (log_dir / "containers", log_dir / "pods"):
         with suppress(OSError):
             folder.rmdir()
 

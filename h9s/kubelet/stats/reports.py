@@ -86,13 +86,11 @@ class NodeReports:
         # A pod that was deleted by force may still run beside its successor of the same name.
         by_age = sorted(observed, key=lambda pod: pod.sandbox.created_at if pod.sandbox else 0.0)
         pods = tuple({(pod.identity.namespace, pod.identity.name): pod for pod in by_age}.values())
-        sandboxes = {
-            pod.sandbox.id: pod.identity.uid
-            for pod in pods
-            if pod.sandbox
-            and (spec := self._context.desired.get(pod.identity.uid))
-            and not spec.spec.host_network
-        }
+        sandboxes = {}
+        for pod in pods:
+            spec = self._context.desired.get(pod.identity.uid)
+            if pod.sandbox is not None and spec is not None and not spec.spec.host_network:
+                sandboxes[pod.sandbox.id] = pod.identity.uid
         containers = await self._context.runtime.stats(
             [container.id for pod in pods for container in pod.running]
         )

@@ -30,10 +30,12 @@ def last_seen(pod: core_pb2.Pod, observed: ObservedPod) -> ObservedPod:
     """Return what ran when the runtime last answered. A howbelet that has started since goes by the pod's
     status."""
     runs = list(observed.running)
-    for status in pods.container_statuses(pod.status) if observed.is_empty else ():
-        if (run := as_reported(status)) is not None and run.state is State.RUNNING:
-            is_checked = stack_labels.health_check(pod, status.name) is not None
-            runs.append(replace(run, health=STARTING if is_checked and not status.ready else ""))
+    if observed.is_empty:
+        for status in pods.container_statuses(pod.status):
+            run = as_reported(status)
+            if run is not None and run.state is State.RUNNING:
+                is_checked = stack_labels.health_check(pod, status.name) is not None
+                runs.append(replace(run, health=STARTING if is_checked and not status.ready else ""))
     sandbox = ObservedSandbox("", 0, ready=True, address=pod.status.pod_ip)
     return ObservedPod(observed.identity, (sandbox,), tuple(runs))
 

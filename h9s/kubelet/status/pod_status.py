@@ -54,11 +54,10 @@ def pod_status(
     working = [source.status(container) for container in pod.spec.containers]
     shutdown_reason = node_shutdown.failure_reason(pod, observed, sync_state, now)
     eviction = None if observed.running or pods.is_terminal(pod) else sync_state.eviction
-    phase = (
-        pods.FAILED
-        if shutdown_reason or eviction
-        else _phase(pod, observed, sync_state, preparing, working, now)
-    )
+    if shutdown_reason or eviction:
+        phase = pods.FAILED
+    else:
+        phase = _phase(pod, observed, sync_state, preparing, working, now)
     status = core_pb2.PodStatus(
         phase=phase,
         message=previous.message,
@@ -90,7 +89,8 @@ def pod_status(
     new_conditions = [*_conditions(pod, observed, sync_state, phase, preparing, working), *occasional]
     if eviction is not None:
         status.reason, status.message = EVICTED, eviction.message
-        new_conditions += [node_shutdown.disruption(eviction.message)] if eviction.is_disruption else []
+        if eviction.is_disruption:
+            new_conditions.append(node_shutdown.disruption(eviction.message))
     elif shutdown_reason:
         new_conditions.append(node_shutdown.set_failure(status, shutdown_reason))
     for condition in new_conditions:

@@ -12,9 +12,8 @@ import hashlib
 import os
 import re
 import shutil
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, closing, suppress
-from functools import partial
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
 
@@ -92,8 +91,10 @@ def measure(directory: Path) -> tuple[int, int]:
             for entry in entries:
                 with suppress(FileNotFoundError):
                     status = entry.stat(follow_symlinks=False)
-                    size, count = size + status.st_blocks * 512 // max(status.st_nlink, 1), count + 1
-                    waiting += [entry.path] if entry.is_dir(follow_symlinks=False) else []
+                    size += status.st_blocks * 512 // max(status.st_nlink, 1)
+                    count += 1
+                    if entry.is_dir(follow_symlinks=False):
+                        waiting.append(entry.path)
     return size, count
 
 
@@ -143,9 +144,11 @@ async def sha256(file: Path) -> str:
 async def _run(*command: str, beside: Path | None, pieces: AsyncIterator[bytes] | None = None) -> None:
     """Run a program that writes `beside`, and reads `pieces`. Any complaint is a failure: tar only warns of
     an attribute that it could not set. The program has ended when this returns or raises."""
-    check_space: Callable[[], None] = (
-        (lambda: None) if beside is None else partial(require_space, beside.parent)
-    )
+
+    def check_space() -> None:
+        if beside is not None:
+            require_space(beside.parent)
+
     check_space()
     if shutil.which(command[0]) is None:
         raise UnsupportedError(f"snapshots need GNU {command[0]}, which is not installed")

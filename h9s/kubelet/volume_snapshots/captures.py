@@ -274,7 +274,8 @@ class Captures:
     async def give_way(self) -> bool:
         """Free the disk before a pod is evicted, if need be by ending captures. Returns whether any copy
         went. Raises OSError."""
-        has_dropped = self._dropping.locked() | await self.sweep()
+        was_dropping = self._dropping.locked()
+        has_dropped = await self.sweep() or was_dropping
         if not self._in_use or not await in_thread(self._is_short):
             return has_dropped
         # One at a time: a capture with several copies must be cancelled only once.

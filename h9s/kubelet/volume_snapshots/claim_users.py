@@ -102,8 +102,9 @@ class ClaimUsers:
                 try:
                     async with self._limited(began, seconds if ids else None):
                         errors = await shielded(pausing)
-                        for error in filter(None, errors):
-                            raise error
+                        failure = next(filter(None, errors), None)
+                        if failure is not None:
+                            raise failure
                         yield freeze
                 finally:
                     # A pause that is still on its way must not arrive after the thaw.
@@ -180,10 +181,11 @@ class ClaimUsers:
             pod = self._context.desired.get(worker.uid)
             if pod is None or pod.metadata.HasField("deletion_timestamp") or pods.is_terminal(pod):
                 continue
-            for policy in {restart_policy(pod, each) for each in pod.spec.containers} - {"Always"}:
+            policies = {restart_policy(pod, each) for each in pod.spec.containers} - {"Always"}
+            if policies:
                 raise RefusedError(
                     f"pod {pod.metadata.name!r} uses claim {claim[1]!r} and might not start again "
-                    f"(restartPolicy {policy}): wait until it has finished, or delete it"
+                    f"(restartPolicy {min(policies)}): wait until it has finished, or delete it"
                 )
 
     def require_no_transfer(self, claim: ClaimKey) -> None:

@@ -53,7 +53,8 @@ class Deliveries:
             await cancel_and_wait(*earlier)
             await make(slot.directory)
 
-        slot.attempts.append(attempt := asyncio.create_task(take_over()))
+        attempt = asyncio.create_task(take_over())
+        slot.attempts.append(attempt)
         try:
             await asyncio.wait([attempt])
         finally:

@@ -207,8 +207,8 @@ class Jobs:
         if _inode(directory) != restore.status.inode:
             claim = restore.metadata.namespace, restore.spec.claim_name
             self._users.require_restartable(claim)
-            for mount in linux_mounts.mounts_below(directory):
-                raise RefusedError(f"the content cannot be replaced while {mount} is a mount point")
+            if mounts := linux_mounts.mounts_below(directory):
+                raise RefusedError(f"the content cannot be replaced while {mounts[0]} is a mount point")
             await self._make(content, restore, work)
             async with self._users.stopped(claim):
                 restore = await self._announce_replacement(restore, content)
@@ -253,10 +253,11 @@ class Jobs:
     async def _require_room_for_archive(self, restore: ClaimRestore, work: Path) -> None:
         volume = await self._volume(restore, restore.status.old_volume_name)
         async with self.opened(volume) as directory:
-            for mount in linux_mounts.mounts_below(directory) if host_folders.is_folder(volume) else ():
-                if mount != directory:
+            if host_folders.is_folder(volume):
+                mounts = [each for each in linux_mounts.mounts_below(directory) if each != directory]
+                if mounts:
                     raise RefusedError(
-                        f"{mount} is another file system, which a volume would replace with a copy"
+                        f"{mounts[0]} is another file system, which a volume would replace with a copy"
                     )
             size, _ = await in_thread(archives.measure, directory)
         try:

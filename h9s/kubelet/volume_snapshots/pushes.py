@@ -50,8 +50,8 @@ class Pushes:
         volume = await self._volume(claim)
         self._users.require_restartable(claim)
         async with self._opened(volume) as directory, self._work_directory(volume, directory) as work:
-            for mount in linux_mounts.mounts_below(directory):
-                raise RefusedError(f"the content cannot be replaced while {mount} is a mount point")
+            if mounts := linux_mounts.mounts_below(directory):
+                raise RefusedError(f"the content cannot be replaced while {mounts[0]} is a mount point")
             try:
                 await archives.unpack_stream(archive, work / "new", not replication.is_replicated(volume))
             except DiskFullError:

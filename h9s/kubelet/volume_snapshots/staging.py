@@ -99,7 +99,9 @@ class Stager:
 
     def require_room(self, archives: int) -> None:
         """Fail at once if a first copy, and so many archives of it, will not fit."""
-        times, disk = archives + (not self._has_reflinks), os.statvfs(self._home)
+        # With reflinks, the copy itself takes no room.
+        times = archives if self._has_reflinks else archives + 1
+        disk = os.statvfs(self._home)
         used = (disk.f_blocks - disk.f_bfree) * disk.f_frsize
         if not (self._content.exists() or self._reserve.is_left(self._home, times * used)):
             # It fails for files that go meanwhile, and counts the others.
@@ -216,7 +218,8 @@ class Stager:
         # A clone waits for the disk and sets the copy's times, so small files are rather compared.
         if self._has_reflinks and (size > _PIECE_BYTES or not (old_size or self._is_frozen)):
             if old_size:
-                os.ftruncate(target, old_size := 0)
+                old_size = 0
+                os.ftruncate(target, 0)
             if _clone(file, target):
                 return
         position = 0
@@ -224,7 +227,8 @@ class Stager:
             # This also waits for a buffered write that is under way.
             start = _seek(file, position, os.SEEK_DATA, size)
             if start > position and _seek(target, position, os.SEEK_DATA, size) < start:
-                os.ftruncate(target, old_size := position)
+                old_size = position
+                os.ftruncate(target, position)
             position = max(_seek(file, start, os.SEEK_HOLE, size), start + 1)
             for offset in range(start, min(position, size), _PIECE_BYTES):
                 length = min(_PIECE_BYTES, position - offset)
@@ -281,8 +285,13 @@ def remove(home: Path) -> None:
 
 def _remove_tree(path: str, *descriptors: int) -> None:
     """With programs, so that the caller needs no memory for it. Only root can empty a read-only folder."""
-    for command in ([["chmod", "-R", "u+rwX"]] if os.geteuid() else []) + [["rm", "-rf"]]:
-        done = subprocess.run([*command, "--", path], capture_output=True, pass_fds=descriptors, check=False)
+
+    def run(*command: str) -> subprocess.CompletedProcess[bytes]:
+        return subprocess.run([*command, "--", path], capture_output=True, pass_fds=descriptors, check=False)
+
+    if os.geteuid() != 0:
+        run("chmod", "-R", "u+rwX")
+    done = run("rm", "-rf")
     if done.returncode:
         raise OSError(errno.EIO, done.stderr.partition(b"\n")[0].decode(errors="replace"))
 
@@ -296,7 +305,8 @@ def _at(folder: int, name: str) -> str:
 
 
 def _joined(path: bytes, name: str) -> bytes:
-    if len(joined := path + os.fsencode(name)) > LONGEST_PATH_BYTES:
+    joined = path + os.fsencode(name)
+    if len(joined) > LONGEST_PATH_BYTES:
         raise OSError(errno.ENAMETOOLONG, f"the path is longer than {LONGEST_PATH_BYTES} bytes")
     return joined
 
@@ -381,7 +391,8 @@ def _copy_attributes(source: int | str, copy: int | str, seen: os.stat_result) -
     """Only those that differ. The owner comes first: a new one clears capabilities and setuid bits."""
     is_open = isinstance(copy, int)
     there = os.stat(copy, follow_symlinks=is_open)
-    if has_other_owner := (there.st_uid, there.st_gid) != (seen.st_uid, seen.st_gid):
+    has_other_owner = (there.st_uid, there.st_gid) != (seen.st_uid, seen.st_gid)
+    if has_other_owner:
         os.chown(copy, seen.st_uid, seen.st_gid, follow_symlinks=is_open)
     wanted, found = _extended_attributes(source), _extended_attributes(copy, is_open=is_open)
     if wanted != found:
@@ -417,7 +428,8 @@ def main(source: Path, home: Path, reserve: Reserve, archives: int) -> None:
             )
             result = error.errno or errno.EIO, f"{where}{error.strerror}"
         except sqlite3.Error as error:
-            result = errno.ENOSPC if error.sqlite_errorcode == sqlite3.SQLITE_FULL else errno.EIO, str(error)
+            is_full = error.sqlite_errorcode == sqlite3.SQLITE_FULL
+            result = (errno.ENOSPC if is_full else errno.EIO), str(error)
         finally:
             os.write(sys.stdout.fileno(), json.dumps(result).encode() + b"\n")
 

@@ -35,7 +35,8 @@ def main(seconds: float | None, notes: list[str], command: list[str]) -> None:
     for _ in range(_ATTEMPTS):
         if successes == _SUCCESSES or not any(map(os.path.exists, notes)):
             return
-        successes += subprocess.call(command) == 0
+        if subprocess.call(command) == 0:
+            successes += 1
         time.sleep(_ROUND_SECONDS)
 
 

@@ -110,12 +110,12 @@ async def lost_folders(objects: ObjectReader, pod: core_pb2.Pod) -> list[str]:
     start."""
     has_run = any(each.container_id for each in pod.status.container_statuses)
     created = pod.metadata.creation_timestamp.ToSeconds()
-    paths = [
-        host_folders.folder_of(claim)
-        for claim, found in await _ties(objects, pod)
-        if found is not None and (has_run or found.metadata.creation_timestamp.ToSeconds() < created)
-        if host_folders.is_folder(found)
-    ]
+    paths = []
+    for claim, found in await _ties(objects, pod):
+        if found is None or not host_folders.is_folder(found):
+            continue
+        if has_run or found.metadata.creation_timestamp.ToSeconds() < created:
+            paths.append(host_folders.folder_of(claim))
     return [path for path in paths if not await asyncio.to_thread(os.path.exists, path)]
 
 

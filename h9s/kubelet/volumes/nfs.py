@@ -220,7 +220,9 @@ class NfsMounts:
         if target.name not in os.listdir(target.parent):
             os.mkdir(target)
         if export.smb_login:
-            options = [*export.options, *["ro"] * export.read_only]
+            options = list(export.options)
+            if export.read_only:
+                options.append("ro")
             await self._run_helper("smb", export.source, str(target), *options, data=export.smb_login)
         else:
             await self._mount_nfs(export, target)

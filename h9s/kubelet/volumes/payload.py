@@ -115,9 +115,11 @@ def payload(
         for part in volume.projected.sources:
             if not part.HasField("service_account_token"):
                 found |= _of_projection(part, pod, referenced, allocatable, owner)
-            elif content := referenced.tokens.get(_spec_of(token := part.service_account_token)):
-                file = _token_file(content, token, pod, owner) if may_chown else File(content, owner.mode)
-                found[_checked(token.path)] = file
+            else:
+                token = part.service_account_token
+                if content := referenced.tokens.get(_spec_of(token)):
+                    file = _token_file(content, token, pod, owner) if may_chown else File(content, owner.mode)
+                    found[_checked(token.path)] = file
         return found
     except (InvalidError, VolumeError) as error:
         raise VolumeError(f"volume {volume.name!r}: {error.message}") from error

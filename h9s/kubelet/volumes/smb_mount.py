@@ -56,7 +56,10 @@ def request_for(source: str, options: Iterable[str]) -> Request:
     server, flags, rest = source.split("/")[2].strip("[]"), 0, []
     for option in options:
         if names := next((each for each in _FLAGS if option in each), None):
-            flags = flags | _FLAGS[names] if option == names[0] else flags & ~_FLAGS[names]
+            if option == names[0]:
+                flags |= _FLAGS[names]
+            else:
+                flags &= ~_FLAGS[names]
         elif option.startswith(("addr=", "ip=")):
             server = option.partition("=")[2]
         else:
