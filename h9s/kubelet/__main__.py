@@ -1,6 +1,6 @@
 """`howbelet`: runs the pods of one machine.
 
-When it stops, the pods keep running, and the next howbelet adopts them. SIGUSR1 tells it that the machine
+When it stops, the pods keep running, and the next howbelet takes them over. SIGUSR1 tells it that the machine
 shuts down: it ends all pods in order, so that others replace them on other nodes, and exits. With
 `--remove-pods` it instead stops and removes every pod of this node, and with `--cleanup` it removes its
 changes to the machine's network, and detaches its copies of replicated volumes; then it exits.
@@ -83,7 +83,7 @@ async def _run(arguments: Arguments) -> None:
     arguments.settings(arguments.address, has_docker=False)
     machine_shuts_down = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, machine_shuts_down.set)
-    # A supervisor may have blocked it until here, so that it is not lost.
+    # A supervisor may have blocked the signal until here, so that it is not lost.
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGUSR1})
     with _exclusive(arguments.data_dir):
         config = await _client_config(arguments)
@@ -179,7 +179,8 @@ async def _serve(
                     tasks.append(
                         group.create_task(ScrapeServer(client, reports.gzipped).run(scrapes), name="scrapes")
                     )
-                # A replaced server keeps its pods and volumes; another machine may have its name by now.
+                # A server that a restore has replaced keeps its pods and volumes, and does not follow the
+                # restore: another machine may have its name by now.
                 if config.ca and SERVER_LABEL not in settings.node_labels:
                     following = follow_restores(client, renewal, suspicion=transport.met_stranger)
                     tasks.append(group.create_task(following, name="restores"))

@@ -47,19 +47,20 @@ def default_node_name() -> str:
 
 
 def default_log_dir() -> str:
-    """Return where collectors look for logs, if this process may write there; else in the data directory."""
+    """Return the directory where collectors look for logs if this process may write there, or else one in the
+    data directory."""
     return "/var/log" if os.geteuid() == 0 and os.access("/var/log", os.W_OK) else "log"
 
 
 def _option(flag: str = "", **declaration: Any) -> Any:
-    """Return a field of `Arguments`, declared as for `click.Option`. Without `flag` it is named as the field
-    is."""
+    """Return a field of `Arguments`, declared as for `click.Option`. Without `flag`, the option is named
+    after the field."""
     return field(metadata={"flag": flag, "declaration": declaration})
 
 
 @dataclass(frozen=True)
 class Arguments:
-    """The command line: the field `data_dir` is the option `--data-dir`."""
+    """The values of the command line. For example, the field `data_dir` is the option `--data-dir`."""
 
     client_config: Path | None = _option(
         type=click.Path(path_type=Path, dir_okay=False),
@@ -262,12 +263,13 @@ class Arguments:
     )
 
     def effective_metrics_address(self) -> str:
-        """Return the address of the metrics server; by default the next port after the server's, on the
-        loopback address."""
+        """Return the address of the metrics server. The default is the loopback address, and the port after
+        the gRPC server's."""
         return self.metrics_address or f"127.0.0.1:{self.port + 1}"
 
     def effective_log_dir(self) -> Path | None:
-        """Return the absolute path under which the logs of containers are linked; None: nowhere."""
+        """Return the absolute path under which the logs of containers are linked, or None if they are not
+        linked."""
         return None if self.log_dir == "none" else self.data_dir.absolute() / self.log_dir
 
     def effective_address(self, config: ClientConfig) -> str:
@@ -307,7 +309,8 @@ class Arguments:
         )
 
     def image_gc(self, address: str) -> ImageGcPolicy:
-        """When images are removed from the node with this address. Raises UsageError."""
+        """Return the policy that says when images are removed from the node with this address. Raises
+        UsageError."""
         default = "pulled" if self._is_guest(address) else "all"
         return image_gc_policy(
             high=self.image_gc_high_threshold,
@@ -317,8 +320,8 @@ class Arguments:
         )
 
     def eviction(self, address: str) -> EvictionPolicy:
-        """Return what the node with this address keeps from pods, and when it evicts them. Raises
-        UsageError."""
+        """Return the policy that says what the node with this address keeps from pods, and when it evicts
+        them. Raises UsageError."""
         return eviction_policy(
             system_reserved=self.system_reserved,
             eviction_hard=self.eviction_hard,

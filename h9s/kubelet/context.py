@@ -1,4 +1,4 @@
-"""What the parts of one howbelet share."""
+"""What the parts of one howbelet share, and how they record events."""
 
 from __future__ import annotations
 
@@ -33,7 +33,8 @@ class PodEventRecorder(Protocol):
 
 @dataclass(frozen=True)
 class NodeContext:
-    """A part that needs several of these gets all of them."""
+    """The client, runtime, settings and pods of one howbelet. A part that needs several of these gets all of
+    them."""
 
     client: Client
     runtime: Runtime

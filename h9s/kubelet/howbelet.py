@@ -1,7 +1,7 @@
 """Starts and connects the howbelet's parts: one worker for each pod that the API or the runtime has.
 
-Does not depend on a specific runtime or transport. When it stops, all containers keep running; when it
-starts again, it adopts them.
+The howbelet does not depend on a specific runtime or transport. When it stops, all containers keep running.
+When it starts again, it takes them over.
 """
 
 from __future__ import annotations
@@ -107,12 +107,14 @@ class Howbelet:
         read_gauges: Callable[[], Reading] | None = None,
         disk: Executor | None = None,
     ) -> None:
-        """`network` connects the pods; None: the runtime does. `image_store` None: no image is pinned,
-        kept for a failover or removed.
-        `read_gauges` measures the machine; None: no pod is evicted. `disk` writes checkpoints and
-        saved logs, in order."""
+        """Build all parts of the howbelet.
+
+        `network` connects the pods; if it is None, the runtime does. Without `image_store`, no image is
+        pinned, kept for a failover or removed. `read_gauges` measures the machine; without it, no pod is
+        evicted. `disk` writes checkpoints and saved logs, in order.
+        """
         self._runtime, self._clock, self._settings = runtime, clock, settings
-        #: Set from when workers may run.
+        #: This is set once workers may run.
         self._loaded = asyncio.Event()
         self._has_compared = False
 
@@ -128,7 +130,7 @@ class Howbelet:
             has_known_status=self._has_known_status,
         )
         self.context = NodeContext(client, runtime, clock, data_dir, settings, self._recorder, self.desired)
-        # A thread of their own, since a user's search must not delay a checkpoint.
+        # Saved logs have a thread of their own, since a user's search must not delay a checkpoint.
         self._log_disk = disk or ThreadPoolExecutor(1, thread_name_prefix="saved logs")
         self.saved_logs = LogSaver(
             runtime,
@@ -148,7 +150,7 @@ class Howbelet:
         self._build_storage()
 
     def _build_node(self, network: PodNetwork | None) -> None:
-        """What the node says of itself, and what is measured on it."""
+        """Build the parts that report on the node and measure it."""
         context = self.context
         self._devices = DeviceManager(context, wake=self._on_reference_change, on_offer=self._on_node_change)
         self._engine = EngineWatch(context, self._pods, on_change=self._on_node_change)
@@ -166,7 +168,8 @@ class Howbelet:
         self.usage_history = UsageHistory(self._runtime, self._observed, clock=self._clock)
 
     def _build_network(self, network: PodNetwork | None) -> None:
-        """The cluster's ranges and names; with `network` also the ways to other nodes, and their probe."""
+        """Build the watches of the cluster's ranges and names. With `network`, also build what keeps and
+        probes the routes to other nodes."""
         client, data_dir, settings = self.context.client, self.context.data_dir, self._settings
         self._network = ClusterNetworkWatch(client, data_dir / "cluster-network")
         self._names = ClusterNamesWatch(
@@ -203,7 +206,7 @@ class Howbelet:
         self._node.annotations = lambda: {replication.NODE_OFFER: host.offer.annotation()}
 
     def _build_pod_inputs(self, *, connects: bool) -> None:
-        """What pods get from outside their specs."""
+        """Build the parts that provide what pods get from outside their specs."""
         client, data_dir, on_change = self.context.client, self.context.data_dir, self._on_reference_change
         self._objects = ObjectWatches(client, node_name=self._settings.node_name, on_change=on_change)
         self._tokens = ServiceAccountTokens(client, on_change=on_change)
@@ -280,7 +283,7 @@ class Howbelet:
             self._node.reporters.append(self._evictions.conditions)
 
     def _build_storage(self) -> None:
-        """The volumes of the built-in provisioner, and their snapshots."""
+        """Build the parts for the volumes of the built-in provisioner, and for their snapshots."""
         client, node_name = self.context.client, self._settings.node_name
         self.claim_users = ClaimUsers(self.context, self._workers.values)
         self._local_paths: LocalPathProvisioner | None = None
@@ -310,7 +313,8 @@ class Howbelet:
         return had_staging_copies or replication_gave_way
 
     async def image_id(self, uid: str, name: str) -> str:
-        """Return what the image name of a pod's container means now; see `IMAGE_ID_PATH`. Raises H9sError."""
+        """Return the id that the image name of a pod's container stands for now; see `IMAGE_ID_PATH`. Raises
+        H9sError."""
         name, pull = name.removesuffix(PULL_SUFFIX), name.endswith(PULL_SUFFIX)
         pod, worker = self.desired.get(uid), self._workers.get(uid)
         container = None if pod is None else container_roles.find(pod, name)
@@ -323,7 +327,7 @@ class Howbelet:
             return STILL_PULLING
 
     async def run(self, info: RuntimeInfo) -> NoReturn:
-        """Run until cancelled. `info`: the properties of the prepared runtime."""
+        """Run until cancelled. `info` has the properties of the prepared runtime."""
         with self._disk, self._log_disk:
             try:
                 await self._run_all(info)
@@ -388,7 +392,7 @@ class Howbelet:
         raise AssertionError("a howbelet does not end")
 
     def _capacity(self, info: RuntimeInfo) -> Allocatable:
-        """Return the machine's size as last measured: a container's can change."""
+        """Return the machine's size as last measured. It can change if the machine is a container."""
         levels = self._evictions.reading.levels if self._evictions is not None else {}
         sizes = {signal: level.capacity for signal, level in levels.items()}
         disk = sizes.get(Signal.NODE_BYTES, 0) // MI * MI
@@ -411,7 +415,8 @@ class Howbelet:
         self._pods.wake_all(self._workers)
 
     async def _run_snapshots(self, manager: VolumeSnapshotManager) -> NoReturn:
-        """Only pods that have a worker are frozen or stopped, so all of them get one first."""
+        """Run the manager of snapshots. Only pods that have a worker are frozen or stopped, so all of them
+        get one first."""
         await self._informer.synced.wait()
         self._pods.wake_all(self.desired.uids())
         assert self.storage is not None
@@ -420,7 +425,7 @@ class Howbelet:
 
     async def shut_down(self) -> None:
         """End all pods, because the machine shuts down. The node is not ready from now on, and takes no new
-        pods. Returns when nothing runs any more and the API knows it, or after the time that the settings
+        pods. Return when nothing runs any more and the API knows it, or after the time that the settings
         allow."""
         logger.info("the machine shuts down: ending all pods")
         message = "the machine shuts down: all pods end"
@@ -465,7 +470,8 @@ class Howbelet:
         self._node.refresh()
 
     def _on_image_loaded(self, name: str) -> None:
-        """Pods that have failed to pull it need not wait for their back-off."""
+        """Wake the pods that use a newly loaded image. Those that have failed to pull it need not wait for
+        their back-off."""
         for uid, worker in self._workers.items():
             if (pod := self.desired.get(uid)) is not None and uses_image(pod, name):
                 worker.references_changed()
@@ -508,7 +514,7 @@ class Howbelet:
                 if self.desired.complete:
                     wanted = self._workers.keys() | everything.keys() | self.desired.uids()
                     sweep_messages(self._pods.message_folder, wanted)
-                    # A task of its own: a slow disk must not delay the next comparison.
+                    # The sweep has a task of its own, so that a slow disk does not delay the next comparison.
                     if sweep is None or sweep.done():
                         sweep = group.create_task(self._run_options.sweep(wanted), name="sweep of volumes")
             await asyncio.sleep(pause)
@@ -526,7 +532,7 @@ class Howbelet:
         metrics.RUNNING_CONTAINERS.set(sum(len(containers) for containers in running))
 
     def known_pods(self) -> list[ObservedPod] | None:
-        """Return the last observed state of each pod; None until the runtime has listed them."""
+        """Return the last observed state of each pod, or None until the runtime has listed them."""
         return self._observed() if self._has_compared else None
 
     def _observed(self) -> list[ObservedPod]:

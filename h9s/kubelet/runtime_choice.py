@@ -42,9 +42,9 @@ class ChosenRuntime:
     reason: str
     #: Connects the pods; None: the runtime does.
     network: PodNetwork | None = None
-    #: None: the runtime has no images.
+    #: This is None if the runtime has no images.
     image_store: ImageStore | None = None
-    #: None: the kernel sets no limit for all pods together.
+    #: This is None if the kernel sets no limit for all pods together.
     pods_cgroup: PodsCgroup | None = None
 
 
@@ -61,11 +61,13 @@ async def open_runtime(
     pod_network: str = "auto",
     bounds_pods: bool = False,
 ) -> ChosenRuntime:
-    """Connect to the requested runtime. `auto`: the one that this node used before, since its pods are
-    there; at first, Docker if an engine answers. `pod_network`: who connects the pods, as
-    `--pod-network` says. `allow_cached_images`: see `Images`.
-    `engine_timeout_seconds`: how long to wait for an engine that has pods of this node; with 0, it has to
-    answer. Raises UsageError if what is needed is missing."""
+    """Connect to the requested runtime. Raises UsageError if what is needed is missing.
+
+    The wish `auto` is the runtime that this node used before, since its pods are there. At first it is
+    Docker, if an engine answers. `pod_network` says who connects the pods, as `--pod-network` does.
+    `allow_cached_images` is passed to `Images`. `engine_timeout_seconds` is how long to wait for an engine
+    that has pods of this node; with 0, it has to answer at once.
+    """
     address = engine_address or os.environ.get("DOCKER_HOST") or DEFAULT_ENGINE
     memory = data_dir / "runtime"
     before = memory.read_text(encoding="ascii").strip() if memory.exists() else ""
@@ -120,7 +122,7 @@ async def open_runtime(
 
 async def _await_engine(address: str, *, clock: Clock, seconds: float) -> str:
     """Wait until the engine answers, for `seconds` at most: when the machine starts, the howbelet may be
-    earlier. Returns why it does not answer; "" if it does."""
+    earlier. Return why it does not answer, or "" if it does."""
     engine, problem = DockerClient(address, clock=clock), ""
     try:
         async with time_limit(seconds):

@@ -16,13 +16,13 @@ from h9s.kubelet.probes.handlers import ProbedContainer, run_command
 from h9s.kubelet.runtime.interface import Runtime
 from h9s.syntax.durations import parse_duration
 
-#: A dump takes its time. Velero's hooks have Velero's default.
+#: The default timeouts. A database dump may take long. Velero's hooks have Velero's default.
 _OWN_TIMEOUT, _VELERO_TIMEOUT = "1h", "30s"
 _LONGEST_OUTPUT = 300
 
 
 class Hook(NamedTuple):
-    """One command. `annotation`: where it is from."""
+    """One command that runs before or after a backup. `annotation` names the annotation that asks for it."""
 
     annotation: str
     command: list[str]
@@ -32,13 +32,14 @@ class Hook(NamedTuple):
 
 
 def hook_of(pod: core_pb2.Pod, *, is_before: bool) -> Hook | None:
-    """Pure. Raises RefusedError for annotations that make no sense."""
+    """Return the hook that the pod asks for before or after a backup, if any. Raises RefusedError for
+    annotations that make no sense."""
     given = pod.metadata.annotations
     own, prefix = (
         (backups.BEFORE, backups.VELERO_BEFORE) if is_before else (backups.AFTER, backups.VELERO_AFTER)
     )
     if is_before and f"{prefix.removeprefix('pre.')}command" in given and f"{prefix}command" not in given:
-        # Velero's first spelling.
+        # Velero's first version of these annotations had no "pre.".
         prefix = prefix.removeprefix("pre.")
     script, text = given.get(own, ""), given.get(f"{prefix}command", "").strip()
     if not (script or text):
@@ -75,7 +76,8 @@ def hook_of(pod: core_pb2.Pod, *, is_before: bool) -> Hook | None:
 async def between_hooks(
     runtime: Runtime, pods: Sequence[core_pb2.Pod], warn: Callable[[str], None]
 ) -> AsyncIterator[None]:
-    """A pod's second command runs whenever its first has begun. Raises RefusedError."""
+    """Run the pods' first hooks before the block, and their second hooks after it. A pod's second hook runs
+    whenever its first has begun. Raises RefusedError."""
     hooks = [(pod, hook_of(pod, is_before=True), hook_of(pod, is_before=False)) for pod in pods]
     async with AsyncExitStack() as stack:
         for pod, before, after in hooks:

@@ -1,4 +1,5 @@
-"""The howbelet's service BackupJobs. A job is one call: nothing of it is stored, least of all its keys."""
+"""The howbelet's service BackupJobs. A job is one call. Nothing of it is stored, so its keys never reach the
+disk."""
 
 from __future__ import annotations
 
@@ -24,14 +25,15 @@ _REPORT_SECONDS = 1.0
 
 
 class BackupJobsServer(cluster_backups_pb2_grpc.BackupJobsServicer):
-    """`is_secure`: the port has TLS, and callers need a client certificate."""
+    """The gRPC service that runs backup jobs on this node. With `is_secure`, the port has TLS, and callers
+    need a client certificate."""
 
     def __init__(self, node: NodeStorage, *, is_secure: bool) -> None:
         self._node = node
         self._is_secure = is_secure
 
     def add_to(self, server: grpc.aio.Server) -> None:
-        """Serve there."""
+        """Add this service to the gRPC server."""
         cluster_backups_pb2_grpc.add_BackupJobsServicer_to_server(self, server)
 
     async def RunBackupJob(  # type: ignore[override]  # grpc.aio also takes coroutines that write
@@ -42,7 +44,7 @@ class BackupJobsServer(cluster_backups_pb2_grpc.BackupJobsServicer):
             job = await _next(requests)
             if self._is_secure:
                 require_apiserver(context, "run backup jobs")
-            # Before any pod is frozen.
+            # A missing restic must be noticed before any pod is frozen.
             require_program()
             await self._follow(job, requests, context)
         except OSError as error:

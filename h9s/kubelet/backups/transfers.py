@@ -53,7 +53,7 @@ class NodeStorage:
     volumes: VolumeManager
     images: LoadedImages
     jobs: Jobs
-    #: Until then, the node does not know which pods it would have to freeze.
+    #: This is set once the node knows which pods it would have to freeze.
     is_started: asyncio.Event = field(default_factory=asyncio.Event)
     scratch_locks: WeakValueDictionary[Path, asyncio.Lock] = field(default_factory=WeakValueDictionary)
 
@@ -67,7 +67,7 @@ class NodeStorage:
 
 
 class Transfers:
-    """Those of one call. `report` gets what the caller is told."""
+    """The uploads and downloads of one backup job. `report` is called with each response for the caller."""
 
     def __init__(
         self, node: NodeStorage, repository: Repository, report: Callable[[BackupJobResponse], None]
@@ -78,7 +78,8 @@ class Transfers:
         self.bytes_done = 0
 
     async def upload(self, job: BackupJobRequest.Upload) -> None:
-        """Report the parts when all have arrived. Only then is it certain that a capture has held."""
+        """Upload the job's parts, and report them when all have arrived. Only then is it certain that their
+        capture has held."""
         if job.parts[0].type == backups.IMAGE:
             store = self._node.images.store
             await self._store(job, job.parts, [store.path(part.name) for part in job.parts])
@@ -101,7 +102,8 @@ class Transfers:
         live = [part for part in job.parts if part not in captured]
         async with AsyncExitStack() as stack:
             if live and hooks:
-                # What the first command has written must stay until it is read.
+                # The hooks enclose the whole upload: what the first one has written must stay until it is
+                # read.
                 await stack.enter_async_context(hooks())
                 hooks = None
             if captured:
@@ -141,7 +143,8 @@ class Transfers:
         )
 
     async def _is_captured(self, part: BackupPart) -> bool:
-        """A stack's host folder is taken at one instant, as a claim is. A single file is only read."""
+        """Return whether the part is taken at one instant. That is so for a claim and for a stack's host
+        folder, unless they are read live. A single file is only read."""
         if part.live:
             return False
         if part.type == backups.CLAIM:
@@ -152,9 +155,10 @@ class Transfers:
             return await in_thread(folder.is_dir)
 
     async def _store_live(self, job: BackupJobRequest.Upload, part: BackupPart) -> None:
-        """Files may vanish meanwhile, but not because the whole folder is being removed."""
+        """Upload a folder while it is in use. Files may vanish meanwhile, but RefusedError is raised if the
+        whole folder is being removed."""
         async with self._opened(part) as folder:
-            # While it is open, no new folder can get its inode.
+            # While the folder is open, no new folder can get its inode.
             handle = await asyncio.to_thread(os.open, folder, os.O_PATH)
             try:
                 await self._store(job, [part], [folder], is_live=True)
@@ -162,7 +166,7 @@ class Transfers:
                     raise RefusedError(f"{folder} was removed or replaced while it was read")
             finally:
                 os.close(handle)
-        # A removal that has only begun shows in the objects.
+        # A removal that has only begun shows in the API's objects. These calls raise an error in that case.
         if part.type == backups.CLAIM:
             await self._volume(part)
         elif not part.source.ByteSize():
@@ -176,7 +180,8 @@ class Transfers:
         *,
         is_live: bool = False,
     ) -> None:
-        """One snapshot. A folder is named from its parent, or its own mode and owner would be lost."""
+        """Upload the paths as one restic snapshot, and note it in the parts. A folder is named from its
+        parent, or its own mode and owner would be lost."""
         first = parts[0]
         tag = "images" if first.type == backups.IMAGE else f"{first.namespace}/{first.name}"
         stored = await self._repository.back_up(
@@ -192,7 +197,7 @@ class Transfers:
         first.size_bytes, first.files, first.added_bytes = stored.size_bytes, stored.files, stored.added_bytes
 
     async def download(self, job: BackupJobRequest.Download) -> None:
-        """Nothing of it stays unless all has arrived."""
+        """Download the job's part to where it belongs. Nothing of it stays unless all has arrived."""
         part, images = job.part, self._node.images
         if part.path in ("", ".", "..") or "/" in part.path:
             raise RefusedError(f"{part.path!r} is not the name of a file")
@@ -218,7 +223,8 @@ class Transfers:
         await _sync(directory)
 
     async def _fill_folder(self, part: BackupPart) -> None:
-        """It is not h9s' own, so nothing in it is replaced."""
+        """Download the part into its folder, unless that has files. The folder is not h9s' own, so nothing in
+        it is replaced."""
         async with self._opened(part) as folder:
             if await asyncio.to_thread(_has_data, folder):
                 self._warn(f"{backups.part_name(part)} has files, and was left as it is")
@@ -236,7 +242,9 @@ class Transfers:
             await _sync(folder)
 
     async def _fetch(self, part: BackupPart, folder: Path, *, is_trial: bool = False) -> Path:
-        """It stops before the node would evict pods. Sparse files make the size no measure of that."""
+        """Download the part into `folder`, and return its path there. The download stops before the node
+        would evict pods. The free space is watched for that, because sparse files make the part's size no
+        measure."""
         only = part.path if part.type == backups.IMAGE else ""
         restoring = asyncio.create_task(
             self._repository.restore(
@@ -259,20 +267,21 @@ class Transfers:
 
     @asynccontextmanager
     async def _scratch(self, place: Path | None = None) -> AsyncIterator[Path]:
-        """An empty folder below `place`, which only root can enter. One job has it at a time."""
+        """Yield an empty folder below `place`, which only root can enter. One job at a time uses a place."""
         home = await in_thread(self._node.store.make_scratch) if place is None else place
         async with self._node.scratch_locks.setdefault(home, asyncio.Lock()):
             await _remove(home)
             await in_thread(partial(home.mkdir, 0o700, exist_ok=True))
             try:
-                # The restic of a howbelet that was killed may still write to an earlier one.
+                # Each job gets a new folder, since the restic of a killed howbelet may still write to an
+                # earlier one.
                 yield Path(await in_thread(partial(tempfile.mkdtemp, dir=home)))
             finally:
                 await _remove(home)
 
     @asynccontextmanager
     async def _opened(self, part: BackupPart) -> AsyncIterator[Path]:
-        """The folder itself that pods use."""
+        """Yield the folder of the part: the very one that pods use, and no copy."""
         source, volumes = part.source, self._node.volumes
         if part.type == backups.CLAIM:
             async with self._node.jobs.opened(await self._volume(part)) as folder:
@@ -321,7 +330,7 @@ async def _remove(folder: Path) -> None:
 
 
 async def _sync(path: Path) -> None:
-    """restic syncs nothing."""
+    """Flush the file system that has `path`, which restic does not do."""
     ended = await run_program(("sync", "--file-system", str(path)), seconds=_SYNC_SECONDS)
     if ended.code:
         raise RefusedError(ended.errors.strip())
@@ -339,7 +348,8 @@ def _way_to_leave_out(part: BackupPart) -> str:
 
 
 def _exists(path: Path) -> bool:
-    """Other errors than a missing path are raised, so that they keep their own message."""
+    """Return whether the path exists. Other errors than a missing path are raised, so that they keep their
+    own message."""
     try:
         path.stat()
     except (FileNotFoundError, NotADirectoryError):
@@ -352,8 +362,8 @@ def _leads_to(path: Path, handle: int) -> bool:
 
 
 def _has_keys(folder: Path, data_dir: Path, volumes: Path) -> bool:
-    """Return whether it is above or among h9s' own files. An installed machine and `h9s up` keep those of all
-    their programs beside the howbelet's."""
+    """Return whether the folder is above or among h9s' own files. An installed machine and `h9s up` keep
+    those of all their programs beside the howbelet's."""
     state = data_dir.resolve()
     if any(state.with_name(name).exists() for name in ("machine.yaml", "howbectl.yaml")):
         state = state.parent
@@ -373,7 +383,8 @@ def _has_data(path: Path) -> bool:
 
 
 def _move_entries(content: Path, folder: Path) -> None:
-    """`folder` may be a mount point, so it cannot be replaced."""
+    """Move the entries of `content` into `folder`, which gets its owner and mode. `folder` may be a mount
+    point, so it cannot be replaced."""
     status = content.stat()
     (folder / _UNFINISHED).touch()
     for entry in content.iterdir():

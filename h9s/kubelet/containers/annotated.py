@@ -1,4 +1,4 @@
-"""What the annotations of `h9s.api.stacks.stack_labels` ask for a container. Pure."""
+"""What the annotations of `h9s.api.stacks.stack_labels` ask for a container. The functions are pure."""
 
 from __future__ import annotations
 
@@ -14,8 +14,12 @@ T = TypeVar("T")
 
 
 def value_of(pod: core_pb2.Pod, container: core_pb2.Container, annotation: str) -> str:
-    """The whole pod's value is for `spec.containers` alone: the image of a helper may lack a user's name. An
-    init container may have one of its own; a container that is added for debugging has none."""
+    """Return the value of an annotation for one container, or "".
+
+    The value for the whole pod applies only to `spec.containers`, because the image of a helper may lack a
+    user's name. An init container may have a value of its own. A container that is added for debugging has
+    none.
+    """
     annotations = pod.metadata.annotations
     if not annotations or any(each.name == container.name for each in pod.spec.ephemeral_containers):
         return ""
@@ -26,7 +30,7 @@ def value_of(pod: core_pb2.Pod, container: core_pb2.Container, annotation: str) 
 
 
 def extras_of(pod: core_pb2.Pod, container: core_pb2.Container) -> container_extras.Extras:
-    """Raises InvalidError."""
+    """Return the container's ulimits, devices, tmpfs mounts and name servers. Raises InvalidError."""
     return container_extras.Extras(
         _entries(pod, container, stack_labels.ULIMITS, ",", container_extras.ulimit),
         _entries(pod, container, stack_labels.DEVICES, "\n", container_extras.device),
@@ -36,7 +40,7 @@ def extras_of(pod: core_pb2.Pod, container: core_pb2.Container) -> container_ext
 
 
 def groups_of(pod: core_pb2.Pod, container: core_pb2.Container) -> tuple[str, ...]:
-    """Names or numbers of further groups."""
+    """Return the names or numbers of the container's supplemental groups."""
     return _entries(pod, container, stack_labels.GROUPS, ",", str)
 
 
@@ -51,7 +55,7 @@ def gateway_names(pod: core_pb2.Pod) -> tuple[str, ...]:
 
 
 def _of_all(pod: core_pb2.Pod, annotation: str, read: Callable[[str], str]) -> tuple[str, ...]:
-    """For what the containers share."""
+    """Return the entries of all containers, each once. This is for settings that a pod's containers share."""
     containers = (*pod.spec.init_containers, *pod.spec.containers)
     entries: list[str] = []
     for container in containers:

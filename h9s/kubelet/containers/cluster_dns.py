@@ -45,7 +45,7 @@ def answers(address: str, domain: str, port: int = _PORT) -> bool:
 
 
 class Network(Protocol):
-    """The cluster's address ranges; see `ClusterNetworkWatch`."""
+    """The source of the cluster's address ranges. `ClusterNetworkWatch` implements it."""
 
     @property
     def spec(self) -> network_pb2.ClusterNetworkSpec | None:
@@ -54,7 +54,7 @@ class Network(Protocol):
 
     @property
     def answered(self) -> asyncio.Event:
-        """Set once the apiservers have answered."""
+        """An event that is set once the apiservers have answered."""
         ...
 
 
@@ -69,8 +69,8 @@ class ClusterNamesWatch:
         timeout_seconds: float,
         probe: Callable[[str, str], bool] = answers,
     ) -> None:
-        """`mark`: a file that exists once the DNS has answered on this node. `timeout_seconds`: how long
-        after the start pods wait for a DNS that may be starting too."""
+        """Create the watch. `mark` is a file that exists once the DNS has answered on this node.
+        `timeout_seconds` is how long after the start pods wait for a DNS that may be starting too."""
         self._network = network
         self._mark = mark
         self._timeout_seconds = timeout_seconds
@@ -80,7 +80,7 @@ class ClusterNamesWatch:
 
     @property
     def current(self) -> ClusterNames:
-        """What is known now."""
+        """The cluster's domain and DNS server, as far as they are known now."""
         spec = self._network.spec
         if spec is None:
             return ClusterNames()

@@ -1,4 +1,4 @@
-"""Computes the configuration of a sandbox or container from its pod's spec. Pure."""
+"""Computes the configuration of a sandbox or container from its pod's spec. The functions are pure."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def identity(pod: core_pb2.Pod) -> PodIdentity:
 
 
 def grace_seconds(pod: core_pb2.Pod) -> int:
-    """Return the grace period of its containers: the one of its deletion, else the one in its spec."""
+    """Return the grace period of the pod's containers: that of its deletion, or else the one in its spec."""
     own = _DEFAULT_GRACE_SECONDS
     if pod.spec.HasField("termination_grace_period_seconds"):
         own = pod.spec.termination_grace_period_seconds
@@ -49,12 +49,12 @@ def grace_seconds(pod: core_pb2.Pod) -> int:
 
 
 def spec_hash(container: core_pb2.Container) -> str:
-    """Identifies the spec that a container was created from."""
+    """Return a hash that identifies the spec that a container was created from."""
     return hashlib.sha256(container.SerializeToString(deterministic=True)).hexdigest()[:16]
 
 
 def size_of(resources: core_pb2.ResourceRequirements) -> Size:
-    """Return the size with these resources. Raises InvalidError if a quantity is none."""
+    """Return the size of a container with these resources. Raises InvalidError for an invalid quantity."""
     limits = resources.limits
     return Size(
         quantity.cpu_millis(resources.requests.get("cpu") or limits.get("cpu") or "0"),
@@ -71,14 +71,16 @@ def _pod_size(pod: core_pb2.Pod) -> Size | None:
 
 
 def _within(own: int, of_pod: int) -> int:
-    """A container has its pod's limit at most: programs that size themselves see only their own."""
+    """Return the lower of a container's limit and its pod's, where 0 means no limit. The container needs it
+    as its own, because programs that size themselves see only that."""
     if own and of_pod:
         return min(own, of_pod)
     return own or of_pod
 
 
 def _memory_request(pod: core_pb2.Pod, container: core_pb2.Container) -> int:
-    """With an equal share of what the pod requests beyond its containers."""
+    """Return the container's memory request, plus an equal share of what the pod requests beyond its
+    containers."""
     resources = container.resources
     own = quantity.byte_count(resources.requests.get("memory") or resources.limits.get("memory") or "0")
     if not (of_pod := pod.spec.resources.requests.get("memory")):
@@ -90,7 +92,7 @@ def _memory_request(pod: core_pb2.Pod, container: core_pb2.Container) -> int:
 def sandbox_config(
     pod: core_pb2.Pod, *, attempt: int, domain: str = etc_files.NO_NAMES.domain
 ) -> SandboxConfig:
-    """Return the sandbox's configuration. `domain`: the cluster's DNS domain."""
+    """Return the sandbox's configuration. `domain` is the cluster's DNS domain."""
     return SandboxConfig(
         pod=identity(pod),
         attempt=attempt,
@@ -178,7 +180,8 @@ def container_config(
 def _marked_for_filling(
     pod: core_pb2.Pod, container: core_pb2.Container, mounts: tuple[Mount, ...]
 ) -> tuple[Mount, ...]:
-    """Never a read-only one: the pod may have no right to write there."""
+    """Return the mounts, with those marked that an annotation wants filled from the image. A read-only mount
+    is never marked, because the pod may have no right to write there."""
     paths = stack_labels.container_annotation(
         pod.metadata.annotations, stack_labels.FILL_FROM_IMAGE, container.name
     )

@@ -1,5 +1,5 @@
 """Computes a container's environment variables from literals, ConfigMaps, Secrets, the pod's fields and
-resources, and the cluster's Services. Pure.
+resources, and the cluster's Services. The functions are pure.
 
 The rules are those of Kubernetes' kubelet: first Services, then `envFrom`, then `env`, each in order.
 Later ones override earlier ones, and may refer to them as `$(NAME)`.
@@ -25,7 +25,7 @@ V = TypeVar("V")
 
 @dataclass(frozen=True)
 class TokenSpec:
-    """Which token of its service account a pod asks for. `audience` "": the API's own."""
+    """A token of its service account that a pod asks for. An empty `audience` means the API's own."""
 
     audience: str
     expiration_seconds: int
@@ -42,7 +42,7 @@ class Referenced:
 
 @dataclass(frozen=True)
 class Environment:
-    """`warnings`: problems that the user should know."""
+    """The environment variables of a container, and the problems with them that the user should know."""
 
     variables: Mapping[str, str]
     warnings: tuple[PodWarning, ...] = ()
@@ -126,7 +126,7 @@ def _value(
     referenced: Referenced,
     allocatable: Allocatable,
 ) -> str | None:
-    """Return the value; None where it is optional and not there."""
+    """Return the value of a variable from its source, or None if that is optional and missing."""
     if source.HasField("config_map_key_ref"):
         config_map = referenced.config_maps.get(source.config_map_key_ref.name)
         return _entry("configmap", source.config_map_key_ref, None if config_map is None else config_map.data)
@@ -180,7 +180,8 @@ def _is_variable_name(name: str) -> bool:
 
 
 def _pieces(text: str) -> Iterable[tuple[str, str | None]]:
-    """(text as it is, None), and (reference as it stands, name) for each reference."""
+    """Yield the pieces of a text: (piece, None) for literal text, and (reference as written, name) for a
+    reference."""
     position = 0
     while (dollar := text.find("$", position)) >= 0:
         yield text[position:dollar], None

@@ -1,5 +1,5 @@
 """Generates /etc/hosts and /etc/resolv.conf for pods whose runtime does not, or that need more than it
-writes. Pure, except for reading the host's files and routes."""
+writes. The functions are pure, except for reading the host's files and routes."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ fe00::2\tip6-allrouters
 #: Names with fewer dots are looked up in the search domains first: `db.shop.svc` has two, names of ports have
 #: up to five.
 _NDOTS = "5"
-#: More are ignored by the usual resolvers.
+#: The usual resolvers ignore further servers.
 _MOST_SERVERS = 3
 
 
@@ -52,8 +52,8 @@ NO_NAMES = ClusterNames()
 def files(
     pod: core_pb2.Pod, *, pod_ip: str, names: ClusterNames = NO_NAMES, connected: bool = False
 ) -> dict[str, str]:
-    """Return the generated files, by path; the runtime provides those that are missing here. `connected`: the
-    howbelet connects pods that have their own network, and has to provide both files. Raises OSError,
+    """Return the generated files, by path; the runtime provides those that are missing here. `connected` is
+    the howbelet connects pods that have their own network, and has to provide both files. Raises OSError,
     InvalidError."""
     found = {}
     connected = connected and not pod.spec.host_network
@@ -96,7 +96,7 @@ def full_name(pod: core_pb2.Pod, *, domain: str = NO_NAMES.domain) -> str:
 
 
 def hosts(pod: core_pb2.Pod, *, pod_ip: str, machine: str = "", domain: str = NO_NAMES.domain) -> str:
-    """Return the content of /etc/hosts. `machine`: the host's own file, for pods that use the host's
+    """Return the content of /etc/hosts. `machine` is the host's own file, for pods that use the host's
     network."""
     lines = [machine.rstrip("\n") if machine else _LOCAL_HOSTS.rstrip("\n")]
     if pod_ip and not pod.spec.host_network:
@@ -149,8 +149,8 @@ def resolv_conf(pod: core_pb2.Pod, *, machine: str, names: ClusterNames = NO_NAM
 
 
 def _machine_address(pod_ip: str) -> str:
-    """Return the host's address towards the pod: that of its bridge. A node's own may be one of the
-    loopback."""
+    """Return the host's address towards the pod, which is that of its bridge. The node's own address would
+    not do, since it may be a loopback address."""
     return source_towards(pod_ip or "127.0.0.1", 9)
 
 
@@ -179,6 +179,6 @@ def _is_loopback(address: str) -> bool:
 
 
 def _read(path: str) -> str:
-    """Return a file of the host; "" if it does not exist."""
+    """Return the content of a file of the host, or "" if it does not exist."""
     file = Path(path)
     return file.read_text(encoding="utf-8", errors="replace") if file.exists() else ""

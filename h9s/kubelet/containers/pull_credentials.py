@@ -1,4 +1,5 @@
-"""Selects the registry logins for an image from a pod's imagePullSecrets. Pure; the rules are Kubernetes'."""
+"""Selects the registry logins for an image from a pod's imagePullSecrets. The functions are pure; the rules
+are Kubernetes'."""
 
 from __future__ import annotations
 

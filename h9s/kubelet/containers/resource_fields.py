@@ -1,4 +1,5 @@
-"""Computes the values of `resourceFieldRef`: limits and requests, divided and rounded up. Pure."""
+"""Computes the values of `resourceFieldRef`: limits and requests, divided and rounded up. The functions are
+pure."""
 
 from __future__ import annotations
 
@@ -30,8 +31,8 @@ def resource_value(
     selector: meta_pb2.ResourceFieldSelector,
     allocatable: Allocatable,
 ) -> str:
-    """Return the value in units of the selector's divisor. `container`: the one to use if the selector names
-    none. Raises InvalidError if there is no such container or resource."""
+    """Return the value in units of the selector's divisor. `container` is the one to use if the selector
+    names none. Raises InvalidError if there is no such container or resource."""
     owner = _owner(pod, container, selector.container_name)
     which, _, resource = selector.resource.partition(".")
     if which not in ("limits", "requests") or not _is_resource(resource):

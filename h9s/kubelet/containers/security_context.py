@@ -1,4 +1,4 @@
-"""Merges the securityContext of a pod and a container. Pure.
+"""Merges the securityContext of a pod and a container. The functions are pure.
 
 The container's settings override the pod's, as in Kubernetes. The runtime's defaults apply to all others.
 """
@@ -16,7 +16,7 @@ _MAX_ID_DIGITS = 10
 
 
 def security_of(pod: core_pb2.Pod, container: core_pb2.Container) -> Security:
-    """Return the settings of a container."""
+    """Return the container's security settings, merged with those of its pod."""
     shared, own = pod.spec.security_context, container.security_context
     capabilities = own.capabilities
     groups = [*shared.supplemental_groups]
@@ -42,8 +42,8 @@ def security_of(pod: core_pb2.Pod, container: core_pb2.Container) -> Security:
 
 
 def non_root_problem(security: Security, image_user: str) -> str:
-    """Return why a container with runAsNonRoot may not start, "" if it may. `image_user`: the image's user as
-    a name or number, optionally with `:group`, or empty."""
+    """Return why a container with runAsNonRoot may not start, or "" if it may. `image_user` is the image's
+    user as a name or number, optionally with `:group`, or empty."""
     if not security.non_root:
         return ""
     if security.user is not None:

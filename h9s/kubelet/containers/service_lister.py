@@ -27,7 +27,7 @@ _SAVE_SECONDS = 1.0
 
 
 class ServiceReader(Protocol):
-    """Where a starting container gets its Services."""
+    """The source from which a starting container gets its Services."""
 
     async def for_pod(self, pod: core_pb2.Pod) -> list[services_pb2.Service]:
         """Return the Services of the pod's namespace and of the namespace `default`, where the API's own
@@ -37,10 +37,11 @@ class ServiceReader(Protocol):
 
 
 class ServiceLister:
-    """Knows nothing before `run` or `restore`."""
+    """A cache of the cluster's Services. It knows none until `run` or `restore` is called."""
 
     def __init__(self, client: Client, folder: Path, *, on_known: Callable[[], None]) -> None:
-        """`on_known` is called once the Services are known, if `for_pod` has failed before."""
+        """Create the cache. `on_known` is called once the Services are known, if `for_pod` has failed
+        before."""
         self._file = ServicesFile(folder / "services")
         self._informers = SharedInformers(
             client, [services_pb2.Service], checkpoint=self._file, save_seconds=_SAVE_SECONDS
@@ -85,7 +86,7 @@ class ServiceLister:
 
     async def _await_sync(self) -> None:
         await self._informers.synced.wait()
-        # Also without any Service: the next process must know that there is none.
+        # An empty list is saved too: the next process must know that there is no Service.
         self._informers.save_soon()
         self._mark_known()
 

@@ -1,4 +1,4 @@
-"""Keeps the values of Secrets out of the reason why a container cannot start. Pure.
+"""Keeps the values of Secrets out of the reason why a container cannot start. The functions are pure.
 
 A runtime quotes the program that it cannot run, in its own way of escaping. Whoever may see the pod or its
 events would read that, so the whole reason is left out if the program's name may come from a Secret.

@@ -1,4 +1,4 @@
-"""Decides which devices a pod holds, and which of them each of its containers gets. Pure.
+"""Decides which devices a pod holds, and which of them each of its containers gets. The functions are pure.
 
 A pod holds as many devices as the scheduler has counted for it, from the start of its first container until
 it has ended. Each container has fixed positions among them. Containers that run at the same time never share
@@ -17,8 +17,11 @@ from h9s.syntax import quantity
 
 
 class Device(NamedTuple):
-    """`name`: the path that matched, or a GPU's UUID. `identity`: the same with links resolved. `group`:
-    whose members may use it; 0: none."""
+    """One device of the machine.
+
+    `name` is the path that matched, or a GPU's UUID. `identity` is the same with links resolved. `group` is
+    the group whose members may use the device, or 0 if there is none.
+    """
 
     name: str
     identity: str
@@ -26,7 +29,7 @@ class Device(NamedTuple):
 
 
 def positions(pod: core_pb2.Pod, resource: str) -> dict[str, range]:
-    """By container, the positions of its devices among those of the pod."""
+    """Return the positions of each container's devices among those of the pod, by the container's name."""
     found, taken = {}, 0
     for container in pod.spec.init_containers:
         found[container.name] = range(taken, taken + _count(container, resource))
@@ -41,10 +44,11 @@ def positions(pod: core_pb2.Pod, resource: str) -> dict[str, range]:
 def assign(
     held: Sequence[Device], *, count: int, needed: range, present: Sequence[Device], busy: Collection[str]
 ) -> list[Device] | None:
-    """Return the pod's `count` devices, of which those at the `needed` positions are present; None if there
-    are too few. `held`: what it has so far. `busy`: the identities of the devices of other pods.
+    """Return the pod's `count` devices, of which those at the `needed` positions are present, or None if
+    there are too few.
 
-    A device keeps its position while its name exists, so a container that restarts gets the same one.
+    `held` are the devices that the pod has so far, and `busy` the identities of those of other pods. A device
+    keeps its position while its name exists, so a container that restarts gets the same one.
     """
     if count > len(held) + len(present):
         return None
@@ -63,7 +67,7 @@ def assign(
 
 
 def variable_name(resource: str) -> str:
-    """Return the environment variable that tells a container its devices: `H9S_DEVICE_SERIAL`."""
+    """Return the environment variable that tells a container its devices, such as `H9S_DEVICE_SERIAL`."""
     return "H9S_DEVICE_" + re.sub(r"\W", "_", resource.removeprefix(devices.PREFIX)).upper()
 
 
@@ -71,7 +75,7 @@ def extended_capacity(
     stored: Mapping[str, str], present: Mapping[str, Sequence[Device]], retired: Collection[str]
 ) -> dict[str, str]:
     """Return the node's extended resources: its devices, and what others have put into its `stored` capacity.
-    `retired`: resources that the howbelet no longer offers."""
+    `retired` are the resources that the howbelet no longer offers."""
     others = {name: amount for name, amount in stored.items() if "/" in name and name not in retired}
     return others | {name: str(len(found)) for name, found in present.items()}
 

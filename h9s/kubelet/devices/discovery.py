@@ -21,7 +21,7 @@ _GPU = re.compile(r"\(UUID: (GPU-[\w-]+)\)")
 
 def find_device_files(patterns: Sequence[DevicePattern]) -> tuple[dict[str, list[Device]], set[str]]:
     """Return the devices by resource, and the matching paths that are no devices. A device that several paths
-    lead to belongs to the first. Blocks."""
+    lead to belongs to the first. The call blocks."""
     found: dict[str, list[Device]] = {resource: [] for resource, _ in patterns}
     seen: set[str] = set()
     others: set[str] = set()
@@ -31,7 +31,7 @@ def find_device_files(patterns: Sequence[DevicePattern]) -> tuple[dict[str, list
             try:
                 status = os.stat(real)
             except OSError:
-                # A link whose device is unplugged.
+                # This is a link whose device is unplugged.
                 continue
             if not (stat.S_ISCHR(status.st_mode) or stat.S_ISBLK(status.st_mode)):
                 others.add(path)

@@ -31,7 +31,8 @@ Devices: TypeAlias = dict[str, list[Device]]
 
 @dataclass(frozen=True)
 class Grant:
-    """What a container gets. Its own variables may refer to `variables`, and cannot change `enforced`."""
+    """The devices that a container gets, with their environment variables. The container's own variables may
+    refer to `variables`, and cannot change `enforced`."""
 
     devices: ContainerDevices = field(default_factory=ContainerDevices)
     variables: Mapping[str, str] = field(default_factory=dict)
@@ -39,13 +40,13 @@ class Grant:
 
 
 class DeviceManager:
-    """The devices of one node. Belongs to one event loop."""
+    """Finds the devices of one node, and grants them to containers. It belongs to one event loop."""
 
     def __init__(
         self, context: NodeContext, *, wake: Callable[[str], None], on_offer: Callable[[], None]
     ) -> None:
-        """`wake` is called with the uid of a pod that may get its devices now, `on_offer` when the result of
-        `capacity` may have changed."""
+        """Create the manager. `wake` is called with the uid of a pod that may get its devices now, `on_offer`
+        when the result of `capacity` may have changed."""
         self._context = context
         self._file = json_checkpoint(context.data_dir / "devices.json", _parse)
         self._patterns = context.settings.devices
@@ -58,22 +59,22 @@ class DeviceManager:
             self._offered.add(GPU)
         #: A resource is missing until its devices have been looked for.
         self._present: Devices = {}
-        #: `_known`: all resources that this node has ever offered. `_held`: by uid.
+        #: `_known` has all resources that this node has ever offered, and `_held` the devices of pods by uid.
         self._known, self._held = self._file.load() or (set(), {})
         self._waiting: set[str] = set()
         self._told: set[str] = set()
         self._lock = asyncio.Lock()
 
     def capacity(self, stored: Mapping[str, str]) -> dict[str, str]:
-        """Return the node's extended resources. `stored`: the capacity in its object."""
+        """Return the node's extended resources. `stored` is the capacity in its object."""
         return assignment.extended_capacity(stored, self._present, self._known - self._offered)
 
     def uids(self) -> set[str]:
-        """Return the pods that hold devices or wait for some."""
+        """Return the uids of the pods that hold devices or wait for some."""
         return self._held.keys() | self._waiting
 
     async def run(self) -> None:
-        """Follow the devices until cancelled. Returns at once if there can be none."""
+        """Follow the devices until cancelled. Return at once if there can be none."""
         if not self._offered <= self._known:
             self._known |= self._offered
             async with self._lock:
@@ -104,7 +105,7 @@ class DeviceManager:
         return Grant(ContainerDevices(files, gpus), variables, enforced)
 
     async def release(self, uid: str) -> None:
-        """Nothing of the pod runs or will run: its devices are free."""
+        """Free the devices of a pod of which nothing runs or will run."""
         self._waiting.discard(uid)
         if uid in self._held:
             async with self._lock:
@@ -115,13 +116,16 @@ class DeviceManager:
     # -- giving
 
     def _is_device(self, resource: str) -> bool:
-        """Other extended resources are only counted, by the scheduler."""
+        """Return whether a resource stands for devices. Other extended resources are only counted, by the
+        scheduler."""
         is_ours = resource in self._offered or resource in self._known
         return is_ours or resource == GPU or resource.startswith(PREFIX)
 
     async def _assign(self, pod: core_pb2.Pod, container: str, resources: Sequence[str]) -> Devices:
-        """Return all of the pod's devices or none: two pods that each held a part would wait for each
-        other."""
+        """Give the pod all of its devices, and return those of the container. Raises DeviceError.
+
+        The pod gets all or none, because two pods that each held a part would wait for each other.
+        """
         uid = pod.metadata.uid
         async with self._lock:
             before = self._held.get(uid, {})
@@ -145,7 +149,7 @@ class DeviceManager:
                 except OSError as error:
                     raise DeviceError(f"cannot record which devices the pod gets: {error}") from error
                 self._held[uid] = after
-                # It may have given one up.
+                # The pod may have given up a device that another one waits for.
                 self._waiting.discard(uid)
                 self._wake_waiting()
         return mine
@@ -216,7 +220,7 @@ class DeviceManager:
                 self._wake_waiting()
 
     def _announce(self, resource: str, before: Sequence[Device] | None, now: Sequence[Device]) -> None:
-        """One event for each change; at the start, only for what pods have lost meanwhile."""
+        """Record one event for each change. At the start, record only what pods have lost meanwhile."""
         holders = {one.name: uid for uid, held in self._held.items() for one in held.get(resource, ())}
         old = set(holders) if before is None else {one.name for one in before}
         new = {one.name for one in now}

@@ -1,5 +1,8 @@
-"""`stack_volumes.ARCHIVE` through the engine, which packs and unpacks inside the container's root: no link
-in an archive or a volume leads to the machine's files."""
+"""Carries out `stack_volumes.ARCHIVE` through the engine.
+
+The engine packs and unpacks inside the container's root, so no link in an archive or a volume leads to the
+machine's files.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,8 @@ _SYNC_SECONDS = 3600.0
 
 
 class DockerArchive:
-    """An `ExecSession`."""
+    """An `ExecSession` that lists, packs or unpacks the volumes of a container without running a program in
+    it."""
 
     def __init__(self, engine: DockerClient, container_id: str, verb: str, path: str = "") -> None:
         self._engine = engine
@@ -76,8 +80,11 @@ class DockerArchive:
 
     @asynccontextmanager
     async def _source(self) -> AsyncIterator[str]:
-        """The address of a container that has the path. The engine cannot read from one that has ended, once
-        any of its binds is gone, as that of the termination log is: a stand-in gets just this mount."""
+        """Yield the address of a container that has the path.
+
+        The engine cannot read from a container that has ended once any of its binds is gone, as that of the
+        termination log is. In that case, a stand-in container is created with just this mount.
+        """
         inspected = await self._engine.call("inspect_container", "GET", f"{self._address}/json")
         mount = next((m for m in inspected["Mounts"] if m["Destination"] == self._path), None)
         if inspected["State"]["Running"]:
@@ -88,7 +95,7 @@ class DockerArchive:
         name = f"{inspected['Name'].lstrip('/')}.archive"
         own = {"Type": mount["Type"], "Source": mount.get("Name") or mount["Source"], "Target": self._path}
         body = {"Image": pause_image.IMAGE, "NetworkDisabled": True, "HostConfig": {"Mounts": [own]}}
-        # A howbelet that was killed here has left one.
+        # A howbelet that was killed here may have left a container of this name.
         await force_remove(self._engine, name)
         try:
             await self._engine.call("archive", "POST", "/containers/create", query={"name": name}, body=body)
@@ -105,7 +112,8 @@ class DockerArchive:
             yield chunk
 
     async def _reachable_volumes(self) -> list[str]:
-        """Return where this machine has what is unpacked to. An engine on another machine is out of reach."""
+        """Return the folders of this machine into which the archive is unpacked. Those of an engine on
+        another machine are out of reach."""
         reachable = []
         for mount in await self._mounts():
             is_unpacked_to = posixpath.dirname(mount["Destination"]) == self._path
@@ -128,21 +136,22 @@ class DockerArchive:
         return 1 if self._code is None else self._code
 
     async def kill(self) -> None:
-        """Nothing runs but `output`."""
+        """Do nothing, because all the work is done in `output`."""
 
     async def close(self) -> None:
-        """Nothing is open but in `output`."""
+        """Do nothing, because `output` closes all that it opens."""
 
 
 async def _sync(volumes: list[str]) -> None:
-    """Whoever has pushed files may delete their own."""
+    """Flush the volumes to disk, because whoever has pushed files may delete the originals next."""
     for volume in volumes:
         if (await run_program(["sync", "--file-system", volume], seconds=_SYNC_SECONDS)).code:
             raise RuntimeFailureError("the files could not be written to the disk")
 
 
 def _names(volume: str) -> Generator[bytes, None, None]:
-    """Yield all below the folder, in pieces, as `END_OF_NAMES` describes it. No link is followed."""
+    """Yield the names of all that is below the folder, in pieces, as `END_OF_NAMES` describes. No link is
+    followed."""
     waiting, piece = [""], bytearray()
     try:
         while waiting:

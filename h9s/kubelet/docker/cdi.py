@@ -19,7 +19,7 @@ _NAME = re.compile(r"""\bname["']?\s*:\s*["']?(GPU-[\w-]+)""")
 
 
 def described_gpus(folders: Iterable[str]) -> set[str]:
-    """Return the UUIDs that are names of devices in the specifications in these folders. Blocks."""
+    """Return the UUIDs that are names of devices in the specifications in these folders. The call blocks."""
     found: set[str] = set()
     for folder in map(Path, folders):
         for file in (*folder.glob("*.yaml"), *folder.glob("*.json")):

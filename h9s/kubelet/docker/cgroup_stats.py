@@ -1,4 +1,4 @@
-"""Reads all that cgroup files tell about a container, version 1 and 2. Blocks.
+"""Reads all that cgroup files tell about a container, version 1 and 2. The functions block.
 
 Which files there are depends on the kernel's version and on the controllers that are enabled.
 """
@@ -44,7 +44,8 @@ def container_stats(
             found[container_id] = stats
         elif folders:
             uncounted[container_id] = process_id
-    # A Raspberry Pi comes without the memory controller, and eviction has to know the hog there too.
+    # A Raspberry Pi comes without the memory controller, and eviction has to know there too which pod uses
+    # the most.
     return (
         found | process_usage.stats(uncounted, process_usage.processes(reader.proc)) if uncounted else found
     )
@@ -60,7 +61,7 @@ def sandbox_interfaces(
             interfaces = counters.interfaces(reader.proc / str(process_id))
         except OSError:
             continue
-        # Checked afterwards: the pid may belong to another process by now.
+        # This is checked afterwards, because the pid may belong to another process by now.
         if reader.is_of(sandbox_id, process_id):
             found[sandbox_id] = interfaces
     return found
@@ -101,7 +102,8 @@ def _version_1(stats: ContainerStats, folders: Mapping[str, Path], devices: Path
 
 
 def _by_device(folder: Path | None, name: str) -> dict[str, Counter[str]]:
-    """Lines such as `8:0 Read 12`. The recursive file, which includes cgroups below, came with Linux 4.16."""
+    """Return the counts by device, from lines such as `8:0 Read 12`. The recursive file, which includes the
+    cgroups below, came with Linux 4.16."""
     found: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for words in _rows(folder, f"{name}_recursive") or _rows(folder, name):
         if len(words) == 3:
@@ -146,7 +148,7 @@ def _version_2(stats: ContainerStats, folder: Path, devices: Path) -> ContainerS
 
 
 def _device(devices: Path, number: str) -> str:
-    """/dev/sda for 8:0; the number itself if the device is gone."""
+    """Return the path of a device, such as /dev/sda for 8:0, or the number itself if the device is gone."""
     try:
         return f"/dev/{(devices / number).readlink().name}"
     except OSError:
@@ -154,7 +156,7 @@ def _device(devices: Path, number: str) -> str:
 
 
 def _rows(folder: Path | None, name: str) -> list[list[str]]:
-    """Return the words of each line; none if the file is missing."""
+    """Return the words of each line of a file. A missing file has no lines."""
     try:
         text = (folder / name).read_text(encoding="ascii") if folder is not None else ""
     except OSError:
@@ -167,7 +169,8 @@ def _figures(folder: Path | None, name: str) -> dict[str, int]:
 
 
 def _number(folder: Path | None, name: str, *, column: int = 0) -> int | None:
-    """None also for "max" and -1, which mean that there is no limit."""
+    """Return the number in a file, or None if there is none. That includes "max" and -1, which mean no
+    limit."""
     rows = _rows(folder, name)
     return int(rows[0][column]) if rows and rows[0][column].isdecimal() else None
 

@@ -21,8 +21,8 @@ class CgroupReader:
     mount: Path = Path("/sys/fs/cgroup")
 
     def samples(self, process_ids: Mapping[str, int]) -> dict[str, ContainerSample]:
-        """Return the usage of several containers, by id. Containers that cannot be read are left out. Blocks
-        for a while: the kernel computes the sums when the files are read."""
+        """Return the usage of several containers, by id. Containers that cannot be read are left out. The
+        call blocks for a while, because the kernel computes the sums when the files are read."""
         found = ((container, self.sample(container, process)) for container, process in process_ids.items())
         return {container: sample for container, sample in found if sample is not None}
 
@@ -34,7 +34,7 @@ class CgroupReader:
             return False
 
     def sample(self, container_id: str, process_id: int) -> ContainerSample | None:
-        """Return the usage of the container that has this main process; None where it cannot be read."""
+        """Return the usage of the container that has this main process, or None where it cannot be read."""
         try:
             folders = self.folders(container_id, process_id)
             if "cpuacct" in folders:
@@ -45,8 +45,8 @@ class CgroupReader:
             return None
 
     def folders(self, container_id: str, process_id: int) -> dict[str, Path]:
-        """Return the container's cgroup of each controller; "" is version 2's. None where it cannot be
-        found."""
+        """Return the folder of the container's cgroup for each controller that has one. The key "" is for
+        version 2."""
         try:
             groups = self._groups(process_id)
         except (OSError, ValueError):
@@ -58,7 +58,7 @@ class CgroupReader:
         }
 
     def _groups(self, process_id: int) -> dict[str, str]:
-        """Return the path of the process's cgroup, by controller; "" is version 2's."""
+        """Return the path of the process's cgroup, by controller. The key "" is for version 2."""
         found = {}
         for line in (self.proc / str(process_id) / "cgroup").read_text(encoding="ascii").splitlines():
             _, controllers, path = line.split(":", 2)
@@ -78,7 +78,7 @@ class CgroupReader:
 
 
 def _group_of(container_id: str, path: str) -> str:
-    """Return the container's own cgroup, which includes all cgroups below it; "" where the path does not
+    """Return the container's own cgroup, which includes all cgroups below it, or "" where the path does not
     contain the container."""
     names = path.split("/")
     depth = next((depth for depth, name in enumerate(names, 1) if container_id in name), 0)

@@ -73,7 +73,7 @@ class Response:
         return b"".join([piece async for piece in self.pieces()])
 
     async def pieces(self) -> AsyncGenerator[bytes, None]:
-        """Yield the body as it arrives; after an upgrade, all that the engine sends. Raises
+        """Yield the body as it arrives, or after an upgrade all that the engine sends. Raises
         RuntimeUnavailableError if the connection breaks."""
         read = self._http.read_body
         if self.status == 101:
@@ -87,7 +87,7 @@ class Response:
             raise RuntimeUnavailableError(f"the Docker Engine's answer is incomplete: {error}") from error
 
     async def json_lines(self) -> AsyncGenerator[dict[str, Any], None]:
-        """Yield the body as one JSON object per line."""
+        """Yield the JSON objects of a body that has one on each line."""
         rest = b""
         async for piece in self.pieces():
             *lines, rest = (rest + piece).split(b"\n")
@@ -96,15 +96,16 @@ class Response:
                     yield json.loads(line)
 
     async def frames(self) -> AsyncGenerator[ExecOutput, None]:
-        """Yield the frames of a body in which the engine multiplexes stdout and stderr: each has a header of
-        eight bytes."""
+        """Yield yield the frames of a body in which the engine multiplexes stdout and stderr: each has a
+        header of eight bytes."""
         async for together in self.frame_blocks():
             for frame in together:
                 yield frame
 
     async def frame_blocks(self) -> AsyncGenerator[list[ExecOutput], None]:
-        """Yield the same, with the frames that arrived together. Raises RuntimeFailureError where the engine
-        reports an error of its own in between, for example because it cannot read a log."""
+        """Yield the same as `frames`, in lists of the frames that arrived together. Raises
+        RuntimeFailureError where the engine reports an error of its own in between, for example because it
+        cannot read a log."""
         rest = b""
         async for piece in self.pieces():
             data, position = rest + piece, 0
@@ -127,17 +128,17 @@ class Response:
 
 
 class DockerClient:
-    """A client of one engine. Belongs to one event loop.
+    """A client of one engine. It belongs to one event loop.
 
     Raises RuntimeUnavailableError if the engine does not answer, GoneError if the container or image does
     not exist, and RuntimeFailureError with the engine's message for every other refusal.
     """
 
     def __init__(self, address: str, *, clock: Clock) -> None:
-        """`address`: `unix:///var/run/docker.sock` or `tcp://host:port`."""
+        """Create a client for `address`, such as `unix:///var/run/docker.sock` or `tcp://host:port`."""
         self.address = address
         self._clock = clock
-        #: Before each path: `/v1.41`. None: not connected yet.
+        #: What comes before each path, such as `/v1.41`. It is None until the client has connected.
         self._prefix: str | None = None
         #: Whether the engine could not ask containerd for its version at the last `connect`. Podman has none.
         self.misses_containerd = False
@@ -181,8 +182,8 @@ class DockerClient:
         query: Mapping[str, Any] | None = None,
         body: Mapping[str, Any] | bytes = b"",
     ) -> Any:
-        """Send a request and return the JSON of its answer; None if it is empty. `operation`: its name in
-        metrics. `body`: a mapping is sent as JSON.
+        """Send a request and return the JSON of its answer, or None if it is empty. `operation` is its name
+        in metrics. A `body` that is a mapping is sent as JSON.
 
         If the caller is cancelled, the request continues, and still counts towards the limit: newer engines
         abort an operation when the connection closes, and would leave a container half started.
@@ -221,7 +222,7 @@ class DockerClient:
         """Send a request and wait for the headers of a successful answer. The connection closes with the
         block.
 
-        `upgrade`: take the connection over as a raw stream in both directions. `body`: may be the
+        With `upgrade`, the connection is taken over as a raw stream in both directions. `body` may be the
         chunks of a tar archive, none of them empty.
         """
         target = self._target(path, query)
@@ -355,7 +356,8 @@ async def _send_chunks(connection: _Connection, chunks: AsyncIterable[bytes]) ->
     async for chunk in chunks:
         await connection.http.send(h11.Data(chunk))
         if connection.writer.is_closing():
-            # It unpacks the archive while it arrives. Its reason is lost with the connection.
+            # The engine unpacks the archive while it arrives. Its reason for stopping is lost with the
+            # connection.
             message = "the Docker Engine stopped reading the archive: it has stopped, or its disk is full"
             raise RuntimeUnavailableError(message)
 

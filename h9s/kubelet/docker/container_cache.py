@@ -38,7 +38,7 @@ _RUNNING = ("running", "paused")
 _START_SECONDS = 5.0
 #: After a delay, containerd first works off what has piled up.
 _BACKLOG_SECONDS = 10.0
-#: Requests the containers of all pods.
+#: In place of a uid, this requests the containers of all pods.
 _ALL_PODS = ""
 
 
@@ -68,12 +68,13 @@ class InspectedContainer:
 
     @property
     def is_running(self) -> bool:
-        """Whether it was running at that time, if only paused."""
+        """Whether it was running at that time. A paused container counts as running."""
         return self.status in _RUNNING
 
 
 class ContainerCache:
-    """The containers and sandboxes of one node. `remove` removes a container. Belongs to one event loop."""
+    """The containers and sandboxes of one node. `remove` removes a container. It belongs to one event
+    loop."""
 
     def __init__(
         self,
@@ -117,11 +118,11 @@ class ContainerCache:
         return {container_id: each for container_id, each in self._known.items() if each.is_running}
 
     def invalidate(self, container_id: str) -> None:
-        """Drop the cached inspection: the container has changed."""
+        """Drop the cached inspection of a container that has changed."""
         self._known.pop(container_id, None)
 
     def invalidate_all(self) -> None:
-        """Drop everything: events may have been missed."""
+        """Drop all cached inspections, because events may have been missed."""
         self._known.clear()
         self._starts.clear()
 
@@ -155,14 +156,14 @@ class ContainerCache:
         return True
 
     def forget_sandbox(self, sandbox_id: str) -> None:
-        """The sandbox was removed."""
+        """Forget a sandbox that was removed."""
         for uid, former in list(self._legacy.items()):
             former.discard(sandbox_id)
             if not former:
                 del self._legacy[uid]
 
     async def get_or_inspect(self, container_id: str) -> InspectedContainer:
-        """Return the cached inspection, else a new one. Raises GoneError."""
+        """Return the cached inspection, or else a new one. Raises GoneError."""
         return self._known.get(container_id) or await self.inspect(container_id)
 
     async def observe_pod(self, pod_uid: str) -> ObservedPod:
@@ -239,9 +240,10 @@ class ContainerCache:
         return health.TIMED_OUT in run.health_message and not was_unhealthy and not is_excused
 
     async def _is_held_up(self) -> bool:
-        """Return whether containerd, without which no check runs, is away or late. Waits for a frozen one."""
+        """Return whether containerd, without which no check runs, is away or late. If it is frozen, the call
+        waits for it."""
         began = self._clock.monotonic()
-        # For its version, the engine asks containerd.
+        # To answer with its version, the engine has to ask containerd.
         await self._engine.connect()
         is_late = self._engine.misses_containerd or self._clock.monotonic() - began > health.LATE_SECONDS
         if is_late:
@@ -255,8 +257,8 @@ class ContainerCache:
         return replace(run, health=verdict, health_message=message)
 
     async def _connect(self, inspected: Mapping[str, Any]) -> str:
-        """Connect a running sandbox to the pod network, if the howbelet does that. Returns why it failed,
-        "" if it did not."""
+        """Connect a running sandbox to the pod network, if the howbelet does that. Return why it failed, ""
+        if it did not."""
         address, state = engine_answers.address_of(inspected), inspected["State"]
         if self._network is None or address is None or not state["Running"]:
             return ""
@@ -269,8 +271,8 @@ class ContainerCache:
         return ""
 
     async def _get_legacy(self, sandbox_id: str) -> InspectedContainer | None:
-        """The cached inspection of a legacy sandbox is valid until an event for it arrives; every resync
-        compares it with the engine's list."""
+        """Return the inspection of a legacy sandbox, or None if it is gone. The cached one is valid until an
+        event for it arrives; every resync compares it with the engine's list."""
         known = self._known.get(sandbox_id)
         if known is not None and known.is_running:
             return known
@@ -283,7 +285,8 @@ class ContainerCache:
             return None
 
     async def _ask(self, uids: frozenset[str]) -> dict[str, Sequence[Mapping[str, Any]]]:
-        """One list request for all pods of a batch. The engine's filters select one pod or the whole node."""
+        """Return the engine's list entries by pod uid, with one request for all pods of a batch. The engine's
+        filters can select only one pod or the whole node."""
         one = next(iter(uids)) if len(uids) == 1 else _ALL_PODS
         label_filters = self._owner.filters() if one == _ALL_PODS else self._owner.pod_filters(one)
         listed: list[Mapping[str, Any]] = await self._engine.call(
@@ -319,7 +322,8 @@ class ContainerCache:
         self, entry: Mapping[str, Any], number: int, timeout: float | None
     ) -> InspectedContainer | None:
         """Return the inspection that belongs to a list entry: one made in the listed state, or after the list
-        request `number`. None if the container has gone, or is still starting after `timeout` seconds."""
+        request `number`. Return None if the container has gone, or is still starting after `timeout`
+        seconds."""
         start = self._starting.get(entry["Id"])
         if start is not None and not await is_set_within(start, timeout):
             return None
@@ -334,7 +338,7 @@ class ContainerCache:
 
 
 def _sandbox(inspected: Mapping[str, Any], problem: str) -> ObservedSandbox:
-    """Return a sandbox that is not connected is not ready."""
+    """Return the sandbox of an inspection. If `problem` says why it is not connected, it is not ready."""
     found = engine_answers.observed_sandbox(inspected)
     return replace(found, ready=False) if problem else found
 

@@ -1,5 +1,5 @@
-"""Creates containers so that they get the same on every engine, whatever its version and settings: open
-files, a whole log, readable volumes, GPUs that stay."""
+"""Creates containers so that they get the same on every engine, whatever its version and settings: enough
+open files, a whole log, readable volumes, and GPUs that stay."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _LOG_BUFFER = "max-buffer-size"
 
 
 class ContainerCreator:
-    """Belongs to one event loop."""
+    """Creates containers, and makes up for the differences between engines. It belongs to one event loop."""
 
     def __init__(self, engine: DockerClient, cache: ContainerCache, control_groups: CgroupReader) -> None:
         self._engine = engine
@@ -62,7 +62,7 @@ class ContainerCreator:
         return created
 
     def caveats(self, config: ContainerConfig) -> Iterator[str]:
-        """Yield what a container that was just created lacks on this engine, as texts for people."""
+        """Yield yield what a container that was just created lacks on this engine, as texts for people."""
         if self._drops_log_lines:
             yield (
                 "its log loses lines when it writes faster than Docker stores them: remove "
@@ -96,8 +96,12 @@ class ContainerCreator:
         return refusal
 
     async def _open_files(self, sandbox_id: str) -> tuple[int, int] | None:
-        """Return the soft and hard limit to ask for. None if the engine's `default-ulimits` decide, or if its
-        own hard limit, which the sandbox has inherited, cannot be seen from here: more may not start."""
+        """Return the soft and hard limit of open files to ask for.
+
+        Return None if the engine's `default-ulimits` decide. Also return None if the engine's own hard limit,
+        which the sandbox has inherited, cannot be seen from here, since a container that asks for more may
+        not start.
+        """
         sandbox = await self._cache.get_or_inspect(sandbox_id)
         if sandbox.has_open_files_limit:
             return None
@@ -117,7 +121,8 @@ class ContainerCreator:
         return max(soft, min(hard, _OPEN_FILES)), hard
 
     async def _has_cdi_for(self, gpus: tuple[str, ...]) -> bool:
-        """Looks each time, so that the advice in `caveats` works without a restart of the howbelet."""
+        """Return whether CDI describes all these GPUs. It looks each time, so that the advice in `caveats`
+        works without a restart of the howbelet."""
         self.info = await self._engine.call("info", "GET", "/info")
         try:
             self._cdi_gpus = await asyncio.to_thread(cdi.described_gpus, self.info.get("CDISpecDirs") or ())

@@ -20,8 +20,11 @@ _UPPER_DIRECTORY = re.compile(r"^\S+ \S+ \S+ / / .*[ ,]upperdir=([^,\n]+)", re.M
 
 
 async def disk_use(engine: DockerClient, pod: ObservedPod) -> dict[str, DiskUse]:
-    """By container id. Reads the directories where it may: the engine counts no inodes, and takes a sparse
-    file for full. Raises RuntimeFailureError."""
+    """Return the disk use of the pod's containers, by id. Raises RuntimeFailureError.
+
+    The directories are read directly where that is allowed, because the engine counts no inodes, and counts a
+    sparse file at its full size.
+    """
     found = {}
     for container in pod.containers:
         path = f"/containers/{container.id}/json"
@@ -36,7 +39,7 @@ async def disk_use(engine: DockerClient, pod: ObservedPod) -> dict[str, DiskUse]
 
 
 def _measure(inspected: Mapping[str, Any]) -> tuple[DiskUse, bool]:
-    """Return what can be read from here, and whether the layer is part of it."""
+    """Return the disk use that can be read from here, and whether the writable layer is part of it."""
     # The howbelet mounts by path: every volume is one that the image asks for, and goes with the container.
     folders = [mount["Source"] for mount in inspected.get("Mounts") or () if mount["Type"] == "volume"]
     if log := inspected.get("LogPath"):
@@ -47,8 +50,8 @@ def _measure(inspected: Mapping[str, Any]) -> tuple[DiskUse, bool]:
 
 
 def _layer(inspected: Mapping[str, Any]) -> str:
-    """Return the directory of the writable layer; "" if it is not known. With containerd's image store, only
-    the mounts of a running container tell."""
+    """Return the directory of the writable layer, or "" if it is not known. With containerd's image store,
+    only the mounts of a running container show it."""
     if layer := ((inspected.get("GraphDriver") or {}).get("Data") or {}).get("UpperDir"):
         return str(layer)
     process = Path("/proc", str(inspected["State"].get("Pid", 0)))

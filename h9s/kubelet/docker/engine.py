@@ -22,8 +22,8 @@ _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 class EngineMemory(NamedTuple):
-    """What a howbelet needs to start while the engine is away. `info`: as the engine gave it.
-    `connects_pods`: the howbelet does, not the engine."""
+    """What a howbelet needs to start while the engine is away. `info` is as the engine gave it.
+    `connects_pods` says that the howbelet connects pods, and not the engine."""
 
     boot_id: str
     info: Mapping[str, Any]
@@ -32,7 +32,7 @@ class EngineMemory(NamedTuple):
 
 
 def recall(file: Path) -> EngineMemory | None:
-    """Return what an earlier howbelet has saved; None if the machine has restarted since, so that no pod
+    """Return what an earlier howbelet has saved, or None if the machine has restarted since, so that no pod
     runs."""
     memory = _checkpoint(file).load()
     return memory if memory is not None and memory.boot_id == _boot_id() else None
@@ -47,7 +47,8 @@ def _boot_id() -> str:
 
 
 class DockerEngine:
-    """Belongs to one event loop."""
+    """The `Engine` of the Docker driver: it pings the engine, and finds and stops containers without it. It
+    belongs to one event loop."""
 
     def __init__(
         self,
@@ -58,7 +59,8 @@ class DockerEngine:
         memory_file: Path | None,
         connects_pods: bool,
     ) -> None:
-        """`reconnect` takes the place of a ping after one has failed: the engine may have been upgraded."""
+        """Create the engine. After a ping has failed, `reconnect` is called in place of the next one, because
+        the engine may have been upgraded."""
         self._client, self._cache, self._reconnect, self._file = client, cache, reconnect, memory_file
         self._connects_pods = connects_pods
         self.has_answered = True
@@ -87,9 +89,9 @@ class DockerEngine:
             await asyncio.to_thread(_checkpoint(self._file).try_save, self._saved, "the engine's properties")
 
     async def ping(self, *, thorough: bool = False) -> None:
-        # Unlike calls, neither request waits for its turn.
+        # Unlike `DockerClient.call`, neither of these requests waits for its turn.
         if thorough:
-            # For its version, the engine asks containerd.
+            # To answer with its version, the engine has to ask containerd.
             await self._client.connect()
             if self._client.misses_containerd:
                 raise RuntimeUnavailableError("the Docker Engine does not reach containerd")
@@ -115,7 +117,7 @@ class DockerEngine:
             while new:
                 for pid in new:
                     _send(pid, "SIGKILL")
-                # Again, for the children that were born meanwhile.
+                # Look again, for the children that were born meanwhile.
                 new = {each.pid for each in await _find(container_ids, pod_uid)} - pids
                 pids = pids | new
             return not found
@@ -139,7 +141,8 @@ async def _find(container_ids: Collection[str], pod_uid: str = "") -> list[Proce
 
 
 def _send(pid: int, name: str) -> None:
-    """`name`: as in an image's STOPSIGNAL, such as `SIGINT`, `int` or `2`."""
+    """Send a signal to a process. `name` is written as in an image's STOPSIGNAL, such as `SIGINT`, `int` or
+    `2`."""
     known = signal.Signals.__members__.get(f"SIG{name.upper().removeprefix('SIG')}", signal.SIGTERM)
     try:
         with suppress(ProcessLookupError):

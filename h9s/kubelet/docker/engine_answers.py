@@ -1,4 +1,4 @@
-"""What the engine's answers mean: inspections, times, the machine's information. Pure."""
+"""What the engine's answers mean: inspections, times, the machine's information. The functions are pure."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ _PODMAN_PROBLEM = "the engine is Podman, which h9s is not tested with: install D
 
 
 def address_of(inspected: Mapping[str, Any]) -> IPv4Interface | None:
-    """Return the address of a sandbox that the howbelet connects itself; None for any other."""
+    """Return the address of a sandbox that the howbelet connects itself, or None for any other."""
     text = inspected["Config"]["Labels"].get(labels.ADDRESS)
     return IPv4Interface(text) if text else None
 
 
 def host_ports_of(inspected: Mapping[str, Any]) -> tuple[HostPort, ...]:
-    """Return the host ports of such a sandbox."""
+    """Return the host ports of a sandbox that the howbelet connects itself."""
     address = address_of(inspected)
     texts = json.loads(inspected["Config"]["Labels"].get(labels.HOST_PORTS, "[]"))
     if address is None:
@@ -64,7 +64,7 @@ def identity_of(inspected: Mapping[str, Any]) -> PodIdentity:
 
 
 def observed_sandbox(inspected: Mapping[str, Any]) -> ObservedSandbox:
-    """Return an inspected sandbox."""
+    """Return the sandbox that an inspection describes."""
     is_legacy = inspected["Config"]["Labels"][labels.ROLE] == legacy_sandboxes.ROLE
     state = inspected["State"]
     own = address_of(inspected)
@@ -85,14 +85,16 @@ def observed_sandbox(inspected: Mapping[str, Any]) -> ObservedSandbox:
 
 
 def has_open_files_limit(inspected: Mapping[str, Any]) -> bool:
-    """Return an inspection also shows the engine's `default-ulimits`."""
+    """Return whether the container has a limit of open files. An inspection also shows one from the engine's
+    `default-ulimits`."""
     return any(limit["Name"] == "nofile" for limit in inspected["HostConfig"].get("Ulimits") or ())
 
 
 def observed_container(
     inspected: Mapping[str, Any], *, now: float = 0.0, held_up_until: float = 0.0
 ) -> ObservedContainer:
-    """Return an inspected container. The times are those of `health.verdict`."""
+    """Return the container that an inspection describes. `now` and `held_up_until` are passed to
+    `health.verdict`."""
     known, state = inspected["Config"]["Labels"], inspected["State"]
     created_at = seconds(inspected["Created"]) or 0.0
     where = _state(state)
@@ -120,7 +122,8 @@ def observed_container(
 
 
 def _exposed_ports(inspected: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return the lowest ones: an image can expose a range of thousands."""
+    """Return the lowest of the container's exposed ports, because an image can expose a range of
+    thousands."""
     ports = (each if "/" in each else f"{each}/tcp" for each in inspected["Config"].get("ExposedPorts") or ())
     return tuple(sorted(ports, key=lambda port: (port.index("/"), port))[:_MAX_EXPOSED_PORTS])
 
@@ -191,7 +194,7 @@ def uses_selinux(info: Mapping[str, Any]) -> bool:
 
 
 def live_restore_problem(info: Mapping[str, Any]) -> str:
-    """Return what to change so that containers keep running while the engine restarts; "" if they do."""
+    """Return what to change so that containers keep running while the engine restarts, or "" if they do."""
     # Podman has no engine that could restart.
     if info.get("LiveRestoreEnabled") or _is_podman(info):
         return ""
@@ -211,7 +214,7 @@ def is_in_swarm(info: Mapping[str, Any]) -> bool:
 
 
 def seconds(moment: str) -> float | None:
-    """Return a time of the engine in seconds since 1970; None for its zero time, year 1."""
+    """Return a time of the engine in seconds since 1970, or None for its zero time, year 1."""
     return None if moment.startswith("0001-") else parse_seconds(moment)
 
 
@@ -220,8 +223,8 @@ def _number(inspected: Mapping[str, Any], label: str) -> int:
 
 
 def container_sample(stats: Mapping[str, Any]) -> ContainerSample | None:
-    """Return the usage in a stats answer; None where the container does not run. The two cgroup versions use
-    different names for the cache that can be dropped."""
+    """Return the usage in a stats answer, or None where the container does not run. The two cgroup versions
+    use different names for the cache that can be dropped."""
     cpu = (stats.get("cpu_stats") or {}).get("cpu_usage") or {}
     memory = stats.get("memory_stats") or {}
     if "usage" not in memory or "total_usage" not in cpu:

@@ -1,4 +1,4 @@
-"""What the driver sends to the engine: the bodies and queries of its requests. Pure."""
+"""What the driver sends to the engine: the bodies and queries of its requests. The functions are pure."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def _with_address(body: dict[str, Any], config: SandboxConfig, address: IPv4Inte
 def container_body(
     config: ContainerConfig, *, owner: labels.Owner, node_memory_bytes: int = 0, may_protect: bool = False
 ) -> dict[str, Any]:
-    """Return the body that creates a container. `may_protect`: see `container_score`."""
+    """Return the body that creates a container. `may_protect` is passed to `container_score`."""
     sandbox = f"container:{config.sandbox_id}"
     host_config: dict[str, Any] = {
         "NetworkMode": sandbox,
@@ -151,18 +151,18 @@ def size_settings(size: Size) -> dict[str, int]:
 
 
 def cpu_shares(size: Size) -> int:
-    """Its weight when processors are short."""
+    """Return the container's weight when processors are short."""
     return min(max(size.cpu_request_millis * 1024 // 1000, _MINIMUM_CPU_SHARES), _MAXIMUM_CPU_SHARES)
 
 
 def cpu_quota(size: Size) -> int:
-    """Return the microseconds that it may use in each period; 0: all."""
+    """Return the microseconds of CPU time that the container may use in each period, or 0 for no limit."""
     quota = size.cpu_limit_millis * CPU_PERIOD_MICROSECONDS // 1000
     return max(quota, _MINIMUM_CPU_QUOTA_MICROSECONDS) if quota else 0
 
 
 def memory_limit(size: Size) -> int:
-    """In bytes; 0: none."""
+    """Return the container's memory limit in bytes, or 0 for no limit."""
     return max(size.memory_limit_bytes, _MINIMUM_MEMORY_BYTES) if size.memory_limit_bytes else 0
 
 
@@ -203,11 +203,12 @@ def _add_extras(host_config: dict[str, Any], extras: Extras) -> None:
 
 
 def _mount(mount: Mount) -> dict[str, Any]:
-    """Use `Mounts`, not the older `Binds`, which creates a missing source directory.
+    """Return an entry of `Mounts`. The older `Binds` is not used, because it creates a missing source
+    directory.
 
-    "private" is the engine's default, except for its own directories, where it refuses that value: so it
-    is never sent. Mounts below a read-only mount keep their own mode, as in Kubernetes; engines from
-    version 25 on need to be told, older ones do nothing else.
+    "private" is never sent. It is the engine's default, except for its own directories, where it refuses that
+    value. Mounts below a read-only mount keep their own mode, as in Kubernetes. Engines from version 25 on
+    need to be told so, and older ones always do that.
     """
     options: dict[str, Any] = {} if mount.propagation == "private" else {"Propagation": mount.propagation}
     if mount.read_only:
@@ -261,7 +262,7 @@ def host_settings(security: Security) -> dict[str, Any]:
 
 
 def user_of(security: Security, *, image_user: str) -> str:
-    """`user`, `user:group`, or "" for the image's own user. A group alone is combined with the image's
+    """Return `user`, `user:group`, or "" for the image's own user. A group alone is combined with the image's
     user, which is root if the image (`image_user`) names none."""
     if security.user is None and security.group is None:
         return security.named_user

@@ -42,7 +42,8 @@ class HijackedSession(ABC):
         connection: AsyncExitStack,
         response: Response,
     ) -> None:
-        """`tty`: the program has a terminal. `connection` is closed with the session."""
+        """Create the session. `tty` says that the program has a terminal. `connection` is closed with the
+        session."""
         self._engine = engine
         self._container_id = container_id
         self._tty = tty
@@ -55,7 +56,8 @@ class HijackedSession(ABC):
         """Return when the program has ended, even if its stream is still open."""
 
     async def output(self) -> AsyncGenerator[ExecOutput, None]:
-        """The engine may keep the stream of an ended program open, so the program's state is polled too."""
+        """Yield the program's output until it ends. The engine may keep the stream of an ended program open,
+        so the program's state is polled too."""
         end = asyncio.create_task(self._wait_for_end())
         try:
             async with aclosing(self._stream()) as pieces:
@@ -98,7 +100,7 @@ class HijackedSession(ABC):
 
 
 async def _state_of(engine: DockerClient, container_id: str) -> dict[str, Any] | None:
-    """Return the container's state; None where the container is gone."""
+    """Return the container's state, or None where the container is gone."""
     try:
         return dict((await engine.call("inspect", "GET", f"/containers/{container_id}/json"))["State"])
     except GoneError:
@@ -192,11 +194,12 @@ class DockerExec(HijackedSession):
                 return
 
     async def _wait_for_end(self) -> None:
-        """The engine can lose track of a command, so the process is watched too, if it is on this machine.
+        """Return when the command has ended. The engine can lose track of a command, so the process is
+        watched too, if it is on this machine.
 
-        It loses the stream of a process that shares another container's PID namespace when the process's own
-        container ends. And containerd can miss an exit: a command that ends during a pause stays on its list,
-        and takes the exit of a later one that gets the same pid.
+        The engine loses the stream of a process that shares another container's PID namespace when the
+        process's own container ends. And containerd can miss an exit: a command that ends during a pause
+        stays on its list, and takes the exit of a later one that gets the same pid.
         """
         is_within_reach = False
         polls_since_exit = 0
@@ -222,12 +225,13 @@ class DockerExec(HijackedSession):
         self._is_exit_missed = True
 
     async def _main_process(self) -> int:
-        """Return the pid of its container's own program; 0 if the engine knows that this has ended."""
+        """Return the pid of the container's own program, or 0 if the engine knows that it has ended."""
         state = await _state_of(self._engine, self._container_id)
         return 0 if state is None else int(state["Pid"])
 
     async def _inspect(self) -> dict[str, Any] | None:
-        """None where the engine does not know the command any more, as after the end of its container."""
+        """Inspect the command. Return None if the engine does not know it any more, as after the end of its
+        container."""
         try:
             inspected = await self._engine.call("exec_inspect", "GET", f"/exec/{self._id}/json")
         except GoneError:
@@ -272,7 +276,8 @@ class DockerExec(HijackedSession):
             return False
 
     async def kill(self) -> None:
-        """The engine cannot kill a command. The howbelet can, on the engine's machine and as root."""
+        """Kill the command's processes directly, since the engine cannot. Raises RuntimeFailureError if they
+        still run, as they do unless the howbelet is root on the engine's machine."""
         try:
             # A command that has not started yet could not be killed, and would run later.
             async with time_limit(_LONGEST_START_SECONDS):
@@ -295,8 +300,8 @@ class DockerExec(HijackedSession):
             )
 
     async def _is_running_elsewhere(self) -> bool:
-        """Return whether it still runs, in a container on another machine. The engine's word is not enough:
-        it may learn of an end seconds later."""
+        """Return whether the command still runs, in a container on another machine. The engine's word is not
+        enough: it may learn of an end seconds later."""
         inspected = await self._inspect()
         if inspected is None or not inspected["Running"]:
             return False
@@ -321,13 +326,14 @@ def _is_in(pid: int, container_id: str) -> bool:
 
 
 class DockerAttach(HijackedSession):
-    """A container's own program. Its input ends with this session if the container has `stdinOnce`."""
+    """A session that is attached to a container's own program. The program's input ends with this session if
+    the container has `stdinOnce`."""
 
     @classmethod
     async def start(
         cls, engine: DockerClient, container_id: str, options: AttachOptions, *, tty: bool
     ) -> DockerAttach:
-        """`tty`: the container has a terminal."""
+        """Attach to the container's program. `tty` says that the container has a terminal."""
         query = {
             "stream": "1",
             "stdout": "1",
@@ -345,7 +351,7 @@ class DockerAttach(HijackedSession):
         return session
 
     async def started(self) -> None:
-        """It runs already."""
+        """Return at once, because the program runs already."""
 
     async def _wait_for_end(self) -> None:
         while True:
@@ -365,4 +371,4 @@ class DockerAttach(HijackedSession):
         return EXIT_KILLED if state is None else int(state["ExitCode"])
 
     async def kill(self) -> None:
-        """Does nothing: the program belongs to the pod."""
+        """Do nothing, because the program belongs to the pod."""

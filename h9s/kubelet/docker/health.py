@@ -1,4 +1,4 @@
-"""An image's health check, which the engine runs. Pure."""
+"""An image's health check, which the engine runs. The functions are pure."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def is_engine_failure(message: str) -> bool:
 
 
 def request(settings: Mapping[str, int] | None) -> dict[str, Any]:
-    """Return a new container's `Healthcheck`. The engine takes from the image what is left out or 0."""
+    """Return the `Healthcheck` of a new container. The engine takes from the image what is left out or 0."""
     if settings is None:
         return {"Test": ["NONE"]}
     durations = {field: settings.get(name, 0) * 10**9 for name, field in _DURATIONS.items()}
@@ -41,9 +41,12 @@ def request(settings: Mapping[str, int] | None) -> dict[str, Any]:
 
 
 def verdict(inspected: Mapping[str, Any], *, now: float = 0.0, held_up_until: float = 0.0) -> tuple[str, str]:
-    """Return the health of a running container, "" if it has no check, and why it is unhealthy. The engine's
-    own status would not do: a pause makes it unhealthy, whatever the checks have said. `now`: the time of the
-    inspection, in seconds since 1970. `held_up_until`: the timeouts of earlier checks are excused."""
+    """Return the health of a running container ("" if it has no check), and why it is unhealthy.
+
+    The engine's own status would not do: a pause makes it unhealthy, whatever the checks have said. `now` is
+    the time of the inspection, in seconds since 1970. The timeouts of checks that began before
+    `held_up_until` are excused.
+    """
     health = inspected["State"].get("Health")
     if not health:
         return "", ""
@@ -64,8 +67,8 @@ def verdict(inspected: Mapping[str, Any], *, now: float = 0.0, held_up_until: fl
 def _have_run(
     log: Sequence[Mapping[str, Any]], settings: Mapping[str, Any], now: float, held_up_until: float
 ) -> list[bool]:
-    """For each check, whether its result is the container's doing. The engine may count the time that it
-    needs to start a check towards the timeout. It is then often late in ending it."""
+    """Return for each check whether its result is the container's doing. The engine may count the time that
+    it needs to start a check towards the timeout. It is then often late in ending it."""
     timeout, interval = (settings.get(key, 0) / 10**9 or _DEFAULT_SECONDS for key in ("Timeout", "Interval"))
     found = []
     for check, following in zip_longest(log, log[1:]):

@@ -20,7 +20,7 @@ _LOAD_SECONDS = 3600.0
 
 
 class DockerImageLoader:
-    """An `ImageLoader`."""
+    """The `ImageLoader` of the Docker driver."""
 
     def __init__(self, engine: DockerClient) -> None:
         self._engine = engine
@@ -47,7 +47,7 @@ class DockerImageLoader:
             raise
         except (RuntimeFailureError, ValueError) as error:
             raise RuntimeFailureError(f"the Docker Engine rejected it: {error}") from error
-        # "Loaded image ID: sha256:..."
+        # The engine says "Loaded image ID: sha256:...".
         found = DIGEST.search(output)
         if found is None:
             raise RuntimeFailureError(f"the Docker Engine does not say which image it has loaded: {output!r}")

@@ -20,7 +20,7 @@ _CONTAINERD_ROOT = "/var/lib/containerd"
 
 
 class DockerImageStore:
-    """Implements `ImageStore`."""
+    """The `ImageStore` of the Docker driver."""
 
     def __init__(self, engine: DockerClient, images: Images) -> None:
         self._engine = engine
@@ -51,10 +51,10 @@ class DockerImageStore:
         return found
 
     async def remove(self, image: StoredImage) -> None:
-        """By its id alone, the engine removes an image with several names only by force, and then also from
-        under a stopped container."""
+        """Remove an image, its names first. By its id alone, the engine removes an image with several names
+        only by force, and then even if a stopped container uses it."""
         with suppress(GoneError):
-            # The names that it has now: a tag may have moved to a newer image.
+            # Ask for the names that the image has now, since a tag may have moved to a newer image.
             now = await self._engine.call("inspect_image", "GET", f"/images/{image.id}/json")
             for name in (*(now.get("RepoTags") or ()), *(now.get("RepoDigests") or ())):
                 await self._remove_name(name)

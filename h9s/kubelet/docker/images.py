@@ -57,7 +57,8 @@ _UNREACHABLE = re.compile(
     r"|(?:: |unexpected )EOF$",
     re.IGNORECASE,
 )
-#: The same if it answers with 429 or 5xx, which says nothing about the image or the login.
+#: The engine's messages if a registry answers with 429 or 5xx, which says nothing about the image or the
+#: login.
 _OVERLOADED = re.compile(
     r"toomanyrequests|\b429 Too Many Requests|HTTP (?:429|5\d\d) response|status(?: code)?:? (?:429|5\d\d)\b"
     r"|\b5\d\d (?:Internal Server Error|Bad Gateway|Service Unavailable|Gateway Time-?out)",
@@ -83,14 +84,15 @@ class RegistryUnreachableError(RegistryDownError):
 
 
 class BrokenPullError(RegistryDownError):
-    """The registry has begun to send a newer image."""
+    """The registry has begun to send a newer image, and has then stopped."""
 
 
 class Images:
     """The images of one engine. Concurrent pulls of the same image are one pull."""
 
     def __init__(self, engine: DockerClient, *, clock: Clock, allow_cached: bool = False) -> None:
-        """`allow_cached`: if a registry cannot be reached, use the image that is on this machine."""
+        """Create the puller. With `allow_cached`, the image on this machine is used if its registry cannot be
+        reached."""
         self._engine = engine
         self._clock = clock
         self._allow_cached = allow_cached
@@ -110,8 +112,8 @@ class Images:
     async def ensure(
         self, image: str, pull_policy: str, logins: Sequence[Login] = (), *, fallback: Image | None = None
     ) -> Image:
-        """Return the image, by its pull policy. `fallback` serves if the registry is down. Raises
-        ImagePullError."""
+        """Return the image, after pulling it if its pull policy says so. `fallback` serves if the registry is
+        down. Raises ImagePullError."""
         before = await self._find_valid(image)
         if pull_policy == "Never" and before is None:
             raise ImagePullError(
@@ -147,7 +149,7 @@ class Images:
             return replace(spare, warning=warning)
 
     async def pull(self, image: str, logins: Sequence[Login]) -> Image:
-        """Return what the name means in its registry now. Raises ImagePullError."""
+        """Pull and return the image that the name stands for in its registry now. Raises ImagePullError."""
         before = await self._find_valid(image)
         try:
             return await self._pulled(image, before, logins, _TIMEOUT_SECONDS)
@@ -204,7 +206,8 @@ class Images:
 
     async def _pull(self, image: str, logins: tuple[Login, ...], *, timeout: float) -> None:
         """Pull the image, or wait for a pull in progress. Raises RuntimeFailureError with the reason."""
-        # Not every pod may pull the image, or can wait as long.
+        # Pods share a pull only if their logins and timeouts match: not every pod may pull the image, or can
+        # wait as long.
         key = image, logins, timeout
         task = self._pulls.get(key)
         if task is None:
@@ -251,7 +254,8 @@ class Images:
         registry, repository, tag = parse_reference(image)
         query = {"fromImage": repository, "tag": tag}
         stall = _URGENT_STALL_SECONDS if timeout == _URGENT_SECONDS else _STALL_SECONDS
-        #: By layer. With containerd's image store, the engine repeats its lines while nothing comes.
+        #: The last progress of each layer. With containerd's image store, the engine repeats its lines while
+        #: nothing comes.
         last_lines: dict[str, object] = {}
         try:
             async with time_limit(timeout) as limit:
@@ -279,7 +283,8 @@ class Images:
 
 
 def _seconds(text: object) -> float:
-    """Whoever builds an image can write anything as its time."""
+    """Return an image's time in seconds since 1970, or 0 if it is invalid. Whoever builds an image can write
+    anything there."""
     try:
         return datetime.fromisoformat(str(text)).timestamp()
     except (ValueError, OverflowError):
@@ -287,7 +292,7 @@ def _seconds(text: object) -> float:
 
 
 async def inspect_image(engine: DockerClient, image: str) -> Any:
-    """Return what the engine has of the image with this name or id; None if there is none."""
+    """Return what the engine has of the image with this name or id, or None if there is none."""
     try:
         return await engine.call("inspect_image", "GET", f"/images/{image}/json")
     except GoneError:
@@ -307,7 +312,8 @@ def _pull_error(image: str, error: RuntimeFailureError, *, is_here: bool) -> Ima
 
 
 def raise_if_failed(line: dict[str, Any]) -> None:
-    """`error` is an older form of `errorDetail`; newer engines may omit it."""
+    """Raise RuntimeFailureError if a line of the engine's progress reports an error. `error` is an older form
+    of `errorDetail`, which newer engines may omit."""
     detail = line.get("errorDetail") or {}
     if message := detail.get("message") or line.get("error"):
         raise RuntimeFailureError(str(message))
@@ -316,7 +322,8 @@ def raise_if_failed(line: dict[str, Any]) -> None:
 def credentials(registry: str) -> dict[str, str]:
     """Return the registry's entry in this user's Docker configuration, as a header for the engine. Raises
     RuntimeFailureError if it cannot be read."""
-    # The library takes 5 MiB, and most machines have none of the files that it would read.
+    # The library is imported only if there is a file for it to read. It takes 5 MiB, and most machines have
+    # none.
     files = map(os.path.expanduser, ("~/.docker/config.json", "~/.dockercfg"))
     if not os.environ.get("DOCKER_CONFIG") and not any(map(os.path.exists, files)):
         return {}

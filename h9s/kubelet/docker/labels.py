@@ -44,7 +44,7 @@ class Owner:
         return [f"{label}={value}" for label, value in wanted.items()]
 
     def pod_filters(self, pod_uid: str) -> list[str]:
-        """Return the same for one pod."""
+        """Return the values of the engine's label filter for one pod."""
         return self.filters(**{POD_UID: pod_uid})
 
     def of_sandbox(self, config: SandboxConfig) -> dict[str, str]:

@@ -78,9 +78,12 @@ async def _from_engine(
 
 
 def _files(inspected: Mapping[str, Any]) -> list[Path]:
-    """Return the container's log files, the newest first. None if the howbelet cannot read them: it is not
-    root, the engine is on another machine, or they have another format. Podman writes another one under the
-    name `json-file`, and containers of an earlier howbelet may have compressed files."""
+    """Return the container's log files, the newest first.
+
+    The list is empty if the howbelet cannot read them: it is not root, the engine is on another machine, or
+    they have another format. Podman writes another format under the name `json-file`, and containers of an
+    earlier howbelet may have compressed files.
+    """
     config = inspected["HostConfig"]["LogConfig"]
     path = inspected.get("LogPath") or ""
     if config["Type"] != _JSON_FILE or not path.endswith("-json.log") or not os.access(path, os.R_OK):
@@ -100,7 +103,8 @@ class JsonFormatter:
         self._unfinished: set[str] = set()
 
     def __call__(self, line: bytes) -> bytes | None:
-        """None if the line is too old, or damaged. The continuation of a line has no time stamp."""
+        """Return the formatted line, or None if it is too old or damaged. The continuation of a line has no
+        time stamp."""
         try:
             entry = json.loads(line)
             text, stream, moment = entry["log"], entry["stream"], entry["time"]

@@ -27,29 +27,29 @@ _RECORD_BYTES = 8192
 
 
 class OomEvents:
-    """The OOM events of one node's containers. Belongs to one event loop."""
+    """The OOM events of one node's containers. It belongs to one event loop."""
 
     def __init__(self, kernel_log: Path = _KERNEL_LOG) -> None:
         self._kernel_log = kernel_log
         self._recorded: set[str] = set()
-        #: By container: set once there is no event to wait for.
+        #: For each container, an event that is set once there is no OOM event to wait for.
         self._settled: defaultdict[str, asyncio.Event] = defaultdict(asyncio.Event)
 
     def record(self, container_id: str) -> None:
-        """The engine has sent the event."""
+        """Note that the engine has sent an OOM event for the container."""
         self._recorded.add(container_id)
         self._settled[container_id].set()
 
     def expect_none(self, container_id: str) -> None:
-        """The howbelet kills the container itself."""
+        """Note that no event is to be awaited, because the howbelet kills the container itself."""
         self._settled[container_id].set()
 
     def containers(self) -> set[str]:
-        """Return the containers about which something is remembered."""
+        """Return the ids of the containers about which something is remembered."""
         return set(self._settled)
 
     def forget(self, container_ids: Iterable[str]) -> None:
-        """These containers are gone."""
+        """Forget these containers, which are gone."""
         for container_id in container_ids:
             self._recorded.discard(container_id)
             self._settled.pop(container_id, None)
@@ -70,8 +70,8 @@ class OomEvents:
 
 
 def _logs_kill(kernel_log: Path, container_id: str) -> bool:
-    """Return whether the kernel's log has an OOM kill in the container's cgroup. False if it may not be
-    read."""
+    """Return whether the kernel's log has an OOM kill in the container's cgroup. Return False if the log may
+    not be read."""
     try:
         descriptor = os.open(kernel_log, os.O_RDONLY | os.O_NONBLOCK)
     except (FileNotFoundError, PermissionError):

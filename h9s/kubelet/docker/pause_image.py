@@ -102,7 +102,7 @@ def archive(architecture: str) -> bytes:
 
 
 def digest(architecture: str) -> str:
-    """Distinguishes this image from those of earlier versions."""
+    """Return a digest that distinguishes this image from those of earlier versions."""
     return hashlib.sha256(program(architecture)).hexdigest()[:16]
 
 

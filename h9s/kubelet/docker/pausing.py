@@ -37,12 +37,12 @@ _CONTRADICTIONS: dict[_Action, tuple[str, ...]] = {
 
 class _Change(NamedTuple):
     action: _Action
-    #: From then on, the engine is believed.
+    #: From this time on, the engine's refusals are believed again.
     settled_at: float
 
 
 class Pauses:
-    """Of the containers of one engine."""
+    """Pauses and unpauses the containers of one engine."""
 
     def __init__(self, engine: DockerClient, *, clock: Clock) -> None:
         self._engine = engine
@@ -56,7 +56,7 @@ class Pauses:
             return await self._insist(container_id, self._changes.get(container_id), start)
 
     async def pause(self, container_id: str) -> None:
-        """As `Runtime.pause_container`."""
+        """Pause the container, as `Runtime.pause_container` promises."""
         async with self._lock(container_id):
             for number in range(_ROUNDS):
                 commands = await self._unstarted_commands(container_id)
@@ -69,18 +69,19 @@ class Pauses:
         )
 
     async def unpause(self, container_id: str) -> None:
-        """As `Runtime.unpause_container`."""
+        """Unpause the container, as `Runtime.unpause_container` promises."""
         await self._change("unpause", container_id, unless="is not paused")
 
     def unpause_command(self, container_ids: Sequence[str]) -> list[str]:
-        """As `Runtime.unpause_command`."""
+        """Return a command that unpauses the containers, as `Runtime.unpause_command` promises."""
         return [sys.executable, "-P", "-m", __name__, self._engine.address, *container_ids]
 
     def _lock(self, container_id: str) -> asyncio.Lock:
         return self._locks.setdefault(container_id, asyncio.Lock())
 
     async def _unstarted_commands(self, container_id: str) -> list[dict[str, Any]]:
-        """Return the engine answers a request to start a command before the command has a process."""
+        """Return the container's commands that have no process yet. The engine answers a request to start a
+        command before it has one."""
         container = await self._inspect(container_id)
         found = []
         for exec_id in container.get("ExecIDs") or ():

@@ -1,6 +1,7 @@
-"""A cgroup around the containers of each pod that has resources as a whole; version 1 and 2.
+"""Keeps a cgroup, version 1 or 2, around the containers of each pod that has resources as a whole.
 
-Where systemd manages the engine's cgroups, it is a slice, and systemd sets the limits: it would undo others'.
+Where systemd manages the engine's cgroups, it is a slice. systemd then sets the limits, because it would undo
+those that others set.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ _run_program = partial(run_program, seconds=_SYSTEMD_SECONDS)
 
 
 class PodCgroups:
-    """Those of one node. Belongs to one event loop."""
+    """The cgroups of the single pods of one node. The object belongs to one event loop."""
 
     def __init__(
         self,
@@ -46,8 +47,11 @@ class PodCgroups:
         units: Path = slices.RUNTIME_UNITS,
         run: Callable[[Sequence[str]], Awaitable[Finished]] = _run_program,
     ) -> None:
-        """`driver`: the engine's, systemd or cgroupfs. `below_all_pods`: new ones are in the cgroup of all
-        pods. `components`: as in `DockerClient`. Blocks, to find those of the last run."""
+        """Find the cgroups of the last run. The call blocks.
+
+        `driver` is the engine's cgroup driver, systemd or cgroupfs. With `below_all_pods`, new cgroups are
+        inside that of all pods. `components` returns `DockerClient.components`.
+        """
         self._mount, self._units, self._run, self._components = mount, units, run, components
         self._is_systemd, self._below_all_pods = driver == "systemd", below_all_pods
         self._is_version_2 = (mount / "cgroup.controllers").exists()
@@ -55,7 +59,7 @@ class PodCgroups:
         node = hashlib.sha256(f"{owner.cluster}/{owner.node}".encode()).hexdigest()[:8]
         self._prefix = f"{ONE_POD}{node}_"
         self._lock = asyncio.Lock()
-        #: The pods that have one.
+        #: The uids of the pods that have a cgroup of their own.
         self.uids = {
             folder.name.partition(self._prefix)[2].removesuffix(".slice").replace("_", "-")
             for folder in self._folders("*")
@@ -63,7 +67,7 @@ class PodCgroups:
 
     async def outlast_shutdown(self) -> None:
         """Keep systemd from stopping the slice of all pods at a shutdown, and those that single pods have
-        already. Logs it if that fails."""
+        already. A failure is logged."""
         if not self._is_systemd:
             return
         found = await asyncio.to_thread(self._folders, "*")
@@ -97,7 +101,8 @@ class PodCgroups:
         return path.name if self._is_systemd else f"/{path}"
 
     async def remove(self, uids: Collection[str]) -> None:
-        """Remove those of pods that have no containers any more. Logs it if one stays."""
+        """Remove the cgroups of pods that have no containers any more. One that cannot be removed is
+        logged."""
         for uid in uids:
             async with self._lock:
                 self.uids.discard(uid)
@@ -119,7 +124,8 @@ class PodCgroups:
         return Path(f"{PODS}.slice", f"{PODS}-{name}.slice") if below_all_pods else Path(f"{name}.slice")
 
     def _folders(self, uid: str) -> list[Path]:
-        """In all hierarchies: the engine has created it in those that have no limit."""
+        """Return the folders of the pod's cgroup in all hierarchies. The engine has also created it in those
+        that have no limit."""
         hierarchies = "" if self._is_version_2 else "*/"
         paths = (self._path(uid, below_all_pods=below) for below in (False, True))
         return [folder for path in paths for folder in self._mount.glob(f"{hierarchies}{path}")]
@@ -187,7 +193,7 @@ class PodCgroups:
 
 def cpu_weight(shares: int, components: Mapping[str, str]) -> int:
     """Convert shares of 2 to 262,144 to a weight of 1 to 10,000, as an engine with these parts does for its
-    containers, with which the pod's cgroup competes. Pure."""
+    containers, with which the pod's cgroup competes."""
     if not _converts_along_curve(components):
         return 1 + (shares - 2) * 9999 // 262142
     bits = math.log2(shares)

@@ -1,4 +1,4 @@
-"""Finds the processes of containers in the kernel's files, without the engine. Blocks."""
+"""Finds the processes of containers in the kernel's files, without the engine. The functions block."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-#: The last one in the path of a cgroup: the machine may be a container itself.
+#: The last id in the path of a cgroup counts, because the machine may be a container itself.
 _CONTAINER_ID = re.compile(r".*\b([0-9a-f]{64})\b")
 
 
@@ -48,7 +48,7 @@ def _read(proc: Path, pid: str, name: str) -> str:
     try:
         return (proc / pid / name).read_text(errors="replace")
     except OSError as error:
-        # The answer for the mounts of a process that is ending.
+        # The kernel answers so for the mounts of a process that is ending.
         if error.errno == errno.EINVAL:
             return ""
         raise

@@ -15,7 +15,7 @@ class RequestCoalescer(Generic[K, V]):
     batch, so that no value is older than its request.
 
     `load` returns for each key of a batch its value, or the error that its callers get. If `load` itself
-    fails, all callers of the batch get its error. Belongs to one event loop.
+    fails, all callers of the batch get its error. It belongs to one event loop.
     """
 
     def __init__(

@@ -91,11 +91,14 @@ class DockerRuntime:
         bounds_pods: bool = False,
         memory_file: Path | None = None,
     ) -> None:
-        """`network` connects the pods; None: the engine does. `allow_cached_images`: use the local image
-        where its registry cannot be reached. `bounds_pods`: give all containers one parent cgroup, if this
-        process can set its limits. `memory_file`: where to keep what `prepare_from` needs."""
+        """Create the driver.
+
+        `network` connects the pods; if it is None, the engine does. With `allow_cached_images`, the local
+        image is used where its registry cannot be reached. With `bounds_pods`, all containers get one parent
+        cgroup, if this process can set its limits. `memory_file` keeps what `prepare_from` needs.
+        """
         self._bounds_pods = bounds_pods
-        #: Known after `prepare`.
+        #: These are known after `prepare`.
         self.pods_cgroup: PodsCgroup | None = None
         self._pod_cgroups: PodCgroups | None = None
         #: By pod uid: why its last container was created without the pod's own cgroup.
@@ -139,7 +142,8 @@ class DockerRuntime:
         return prepared
 
     async def prepare_from(self, memory: EngineMemory, problem: str) -> RuntimeInfo:
-        """In place of `prepare`, while the engine is away. The first ping that it answers does the rest."""
+        """Prepare the driver from what it remembers, in place of `prepare`, while the engine is away. The
+        first ping that the engine answers does the rest."""
         self.engine.has_answered, self.engine.sees_processes = False, memory.sees_processes
         if self._network is not None:
             self._network.hold()
@@ -163,7 +167,7 @@ class DockerRuntime:
         self._node_memory_bytes = int(info["MemTotal"])
         is_local = _is_local(self._engine.address, info.get("DockerRootDir", ""))
         is_root = os.geteuid() == 0 and "name=rootless" not in (info.get("SecurityOptions") or ())
-        # The engine then has the same privilege.
+        # If this process is protected, a local engine that runs as root has the same privilege.
         self._may_protect = is_local and is_root and oom_scores.is_protected()
         if is_local and is_root and info.get("CgroupDriver") in ("systemd", "cgroupfs"):
             self._adopt(PodsCgroup(info["CgroupDriver"]))
@@ -244,7 +248,7 @@ class DockerRuntime:
             raise CreateContainerError(error.message) from error
 
     async def _limit_pod(self, uid: str, size: Size) -> str:
-        """Return the pod's own cgroup; "" if it cannot have one."""
+        """Give the pod its own cgroup, and return its name, or "" if the pod cannot have one."""
         if self._pod_cgroups is None:
             self._unbounded[uid] = "that requires root, and an engine on this machine that runs as root"
             return ""
@@ -267,7 +271,7 @@ class DockerRuntime:
         await self._cache.start(container_id, lambda: self._start(container_id))
         await self.engine.learn(self._creator.info)
         if self.pods_cgroup is not None:
-            # The first container has just created it.
+            # The engine creates that cgroup with the first container, so it may be new.
             await asyncio.to_thread(self.pods_cgroup.enforce, must_exist=True)
 
     async def _start(self, container_id: str) -> None:
@@ -315,8 +319,10 @@ class DockerRuntime:
         return await self._cache.observe_pod(pod_uid)
 
     async def observe_all(self) -> dict[str, ObservedPod]:
-        """Also removes the cgroups of pods that are gone: the engine leaves them."""
-        # Before the list: a pod that gets one meanwhile may not be in it.
+        """Return what the engine has of all pods. Also remove the cgroups of pods that are gone, which the
+        engine leaves behind."""
+        # This is noted before the engine's list is read: a pod that gets a cgroup meanwhile may not be in
+        # that list.
         limited = self._unbounded.keys() | (self._pod_cgroups.uids if self._pod_cgroups else ())
         found = await self._cache.observe_all()
         await self.engine.learn(self._creator.info)
@@ -337,7 +343,8 @@ class DockerRuntime:
         }
 
     async def stats(self, container_ids: Sequence[str]) -> dict[str, ContainerStats]:
-        """Only CPU time and memory where the kernel's cgroup files are not accessible."""
+        """Return the usage of the containers. Where the kernel's cgroup files are not accessible, it has only
+        CPU time and memory."""
         process_ids = self._process_ids(container_ids)
         found = await asyncio.to_thread(cgroup_stats.container_stats, self._control_groups, process_ids)
         rest = await self.sample([each for each in container_ids if each not in found])

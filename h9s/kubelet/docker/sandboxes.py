@@ -28,7 +28,7 @@ _OOM_SCORE = -998
 
 
 class Sandboxes:
-    """The sandboxes of one node. Belongs to one event loop."""
+    """The sandboxes of one node. It belongs to one event loop."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class Sandboxes:
         owner: labels.Owner,
         network: PodNetwork | None,
     ) -> None:
-        """`network` connects them; None: the engine does."""
+        """Create the object. `network` connects the sandboxes; if it is None, the engine does."""
         self._engine = engine
         self._cache = cache
         self._owner = owner
@@ -47,8 +47,8 @@ class Sandboxes:
         self._may_protect = False
 
     async def open(self, *, architecture: str, may_protect: bool = False) -> None:
-        """Create the sandbox image if needed, and adopt the sandboxes of the last run. `may_protect`: the
-        engine may set a negative OOM score. Raises RuntimeFailureError."""
+        """Create the sandbox image if needed, and take over the sandboxes of the last run. `may_protect` says
+        that the engine may set a negative OOM score. Raises RuntimeFailureError."""
         self._may_protect = may_protect
         self._architecture = architecture
         image = await inspect_image(self._engine, pause_image.IMAGE) or {}
@@ -137,13 +137,13 @@ class Sandboxes:
 
 
 async def create(engine: DockerClient, operation: str, name: str, body: Mapping[str, Any]) -> str:
-    """Create a container or sandbox, and return its id. `operation`: the call's name in metrics."""
+    """Create a container or sandbox, and return its id. `operation` is the call's name in metrics."""
     created = await engine.call(operation, "POST", "/containers/create", query={"name": name}, body=body)
     return str(created["Id"])
 
 
 async def force_remove(engine: DockerClient, container_id: str) -> None:
-    """Remove a container or sandbox, running or not. Does nothing if it is gone."""
+    """Remove a container or sandbox, running or not. It does nothing if it is gone."""
     try:
         query = {"v": 1, "force": 1}
         await engine.call("remove", "DELETE", f"/containers/{container_id}", query=query)

@@ -10,20 +10,21 @@ import os
 from contextlib import suppress
 
 _ATTRIBUTE = "security.selinux"
-#: Without categories, as Docker's `:z`: the pods of a claim differ in theirs. New files inherit it.
+#: The label has no categories, as with Docker's `:z`, because the pods of a claim differ in theirs. New files
+#: inherit it.
 _TYPE_AND_LEVEL = b":container_file_t:s0"
 _LABEL = b"system_u:object_r" + _TYPE_AND_LEVEL + b"\0"
 
 
 def share_with_containers(path: str) -> None:
     """Label a file, or a directory with all that is in it, unless it has the label already. Follows no link,
-    and enters no other file system. Blocks. Raises OSError."""
+    and enters no other file system. The call blocks. Raises OSError."""
     try:
         if _is_labelled(path):
             return
         if os.path.isdir(path):
             _label_content(path)
-        # Last, so that an interrupted walk is repeated.
+        # The top is labelled last, so that an interrupted walk is repeated.
         os.setxattr(path, _ATTRIBUTE, _LABEL)
     except OSError as error:
         # Such a file system has one label for all files, which is an option of its mount.
@@ -42,7 +43,7 @@ def _is_labelled(path: str) -> bool:
 
 def _label_content(root: str) -> None:
     device = os.stat(root).st_dev
-    # By descriptors: a running container may replace a directory with a link meanwhile.
+    # The walk uses descriptors, because a running container may replace a directory with a link meanwhile.
     for _, folders, files, descriptor in os.fwalk(os.path.join(root, "")):
         for name in (*folders, *files):
             path = f"/proc/self/fd/{descriptor}/{name}"

@@ -39,7 +39,7 @@ class VolumeFiller:
 
     async def _fill(self, config: ContainerConfig, mount: Mount) -> None:
         name = labels.container_name(config.pod, f"{config.name}.fill", 0)
-        # A howbelet that was killed here has left one.
+        # A howbelet that was killed here may have left a container of this name.
         await force_remove(self._engine, name)
         try:
             body = _body(config.image_id or config.image, mount)
@@ -53,7 +53,7 @@ class VolumeFiller:
 async def _holds_nothing(mount: Mount) -> bool:
     if mount.is_directory is None:
         return await asyncio.to_thread(_is_empty, mount.host_path)
-    # It is on a server, which could keep a thread forever.
+    # The volume is on a server, which could keep a thread forever. So a program looks at it.
     command = ["find", mount.host_path, "-maxdepth", "0", "-type", "d", "-empty"]
     try:
         return bool((await run_program(command, seconds=_SERVER_SECONDS)).output)
@@ -67,7 +67,7 @@ def _is_empty(path: str) -> bool:
         with os.scandir(path) as entries:
             return next(entries, None) is None
     except (NotADirectoryError, PermissionError):
-        # A file, or a directory that a container has made its own.
+        # The path is a file, or a directory that a container has made its own.
         return False
 
 

@@ -192,7 +192,8 @@ def _seconds(query: Mapping[str, str], name: str, default: float) -> float:
 
 
 def _filters(query: Mapping[str, str]) -> dict[str, list[str]]:
-    """Clients write the values of a filter as a list, or as the keys of an object."""
+    """Return the filters of a query. Clients write the values of a filter as a list, or as the keys of an
+    object."""
     try:
         given = json.loads(query.get("filters", "{}"))
     except (ValueError, RecursionError):
@@ -210,7 +211,8 @@ def _selector(kind: str, filters: Mapping[str, list[str]]) -> Callable[[Entry], 
 
 
 def _test(kind: str, name: str, values: list[str]) -> Callable[[Entry], bool]:
-    """An entry needs all labels of a filter, and one value of any other."""
+    """Return a test for one filter. An entry needs all values of a filter for labels, and one value of any
+    other."""
     if name != "label" and name not in _FILTERS[kind]:
         raise CallError(HTTPStatus.BAD_REQUEST, f"invalid filter '{name}'")
     if name.endswith("label"):

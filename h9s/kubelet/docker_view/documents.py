@@ -1,4 +1,4 @@
-"""A view of the cluster in the JSON of Docker's API. Pure."""
+"""A view of the cluster in the JSON of Docker's API. The functions are pure."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _SWARM_ID_LENGTH = 25
 
 @dataclass(frozen=True)
 class Entry:
-    """One item of a list. `terms`: by the name of a filter, the values that select it."""
+    """One item of a list. `terms` has the values that select it, by the name of the filter."""
 
     document: Document
     labels: Mapping[str, str]
@@ -65,7 +65,8 @@ def changes(before: Mapping[str, Entry], after: Mapping[str, Entry]) -> Iterator
 
 
 def _run(container: Entry) -> tuple[object, ...]:
-    """Docker changes these only with a start, so programs read them again only after one."""
+    """Return what identifies one run of a container. Docker changes these values only with a start, so
+    programs read them again only after one."""
     inspection = container.inspection
     return inspection["State"]["StartedAt"], inspection["NetworkSettings"], container.labels
 
@@ -111,7 +112,8 @@ def _network(name: str) -> Entry:
 
 
 class _Service:
-    """A file does not say whether it is for Compose or for Swarm, so each service is shown in both ways."""
+    """One service of a stack, shown both as Compose and as Swarm would show it: a file does not say which of
+    them it is for."""
 
     def __init__(self, service: DockerService) -> None:
         self._service = service

@@ -26,7 +26,8 @@ _CONFIRM_SECONDS = 2.0
 
 
 class ViewFollower:
-    """While no apiserver answers, `api` keeps the last view, also that of an earlier process."""
+    """Keeps the view of one socket current. While no apiserver answers, `api` keeps the last view, even that
+    of an earlier process."""
 
     def __init__(self, context: NodeContext, pod: Pod, file: Path) -> None:
         self._context, self._pod = context, pod
@@ -37,7 +38,7 @@ class ViewFollower:
         self.api = DockerApi(context.clock)
 
     async def restore(self) -> bool:
-        """Show the view on disk. Returns whether there is one."""
+        """Show the view that is on disk, and return whether there is one."""
         stored = await asyncio.to_thread(self._checkpoint.load)
         self._view = stored or DockerView()
         if self._view.parts:
@@ -55,7 +56,7 @@ class ViewFollower:
             logger.debug("the view of pod %s is not confirmed: %r", self._pod.metadata.name, error)
 
     async def update(self) -> None:
-        """Ask once. Raises H9sError."""
+        """Ask an apiserver for the view once, and show and save it if it has changed. Raises H9sError."""
         known = {each.digest: each for each in self._view.parts}
         metadata = self._pod.metadata
         request = ReadDockerViewRequest(

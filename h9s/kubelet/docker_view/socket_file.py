@@ -47,7 +47,7 @@ def _listen(folder: Path, name: str) -> socket.socket:
     descriptor = os.open(folder, os.O_PATH)
     try:
         with socket.socket(socket.AF_UNIX) as listener:
-            # The address of a socket has at most 107 bytes.
+            # The path goes through the descriptor, because the address of a socket has at most 107 bytes.
             listener.bind(f"/proc/self/fd/{descriptor}/{name}")
             listener.listen()
             (folder / name).chmod(0o666)

@@ -29,7 +29,8 @@ _RETRY_SECONDS = 10.0
 
 
 class DockerSockets:
-    """Call `resume` before all else. What serves a socket is loaded only on nodes that have one."""
+    """The Docker sockets of this node's containers. Call `resume` before any other method. The modules that
+    serve a socket are imported only on nodes that have one."""
 
     def __init__(self, context: NodeContext, volumes: VolumeManager) -> None:
         self._context, self._volumes = context, volumes

@@ -1,4 +1,4 @@
-"""Measures what the machine has left of each resource. Blocks."""
+"""Measures what the machine has left of each resource. The functions block."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ _BYTES_PER_PID = 128 * 1024
 
 
 class Gauges:
-    """Of one machine. What is available is the least of three: on the machine, in the cgroup around it if it
-    is a container, and in the cgroup of the pods."""
+    """Measures the resources of one machine. What is available is the least of three amounts: that on the
+    machine, that in the cgroup around it if it is a container, and that in the cgroup of the pods."""
 
     def __init__(
         self,

@@ -1,6 +1,6 @@
 """Watches the machine's resources, reports pressure, and has pods evicted before the kernel acts.
 
-Needs no apiserver: the machine that runs short may be the one that has it.
+Eviction needs no apiserver, because the machine that runs short may be the one that has the apiserver.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _STATES = {
 }
 #: How often the disk limits of pods are checked, and a shortage that no pod can end.
 _AGAIN_SECONDS = 10.0
-#: Counting files takes no more than one part in so many of the time.
+#: Counting files takes at most the time divided by this factor.
 _REST_FACTOR = 20
 #: How long the next eviction waits for a pod that does not go.
 _END_SECONDS = 30.0
@@ -55,7 +55,8 @@ _BACKOFF = BackoffPolicy(initial=10.0, maximum=300.0)
 
 
 class EvictionManager:
-    """Of one node. Each condition has a task of its own, since counting files must not delay the others."""
+    """Evicts the pods of one node. Each condition has a task of its own, since counting files must not delay
+    the others."""
 
     def __init__(
         self,
@@ -68,9 +69,12 @@ class EvictionManager:
         reclaim_images: Callable[[int], Awaitable[None]] | None,
         on_change: Callable[[], None],
     ) -> None:
-        """`read` measures the machine, and may block. `reclaim_logs`: deletes the saved logs of all but
-        these pods, and says whether there were any. `reclaim_images`: frees that many bytes. `on_change`: the
-        node's conditions or size have changed."""
+        """Create the manager.
+
+        `read` measures the machine, and may block. `reclaim_logs` deletes the saved logs of all but the given
+        pods, and returns whether there were any. `reclaim_images` frees the given number of bytes.
+        `on_change` is called when the node's conditions or size have changed.
+        """
         self._context = context
         self._read = read
         self._meter = PodMeter(context.runtime, empty_dirs)
@@ -88,9 +92,10 @@ class EvictionManager:
         #: The last measurement.
         self.reading = Reading({})
         self._has_read = {condition: asyncio.Event() for condition in SIGNALS}
-        #: By condition that holds: what was short at its start, and when something was short last.
+        #: For each condition that holds: what was short at its start, and when something was last short.
         self._pressure: dict[str, tuple[str, float]] = {}
-        #: By condition that holds: how many pods each owner has lost to it. Its next ones wait for the end.
+        #: For each condition that holds: how many pods each owner has lost to it. The owner's next pods wait
+        #: until the condition has ended.
         self._losses = {condition: Counter[str]() for condition in SIGNALS}
         #: By condition that holds: the UIDs of the pods that were evicted to relieve it.
         self._victims = {condition: set[str]() for condition in SIGNALS}
@@ -101,7 +106,7 @@ class EvictionManager:
         self._warned: set[str] = set()
 
     def conditions(self) -> list[meta_pb2.Condition]:
-        """Return the node's."""
+        """Return the node's pressure conditions."""
         found = []
         for condition, (bad, good) in _STATES.items():
             if condition in self._pressure:
@@ -112,8 +117,11 @@ class EvictionManager:
         return found
 
     def admit(self, pod: core_pb2.Pod, waited: float) -> Waiting | None:
-        """Return what a new pod has to wait for; None if it may start, and is subject to all limits from now
-        on. After it has `waited` long enough it is evicted, so that its owner can try another node."""
+        """Return what a new pod has to wait for, or None if it may start. A pod that may start is subject to
+        all limits from now on.
+
+        A pod that has `waited` long enough is evicted, so that its owner can try another node.
+        """
         uid, owner = pod.metadata.uid, controller_of(pod)
         for condition, (message, _) in self._pressure.items():
             losses = self._losses[condition][owner.uid] if owner is not None else 0
@@ -170,7 +178,7 @@ class EvictionManager:
             self._on_change()
 
     async def run(self) -> NoReturn:
-        """Run until cancelled. `prepare` has been called."""
+        """Run until cancelled. Call `prepare` first."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watch())
             group.create_task(self._enforce_limits())
@@ -184,7 +192,8 @@ class EvictionManager:
         while True:
             try:
                 memory = (await self.measure()).levels[Signal.MEMORY]
-                # Not during a shortage: other pods keep the room that they had.
+                # Volumes in memory are not resized during a shortage, so that other pods keep the room that
+                # they had.
                 if not memory.is_short or self._empty_dirs.room is None:
                     known = filter(None, map(self._context.desired.get, self._workers))
                     room = max(memory.available, memory.threshold) - memory.threshold // 2
@@ -230,7 +239,7 @@ class EvictionManager:
             )
 
     async def _until_changed(self, condition: str, seconds: float) -> None:
-        """Until the shortage has ended or become worse."""
+        """Wait until the shortage has ended or become worse, but at most `seconds`."""
         known = self.reading.levels
 
         def has_changed() -> bool:
@@ -243,8 +252,8 @@ class EvictionManager:
         await self._until(condition, has_changed, seconds)
 
     async def _free_saved_logs(self) -> None:
-        """They are the first to go, if they are on the disk that is short. The logs of the pods that this
-        shortage has evicted stay, because they may explain it."""
+        """Delete the saved logs, if they are on the disk that is short: they are the first to go. The logs of
+        the pods that this shortage has evicted stay, because they may explain it."""
         victims = frozenset(self._victims[DISK_PRESSURE])
         is_own_disk = any(each not in decisions.ON_IMAGE_DISK for each in self.reading.short(DISK_PRESSURE))
         if (is_own_disk or self.reading.is_one_disk) and await self._reclaim_logs(victims):
@@ -258,7 +267,7 @@ class EvictionManager:
         if condition == DISK_PRESSURE and self.reclaim_copies is not None and await self.reclaim_copies():
             await self._until_changed(condition, _SETTLE_SECONDS[condition])
         if condition == DISK_PRESSURE and self._reclaim_images is not None:
-            # How many inodes an image has is not known: all that can go, go.
+            # It is not known how many inodes an image has. So if inodes are short, all unused images go.
             goals = []
             for signal in self.reading.short(condition):
                 if signal in decisions.ON_IMAGE_DISK or self.reading.is_one_disk:
@@ -269,7 +278,8 @@ class EvictionManager:
                 await self.measure()
         for signal in self.reading.short(condition):
             uses = await self._uses(signal)
-            # Afterwards: the kernel may have ended the hog meanwhile, and the next in line is innocent.
+            # Measure again now: the kernel may have killed the largest user meanwhile, and the next in line
+            # must not be evicted for it.
             if signal not in (await self.measure()).short(condition):
                 continue
             level = self.reading.levels[signal]
@@ -335,7 +345,8 @@ class EvictionManager:
             self._context.recorder.record(pod, "Warning", "EphemeralStorageExceeded", message)
 
     async def _keep_admitted(self) -> NoReturn:
-        """A pod that the file lacks is only spared, so it may lag."""
+        """Keep saving which pods were admitted. The file may lag, because a pod that it lacks is only
+        spared."""
         is_told = False
         while True:
             await asyncio.sleep(_AGAIN_SECONDS / 2)

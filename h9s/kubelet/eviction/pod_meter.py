@@ -14,7 +14,8 @@ from h9s.kubelet.volumes.empty_dirs import EmptyDirs
 
 
 class PodMeter:
-    """Counts only what goes with a pod: never its claims or host paths. Raises RuntimeFailureError."""
+    """Measures the pods of a node. It counts only what is removed with a pod, never its claims or host paths.
+    Its methods raise RuntimeFailureError."""
 
     def __init__(self, runtime: Runtime, empty_dirs: EmptyDirs) -> None:
         self._runtime = runtime
@@ -30,7 +31,7 @@ class PodMeter:
         by_pod = [[stats[run.id] for run in observed.running if run.id in stats] for _, observed in pods]
         if signal is Signal.PIDS:
             return [sum(one.threads or 0 for one in found) for found in by_pod]
-        # A tmpfs counts for the container that wrote it, but outlasts that.
+        # A tmpfs counts for the container that wrote it, but outlasts that container.
         return [
             max(sum(one.working_set_bytes for one in found), self._empty_dirs.memory_use(pod))
             for (pod, _), found in zip(pods, by_pod, strict=True)

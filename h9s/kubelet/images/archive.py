@@ -50,7 +50,8 @@ class Member:
 
 @dataclass(frozen=True)
 class ArchivedImage:
-    """One image. `id`: the digest of `config`. `diff_ids`: the digests of the uncompressed `layers`."""
+    """One image in an archive. `id` is the digest of `config`, and `diff_ids` are the digests of the
+    uncompressed `layers`."""
 
     id: str
     platform: str
@@ -74,7 +75,7 @@ def read_images(path: Path) -> list[ArchivedImage]:
 
 
 def verify_layers(path: Path, images: Iterable[ArchivedImage]) -> Generator[None, None, None]:
-    """Compare all layers with their digests, a step for each chunk. Raises InvalidError."""
+    """Compare all layers with their digests, and yield after each chunk. Raises InvalidError."""
     layers = {pair for image in images for pair in zip(image.layers, image.diff_ids, strict=True)}
     with path.open("rb") as file:
         for layer, diff_id in layers:
@@ -97,7 +98,7 @@ def verify_layers(path: Path, images: Iterable[ArchivedImage]) -> Generator[None
 
 
 def engine_archive(path: Path, image: ArchivedImage) -> Generator[bytes, None, None]:
-    """Yield the chunks of an archive that `docker load` takes, with only this image and no name."""
+    """Yield yield the chunks of an archive that `docker load` takes, with only this image and no name."""
     names = {layer: f"{index}.tar" for index, layer in enumerate(image.layers)}
     names[image.config] = f"{image.id.partition(':')[2]}.json"
     entry = {"Config": names[image.config], "Layers": [names[layer] for layer in image.layers]}
@@ -138,7 +139,7 @@ class _Section:
 
 
 def _members(file: IO[bytes]) -> dict[str, tarfile.TarInfo]:
-    """Raises InvalidError unless the archive is whole."""
+    """Return the archive's members by name. Raises InvalidError unless the archive is whole."""
     size = os.fstat(file.fileno()).st_size
     members: dict[str, tarfile.TarInfo] = {}
     try:
@@ -169,8 +170,11 @@ class _Contents:
         self._manifests = 0
 
     def images(self) -> Iterator[ArchivedImage]:
-        """Docker 25 and later write both formats. Their manifest.json has every image, but only for one
-        platform; their index.json may lack images and layers. An image may come twice."""
+        """Yield the archive's images. An image may come twice.
+
+        Docker 25 and later write both formats. Their manifest.json has every image, but only for one
+        platform, and their index.json may lack images and layers.
+        """
         is_docker = "manifest.json" in self._members
         if is_docker:
             for entry in self._json(self._member("manifest.json")):
@@ -183,7 +187,7 @@ class _Contents:
             raise InvalidError(_NO_IMAGES)
 
     def _described(self, descriptor: Any, names: list[str], *, depth: int) -> Iterator[ArchivedImage]:
-        """Yield the images of an OCI manifest or index."""
+        """Yield yield the images of an OCI manifest or index."""
         self._manifests += 1
         if depth > _MAX_DEPTH or self._manifests > _MAX_IMAGES:
             raise damaged("its indexes are nested too deeply, or have too many manifests")
@@ -215,7 +219,8 @@ class _Contents:
         return ArchivedImage(digest, platform, tuple(map(str, names)), member, layers, diff_ids)
 
     def _member(self, wanted: str) -> Member:
-        """Follows links: `docker save` writes a layer that occurs twice only once."""
+        """Return the file with this name. Links are followed, because `docker save` writes a layer that
+        occurs twice only once."""
         name = posixpath.normpath(wanted)
         for _ in range(_MAX_DEPTH):
             info = self._members.get(name)

@@ -23,8 +23,11 @@ from h9s.kubelet.runtime.interface import ImageLoader
 
 @dataclass(frozen=True)
 class Record:
-    """An image in the engine. `id`: as in the LoadedImage. `engine_id`: the same, unless the engine keeps its
-    images in containerd. `tag`: the one that this node has made; "" if the image is somebody else's."""
+    """A loaded image in the engine.
+
+    `id` is as in the LoadedImage. `engine_id` is the same, unless the engine keeps its images in containerd.
+    `tag` is the tag that this node has made, or "" if the image is somebody else's.
+    """
 
     id: str
     engine_id: str
@@ -32,9 +35,10 @@ class Record:
 
 
 class EngineImages:
-    """The records are in a file, so that a node also removes what was removed while it was away.
+    """The loaded images that this node has put into its engine.
 
-    Methods raise RuntimeFailureError and OSError.
+    The records are in a file, so that a node also removes what was removed while it was away. The methods
+    raise RuntimeFailureError and OSError.
     """
 
     def __init__(self, loader: ImageLoader, path: Path) -> None:
@@ -46,7 +50,7 @@ class EngineImages:
 
     @property
     def records(self) -> Mapping[str, Record]:
-        """By the names of the images."""
+        """The records, by the names of their images."""
         return self._records
 
     async def find(self, name: str, image_id: str) -> str | None:
@@ -62,15 +66,15 @@ class EngineImages:
         return await self._loader.find(record.tag or record.engine_id) == record.engine_id
 
     async def load(self, name: str, image_id: str, archive: Path, *, keep_old: bool = False) -> None:
-        """Make that image of the archive the one for the name. Raises InvalidError if there is none.
-        `keep_old`: the one before stays in the engine, without a name."""
+        """Load an image from the archive, and make it the one for `name`. Raises InvalidError if the archive
+        has no such image. With `keep_old`, the previous image stays in the engine, without a name."""
         async with self._changing:
             old = self._records.get(name)
             same = [each for each in self._records.values() if each.id == image_id]
             found = await self._loader.find(same[0].engine_id if same else image_id)
             engine_id = found or await self._load(image_id, archive)
             named = await self._loader.find(name)
-            # The fallback tag also tells it to a node that has lost its records.
+            # The fallback tag also shows a node that has lost its records that the image is its own.
             is_ours = (
                 found is None
                 or any(each.tag for each in same)
@@ -81,7 +85,7 @@ class EngineImages:
             else:
                 tag = fallback_tag(name) if is_ours else ""
             new = Record(image_id, engine_id, tag)
-            # Before the tag exists, so that it is never forgotten.
+            # The record is saved before the tag exists, so that the tag is never forgotten.
             await self._save({**self._records, name: new})
             if tag:
                 await self._loader.tag(engine_id, tag)

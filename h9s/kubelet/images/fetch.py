@@ -28,12 +28,12 @@ Download: TypeAlias = Callable[[str, str, int], AsyncGenerator[bytes, None]]
 TIMEOUT_SECONDS = 20.0
 #: How long a holder may take for one chunk.
 _STALL_SECONDS = 60.0
-#: Between two rounds, on average.
+#: The average pause between two rounds.
 _PAUSE_SECONDS = 0.3
 
 
 async def download(client: Client, node_name: str, digest: str, offset: int) -> AsyncGenerator[bytes, None]:
-    """With a client, a `Download` from another howbelet."""
+    """Yield the chunks of an archive from another howbelet. With `client` bound, this is a `Download`."""
     node = await client.get(core_pb2.Node, node_name, stale_ok=True)
     async with peer_channel(node, client.config) as channel:
         request = images_pb2.FetchArchiveRequest(digest=digest, offset=offset)
@@ -50,7 +50,7 @@ class Fetcher:
         self._download = download
 
     async def fetch(self, spec: images_pb2.LoadedImageSpec, holders: Callable[[], Sequence[str]]) -> None:
-        """Return when the store has the archive. `holders`: the other nodes that have it now. Raises
+        """Return when the store has the archive. `holders` returns the other nodes that have it now. Raises
         UnavailableError if none of them delivers it, DiskFullError and OSError."""
         suspects: set[str] = set()
         while True:
@@ -69,7 +69,8 @@ class Fetcher:
     async def _fill(
         self, partial: PartialArchive, spec: images_pb2.LoadedImageSpec, holders: Callable[[], list[str]]
     ) -> list[str]:
-        """Each holder continues where the last one has stopped. Returns those that have sent something."""
+        """Fill the archive from its holders, each continuing where the last one has stopped. Return those
+        that have sent something."""
         senders: list[str] = []
         last_progress = self._clock.monotonic()
         while True:
@@ -92,7 +93,8 @@ class Fetcher:
     async def _continue_from(
         self, holder: str, partial: PartialArchive, spec: images_pb2.LoadedImageSpec
     ) -> Exception | None:
-        """Returns the holder's error, and raises this node's own."""
+        """Append what one holder sends. An error of the holder is returned, and one of this node is
+        raised."""
         async with aclosing(self._download(holder, spec.archive, partial.size)) as chunks:
             while partial.size < spec.size_bytes:
                 try:

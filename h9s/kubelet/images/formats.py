@@ -11,12 +11,13 @@ from h9s.api.images.loaded_images import CHUNK_BYTES
 from h9s.errors import InvalidError
 
 GZIP, ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
-#: So many bytes tell the format.
+#: This many bytes suffice to tell the format.
 HEAD_BYTES = 512
 CUT_SHORT = "the archive is truncated: save or copy it again"
 NO_ARCHIVE = "it is not an image archive, as docker save writes it"
 
-#: By their first bytes. They are imported when needed: some builds of Python lack the last two.
+#: The modules that decompress files, by the files' first bytes. They are imported when needed: some builds of
+#: Python lack the last two.
 _MODULES = {GZIP: "gzip", b"BZh": "bz2", b"\xfd7zXZ\x00": "lzma"}
 _UTF16 = (b"\xff\xfe", b"\xfe\xff")
 
@@ -27,8 +28,8 @@ def damaged(cause: str) -> InvalidError:
 
 
 def compression_of(head: bytes) -> str:
-    """Return the module that decompresses a file with this beginning; "" for a plain tar archive. Raises
-    InvalidError if it is neither. `head`: `HEAD_BYTES`, or the whole file."""
+    """Return the module that decompresses a file with this beginning, or "" for a plain tar archive. Raises
+    InvalidError if it is neither. `head` is the first `HEAD_BYTES`, or the whole file."""
     if not head:
         raise InvalidError("it is empty")
     for magic, module in _MODULES.items():
@@ -46,7 +47,7 @@ def compression_of(head: bytes) -> str:
 
 
 def decompressed(path: Path, module_name: str) -> Generator[bytes, None, None]:
-    """Yield the content of a compressed file, in chunks. Blocks. Raises InvalidError."""
+    """Yield yield the content of a compressed file, in chunks. The call blocks. Raises InvalidError."""
     try:
         module = importlib.import_module(module_name)
     except ImportError as error:

@@ -40,16 +40,17 @@ class ImageStore(Protocol):
 
     @property
     def puller(self) -> ImagePuller:
-        """Finds and pulls them."""
+        """The object that finds and pulls the images."""
         ...
 
     def follow_use(self, on_use: Callable[[str, str, str | None], None]) -> None:
-        """Call `on_use` whenever a pod gets an image: with its name, its id, and, if it was just pulled,
-        the id that had this name before ("": none)."""
+        """Call `on_use` whenever a pod gets an image. Its arguments are the image's name, its id, and, if it
+        was just pulled, the id that had this name before ("" if none)."""
         ...
 
     async def disk_usage(self) -> DiskUsage:
-        """Raises OSError if the disk cannot be seen from here."""
+        """Return the usage of the disk that has the images. Raises OSError if that cannot be seen from
+        here."""
         ...
 
     async def images(self) -> list[StoredImage]:
@@ -76,9 +77,13 @@ class ImageGarbageCollector:
         record: Callable[[Literal["Normal", "Warning"], str, str], None],
         standby_ids: Callable[[], Collection[str]] = tuple,
     ) -> None:
-        """`file` keeps what is known of each image. `pod_images`: what the node's pods run or will run.
-        `kept_ids`: further images that stay. `record`: records an event of the node. `standby_ids`: images
-        that go last, and only while the disk is above the high threshold or the node is short of disk."""
+        """Create the collector.
+
+        `file` keeps what is known of each image. `pod_images` returns what the node's pods run or will run,
+        and `kept_ids` further images that stay. `record` records an event of the node. `standby_ids` returns
+        the images that go last, and only while the disk is above the high threshold or the node is short of
+        disk.
+        """
         self._store = store
         self._file = json_checkpoint(file, _parse)
         self._policy = policy
@@ -89,7 +94,7 @@ class ImageGarbageCollector:
         self._record = record
         self._records = self._file.load() or {}
         self._saved = dict(self._records)
-        #: From the high threshold until the low one is reached, or nothing more can go.
+        #: This is true from the high threshold until the low one is reached, or nothing more can go.
         self._is_collecting = False
         self._listed_at: float | None = None
         self._warned_at: float | None = None
@@ -98,7 +103,7 @@ class ImageGarbageCollector:
         store.follow_use(self._on_use)
 
     async def run(self) -> None:
-        """Run until cancelled. Returns at once if the policy removes nothing."""
+        """Run until cancelled. Return at once if the policy removes nothing."""
         while self._policy.high_percent < 100:
             try:
                 await self.check()
@@ -128,15 +133,15 @@ class ImageGarbageCollector:
                 self._report_shortfall(usage, refusals)
         elif is_due:
             await self._candidates()
-        # Last: a full disk may have no room for it.
+        # The records are saved last, because a full disk may have no room for them.
         if self._records != self._saved:
             self._saved = dict(self._records)
             content = {image_id: asdict(record) for image_id, record in self._saved.items()}
             await asyncio.to_thread(self._file.save, content)
 
     async def reclaim(self, count: int) -> None:
-        """The node is short of disk: free that many bytes, unless the policy removes nothing. A failure is
-        logged, since the next remedy must not wait."""
+        """Free `count` bytes because the node is short of disk, unless the policy removes nothing. A failure
+        is logged, since the next remedy must not wait."""
         try:
             if self._policy.high_percent < 100:
                 goal = (await self._store.disk_usage()).available + count
@@ -145,8 +150,8 @@ class ImageGarbageCollector:
             logger.warning("unused images cannot be removed: %s", error)
 
     async def make_room(self, count: int) -> bool:
-        """Return whether a standby image of that many bytes could stay. Removes unused images for it. Raises
-        RuntimeFailureError."""
+        """Remove unused images to make room for a standby image of `count` bytes, and return whether it could
+        stay. Raises RuntimeFailureError."""
 
         def missing(usage: DiskUsage) -> int:
             percent = min(self._policy.high_percent, _STANDBY_PERCENT)
@@ -166,7 +171,8 @@ class ImageGarbageCollector:
         return image_id in self._records and bool(self._records[image_id].pulled_as)
 
     def adopt(self, image_id: str) -> None:
-        """This node has brought the image, which has no name: it may go as if it had been pulled."""
+        """Let an image without a name, which this node has brought, be removed as if the node had pulled
+        it."""
         self._on_use(image_id, image_id, "")
 
     def _on_use(self, image: str, image_id: str, replaced: str | None) -> None:
@@ -191,8 +197,9 @@ class ImageGarbageCollector:
     async def _collect(
         self, missing: Callable[[DiskUsage], int], standby_percent: float
     ) -> tuple[DiskUsage, list[str] | None]:
-        """Remove images until no bytes are missing; standby images only while the disk is that full. Returns
-        the usage then, and, if the images did not suffice, the engine's refusals."""
+        """Remove images until no bytes are missing. Standby images go only while the disk is at least
+        `standby_percent` full. Return the usage after that, and, if the images did not suffice, the engine's
+        refusals."""
         async with self._turn:
             return await self._remove(await self._store.disk_usage(), missing, standby_percent)
 
@@ -203,9 +210,10 @@ class ImageGarbageCollector:
         removed: list[StoredImage] = []
         refused: dict[str, str] = {}
         try:
-            # Some file systems report freed space late: what should suffice ends this round.
+            # Some file systems report freed space late. So the round also ends once the sizes of the removed
+            # images should suffice.
             while missing(usage) and sum(image.size for image in removed) < missing(before):
-                # Anew for each image: a pod may have come meanwhile.
+                # The candidates are listed anew for each image, because a pod may have come meanwhile.
                 tried = {*refused, *(image.id for image in removed)}
                 left = [each for each in await self._candidates() if each.id not in tried]
                 standby = self._standby_ids()

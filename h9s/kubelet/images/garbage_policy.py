@@ -1,4 +1,4 @@
-"""Decides when unused images are removed, and which ones first. Pure."""
+"""Decides when unused images are removed, and which ones first. The functions are pure."""
 
 from __future__ import annotations
 
@@ -21,26 +21,29 @@ def usual_name(image: str) -> str:
 
 
 class DiskUsage(NamedTuple):
-    """Bytes of a file system. As in df(1), those that are reserved for root count as neither."""
+    """The used and the available bytes of a file system. As in df(1), those that are reserved for root count
+    as neither."""
 
     used: int
     available: int
 
     @property
     def percent(self) -> float:
-        """How full it is."""
+        """How full the file system is, from 0 to 100."""
         return 100 * self.used / ((self.used + self.available) or 1)
 
     def above(self, percent: int) -> int:
-        """Return how many bytes must go until it is that full."""
+        """Return how many bytes must be freed until the file system is only `percent` full."""
         return max(0, math.ceil(self.used - (self.used + self.available) * percent / 100))
 
 
 @dataclass(frozen=True)
 class StoredImage:
-    """An image of the engine. `tags` and `digests`: its usual names. `size`: bytes, with the
-    layers that it shares. `is_needed`: a container or another image is made from it, or the driver needs
-    it."""
+    """An image of the engine.
+
+    `tags` and `digests` are its usual names. `size` is in bytes, and includes the layers that it shares.
+    `is_needed` says that a container or another image is made from it, or that the driver needs it.
+    """
 
     id: str
     tags: tuple[str, ...] = ()
@@ -52,8 +55,8 @@ class StoredImage:
 
 @dataclass(frozen=True)
 class ImageRecord:
-    """When the howbelet first saw an image, and last saw it used; seconds since 1970. `pulled_as`: the usual
-    names under which it has pulled it."""
+    """When the howbelet first saw an image, and last saw it used, in seconds since 1970. `pulled_as` has the
+    usual names under which the howbelet has pulled it."""
 
     first_seen: float
     last_used: float = 0.0
@@ -81,8 +84,8 @@ def removable(
     policy: ImageGcPolicy,
     now: float,
 ) -> list[StoredImage]:
-    """Return the images that may go, the longest unused first. `wanted`: ids and usual names of those that
-    stay."""
+    """Return the images that may go, the longest unused first. `wanted` has the ids and usual names of those
+    that stay."""
 
     def may_go(image: StoredImage) -> bool:
         record = records[image.id]

@@ -51,7 +51,7 @@ class _Worker:
 
     image: LoadedImage
     task: asyncio.Task[NoReturn] = field(init=False)
-    #: Makes it look at the image again.
+    #: Setting this makes the task look at the image again.
     wakeup: asyncio.Event = field(default_factory=asyncio.Event)
 
 
@@ -68,17 +68,21 @@ class LoadedImages:
         away_seconds: float,
         on_loaded: Callable[[str], None],
     ) -> None:
-        """`loader`: None if the runtime has no images. `away_seconds`: how long pods wait for the first list
-        of images; after that, those of the last run count. `on_loaded`: gets the name of an image
-        that the engine now has."""
+        """Create the object.
+
+        `loader` is None if the runtime has no images. `away_seconds` is how long pods wait for the first list
+        of images; after that, those of the last run count. `on_loaded` is called with the name of an image
+        that the engine now has.
+        """
         self._client = client
         self._on_loaded = on_loaded
         self.store = store
         self._node_name = node_name
         self._away_seconds = away_seconds
-        #: The engine's, once it runs.
+        #: The engine's platform, once `run` has been called.
         self.platform = ""
-        #: Gets the id of an image that has lost its name, and stays for the pods of old revisions.
+        #: This is called with the id of an image that has lost its name, and stays for the pods of old
+        #: revisions.
         self.on_replaced: Callable[[str], None] = lambda _: None
         self._informer = Informer(client, LoadedImage)
         self._informer.add_handler(self._on_change)
@@ -87,10 +91,10 @@ class LoadedImages:
         self._engine = None if loader is None else EngineImages(loader, store.folder / "engine.json")
         #: By the names of the images.
         self._workers: dict[str, _Worker] = {}
-        #: By digest: names may share an archive.
+        #: The locks are by digest, because names may share an archive.
         self._fetching: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._changed = asyncio.Event()
-        #: Set from when pods may ask for images.
+        #: This is set once pods may ask for images.
         self._known = asyncio.Event()
         #: Set, and replaced, when waiting pods should look again.
         self._news = asyncio.Event()
@@ -113,12 +117,12 @@ class LoadedImages:
         return image.spec.platforms
 
     def uploaded(self) -> None:
-        """The store has a new archive."""
+        """Note that the store has a new archive."""
         self._changed.set()
 
     async def resolve(self, reference: str) -> str | None:
-        """Return the engine's id of the image with this name; None if it is not a loaded one. Waits while the
-        node fetches it. Raises ImagePullError if that has failed."""
+        """Return the engine's id of the image with this name, or None if it is not a loaded one. Waits while
+        the node fetches it. Raises ImagePullError if that has failed."""
         if self._engine is None:
             return None
         await self._known.wait()
@@ -141,7 +145,7 @@ class LoadedImages:
         return None
 
     async def run(self, platform: str) -> NoReturn:
-        """Run until cancelled. `platform`: the engine's, as `linux/amd64`."""
+        """Run until cancelled. `platform` is the engine's, such as `linux/amd64`."""
         self.platform = platform
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watch(), name="list of loaded images")
@@ -187,7 +191,7 @@ class LoadedImages:
             worker.task = group.create_task(self._work(worker), name=f"image {name}")
 
     async def _clean_up(self) -> bool:
-        """Remove the archives and names that no LoadedImage has. Returns whether nothing is left to do."""
+        """Remove the archives and names that no LoadedImage has. Return whether nothing is left to do."""
         try:
             needed = {image.spec.archive for image in self._informer.items()}
             discarded, is_waiting = self.store.discard_unneeded(needed)
@@ -216,7 +220,8 @@ class LoadedImages:
             await is_set_within(worker.wakeup, _BACKOFF.delay(failures) if failures else None)
 
     async def _provide(self, image: LoadedImage, *, is_retry: bool) -> None:
-        """A retry reports only its outcome, so that a lasting failure causes no writes."""
+        """Fetch the image's archive and load it into the engine, as far as that is needed, and report the
+        progress. A retry reports only its outcome, so that a lasting failure causes no writes."""
         spec, own_id = image.spec, self._own_id(image)
         if not self.store.has(spec.archive):
             if not is_retry:

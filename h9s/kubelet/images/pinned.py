@@ -18,7 +18,8 @@ from h9s.syntax.image_names import parse_reference
 
 
 class ImagePuller(Protocol):
-    """The images of a runtime. Its coroutines raise RuntimeFailureError, for a pull ImagePullError."""
+    """The images of a runtime. Its coroutines raise RuntimeFailureError, or ImagePullError if a pull
+    fails."""
 
     async def find(self, image: str) -> Image | None:
         """Return the image with this name or id, if it is here."""
@@ -27,16 +28,17 @@ class ImagePuller(Protocol):
     async def ensure(
         self, image: str, pull_policy: str, logins: Sequence[Login] = (), *, fallback: Image | None = None
     ) -> Image:
-        """As `Runtime.ensure_image`. `fallback` serves, without a long wait, if the registry is down."""
+        """Return the image as `Runtime.ensure_image` does. If the registry is down, return `fallback` without
+        a long wait."""
         ...
 
     async def pull(self, image: str, logins: Sequence[Login]) -> Image:
-        """Return what the name means in its registry now."""
+        """Pull and return the image that the name stands for in its registry now."""
         ...
 
 
 def digest_of(image: Image, name: str) -> str:
-    """Return the digest under which the registry in `name` has the image; "" if it is not from there."""
+    """Return the digest under which the registry in `name` has the image, or "" if it is not from there."""
     repository, _, given = usual_name(name).partition("@")
     prefix = f"{repository if given else repository.rpartition(':')[0]}@"
     candidates = [given]
@@ -49,14 +51,15 @@ def digest_of(image: Image, name: str) -> str:
 
 
 class PinnedImages:
-    """Its coroutines raise RuntimeFailureError."""
+    """Finds and provides the images that the entries of ImagePins stand for. Its coroutines raise
+    RuntimeFailureError."""
 
     def __init__(self, puller: ImagePuller, loaded: LoadedImages) -> None:
         self.puller, self._loaded = puller, loaded
 
     @property
     def platform(self) -> str:
-        """The node's, as `linux/amd64`."""
+        """The node's platform, such as `linux/amd64`."""
         return self._loaded.platform
 
     async def loaded(self, name: str) -> Image | None:
@@ -123,7 +126,8 @@ class PinnedImages:
         raise problem
 
     def _if_same(self, image: Image | None, entry: PinnedImage) -> Image | None:
-        """Engines with containerd's image store have other ids for the same images."""
+        """Return the image if it is the entry's, or else None. Contents are compared too, because engines
+        with containerd's image store have other ids for the same images."""
         if image is None:
             return None
         names = {

@@ -47,14 +47,15 @@ _READ_SECONDS = 2.0
 
 @dataclass
 class _Revision:
-    """What the pods of one revision share on this node. `pin`: as last read or written."""
+    """What the pods of one revision share on this node: their pin, as it was last read or written."""
 
     pin: ImagePin | None = None
 
 
 @dataclass
 class _PodState:
-    """`revision`: None if the pod has no pin. The others are by the names of containers."""
+    """What is known about the images of one pod. `revision` is None if the pod has no pin. The other fields
+    are by the names of containers."""
 
     revision: _Revision | None
     #: The id of the image that was last seen running.
@@ -64,7 +65,7 @@ class _PodState:
 
 
 class ImagePins:
-    """The images of one node's pods."""
+    """Chooses the images of one node's pods, and records them in their ImagePins."""
 
     def __init__(
         self,
@@ -74,7 +75,8 @@ class ImagePins:
         standby_entries: Callable[[Key], Sequence[PinnedImage]],
         was_pulled: Callable[[str], bool],
     ) -> None:
-        """`standby_entries`: what the node keeps for a pin. `was_pulled`: whether it has pulled this id."""
+        """Create the object. `standby_entries` returns what the node keeps for a pin, and `was_pulled`
+        whether it has pulled the image with an id."""
         self._context, self._client = context, context.client
         self._images, self._puller = images, images.puller
         self._standby_entries, self._was_pulled = standby_entries, was_pulled
@@ -89,7 +91,7 @@ class ImagePins:
     async def get(
         self, pod: Pod, container: Container, logins: Sequence[Login], last: ObservedContainer | None
     ) -> Image:
-        """Return the image for a start of the container. `last`: its run before. Raises
+        """Return the image for a start of the container. `last` is the container's previous run. Raises
         RuntimeFailureError."""
         name, policy, state = container.image, container.image_pull_policy, self._state(pod)
         if container not in image_pins.containers(pod):
@@ -118,7 +120,7 @@ class ImagePins:
         last: ObservedContainer | None,
         pull: bool,
     ) -> Image:
-        """Return what the container's image name has come to mean on this node; with `pull`, in its
+        """Return the image that the container's image name now stands for on this node, or with `pull` in its
         registry."""
         name, policy = container.image, container.image_pull_policy
         if loaded := await self._images.loaded(name):
@@ -156,7 +158,8 @@ class ImagePins:
         return None if entry is None else await self._images.find(entry)
 
     def _known_entry(self, pod: Pod, container: Container) -> PinnedImage | None:
-        """Return what is known without asking an apiserver, as it is in a failover."""
+        """Return the container's entry as far as it is known without asking an apiserver, which is all there
+        is in a failover."""
         revision, key = self._state(pod).revision, image_pins.pin_key(pod)
         if revision is None or key is None:
             return None
@@ -188,7 +191,8 @@ class ImagePins:
                 raise RuntimeFailureError(f"cannot agree on its image: {error.message}") from error
             if own is None and not is_unknown_kind(error):
                 raise RuntimeFailureError(f"cannot read which image it runs: {error.message}") from error
-            # As with older apiservers. The image is recorded as soon as that is possible.
+            # The pin cannot be stored, as with older apiservers. The image is recorded as soon as that is
+            # possible.
             own = own or await self._look_up(pod, container, logins, None)
             return replace(
                 own, warning=f"other pods may get a different version of {container.image}: {error.message}"
@@ -199,7 +203,8 @@ class ImagePins:
     async def _look_up(
         self, pod: Pod, container: Container, logins: Sequence[Login], before: ImagePin | None
     ) -> Image:
-        """Return what the tag means for a new revision. `before`: the pin of the revision before it."""
+        """Return the image that the tag stands for in a new revision. `before` is the pin of the previous
+        revision."""
         name, policy = container.image, container.image_pull_policy
         if loaded := await self._images.loaded(name):
             return loaded
@@ -247,7 +252,7 @@ class ImagePins:
         return (await self._client.look_up(ImagePin, name, namespace))[0]
 
     async def _stored_or_new(self, pod: Pod) -> tuple[ImagePin, ImagePin | None]:
-        """Return the pod's pin, and that of the revision before. A new pin may inherit its images."""
+        """Return the pod's pin, and that of the previous revision. A new pin may inherit its images."""
         new = image_pins.new_pin(pod)
         if not image_pins.keeps_version(pod):
             return await self._stored(pod) or new, None
@@ -370,7 +375,7 @@ def _are_same(entry: PinnedImage, own: PinnedImage) -> bool:
 
 
 def _put(pin: ImagePin, container: Container, own: PinnedImage) -> PinnedImage:
-    """Add this node's image to the pin, in place; return the entry."""
+    """Add this node's image to the pin, in place, and return the entry."""
     entry = entry_of(pin, container)
     if entry is None:
         pin.spec.images.append(own)

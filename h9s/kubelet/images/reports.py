@@ -58,7 +58,8 @@ class Reports:
                 self._changed.set()
 
     async def _write(self, name: str) -> bool:
-        """Return whether the status is right now."""
+        """Write this node's report about an image if it differs, and return whether the status is up to date
+        now."""
         image = self._images.get("", name)
         report = None if image is None else self.get(image)
         if image is None or report is None or report == report_of(image, report.name):

@@ -25,14 +25,15 @@ logger = logging.getLogger(__name__)
 
 #: How often the engine is asked whether it still has the images, and how soon a failed round is repeated.
 _CHECK_SECONDS, _AGAIN_SECONDS = 120.0, 5.0
-#: Few, so that pods that start do not have to share the network and the disk; but one that stalls holds up
-#: no others.
+#: Few pulls run at a time, so that starting pods do not have to share the network and the disk. With two, one
+#: that stalls holds up no others.
 _MOST_PULLS = 2
 
 
 @dataclass
 class _Entry:
-    """`image_id`: "" while the engine lacks it. `problem`: of the last attempt."""
+    """One image that the node should keep. `image_id` is "" while the engine lacks it. `problem` says why the
+    last attempt failed."""
 
     wanted: StandbyImage
     image_id: str = ""
@@ -44,12 +45,14 @@ class _Entry:
 
 
 class StandbyImages:
-    """Pull secrets are read for one pull, and not kept."""
+    """The images that one node keeps ready for a failover. Pull secrets are read for one pull, and not
+    kept."""
 
     def __init__(
         self, context: NodeContext, images: PinnedImages, *, make_room: Callable[[int], Awaitable[bool]]
     ) -> None:
-        """`make_room`: whether the disk has room for so many more bytes."""
+        """Create the object. `make_room` returns whether the disk has room for the given number of further
+        bytes."""
         self._context, self._client, self._clock = context, context.client, context.clock
         self._images, self._make_room = images, make_room
         self._name = context.settings.node_name
@@ -60,7 +63,7 @@ class StandbyImages:
         self._entries: dict[str, _Entry] = {}
 
     def ids(self) -> set[str]:
-        """Return the engine's ids of the images."""
+        """Return the engine's ids of the standby images that it has."""
         return {each.image_id for each in self._entries.values() if each.image_id}
 
     def entries(self, pin: Key) -> list[PinnedImage]:
@@ -94,7 +97,7 @@ class StandbyImages:
                 return
 
     async def _reconcile(self, group: asyncio.TaskGroup) -> float | None:
-        """Return in how many seconds to look again."""
+        """Update the status, start the pulls that are due, and return in how many seconds to look again."""
         stored = await self._watches.get(StandbyImageSet, "", self._name, user=self._name)
         wanted = {image_pins.standby_key(each): each for each in (stored.spec.images if stored else ())}
         for key in self._entries.keys() - wanted.keys():
@@ -116,7 +119,8 @@ class StandbyImages:
                 if found:
                     entry.problem = ""
             status.images.add(key=key, state=entry.state, message=entry.problem)
-        # First: the pull secrets are for nodes that lack the image.
+        # The status is written first, because only a node that reports an image as missing may read its pull
+        # secrets.
         if status != stored.status:
             await self._client.update_status(StandbyImageSet(metadata=stored.metadata, status=status))
         return self._start_pulls(group)
@@ -164,6 +168,6 @@ class StandbyImages:
             try:
                 logins += logins_of(secret) if secret else []
             except InvalidError as error:
-                # As for the pod itself, whose events say so.
+                # The pod itself would do without the secret too, and its events say so.
                 logger.info("%s is pulled without a secret: %s", wanted.image.image, error.message)
         return logins

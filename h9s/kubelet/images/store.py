@@ -57,11 +57,11 @@ class PartialArchive:
 
     @property
     def digest(self) -> str:
-        """Of what was written so far."""
+        """The digest of what was written so far."""
         return f"sha256:{self._hash.hexdigest()}"
 
     async def write(self, data: bytes) -> None:
-        """Append. Raises DiskFullError."""
+        """Append to the file. Raises DiskFullError."""
         await in_thread(self._write, data)
 
     def _write(self, data: bytes) -> None:
@@ -121,7 +121,7 @@ class ArchiveStore:
         """Store the file under its digest, so that it survives a loss of power."""
         await in_thread(sync_paths, partial.path)
         path = self.path(partial.digest)
-        # Without a pause in between, so that `discard_unneeded` sees both or none.
+        # There is no await between the marker and the file, so that `discard_unneeded` sees both or none.
         if is_upload:
             marker, now = path.with_suffix(".new"), self._clock.wall()
             marker.touch()
@@ -130,7 +130,7 @@ class ArchiveStore:
         await in_thread(sync_paths, self.folder)
 
     def discard_unneeded(self, needed: Collection[str]) -> tuple[list[Path], bool]:
-        """Give up all archives but those with these digests, and recent uploads. Returns the files that are
+        """Give up all archives but those with these digests, and recent uploads. Return the files that are
         left to delete, which takes long, and whether an upload still waits for its LoadedImage."""
         discarded, is_waiting = [], False
         for path in sorted(self.folder.glob("*.tar")):
@@ -145,7 +145,7 @@ class ArchiveStore:
         return discarded, is_waiting
 
     def chunks(self, digest: str, offset: int = 0) -> Generator[bytes, None, None]:
-        """Yield the content of an archive from `offset` on."""
+        """Yield yield the content of an archive from `offset` on."""
         with self.path(digest).open("rb") as file:
             file.seek(offset)
             while chunk := file.read(CHUNK_BYTES):

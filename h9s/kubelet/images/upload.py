@@ -27,7 +27,7 @@ async def receive(
         archive, head = await files.enter_async_context(store.receiving(start.size_bytes)), b""
         async for chunk in chunks:
             if len(head) < HEAD_BYTES and len(head := head + chunk[:HEAD_BYTES]) >= HEAD_BYTES:
-                # Refuses a wrong file before all of it has come.
+                # This refuses a wrong file before all of it has come.
                 compression_of(head)
             await archive.write(chunk)
         if compression := compression_of(head):
@@ -48,8 +48,8 @@ async def receive(
 def specs_of(
     images: Sequence[ArchivedImage], *, name: str, platforms: Sequence[str]
 ) -> list[images_pb2.LoadedImageSpec]:
-    """Return the names and their images. `name`: replaces the archive's own. `platforms`: those of the nodes.
-    Raises InvalidError. Pure."""
+    """Return a spec for each name in an archive. `name`, if given, replaces the archive's own. `platforms`
+    are those of the nodes. Raises InvalidError."""
     if name and len({(image.platform, image.id) for image in images}) > len({i.platform for i in images}):
         raise InvalidError("the archive has several images, and --name is for one")
     ids: dict[str, dict[str, str]] = {}

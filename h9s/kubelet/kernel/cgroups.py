@@ -1,5 +1,5 @@
 """Reads and sets the limits of cgroups, version 1 and 2: the one around a machine that is a container, and
-the one around all pods. Blocks."""
+the one around all pods. The functions block."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from pathlib import Path
 logger = logging.getLogger(__name__)
 
 MOUNT = Path("/sys/fs/cgroup")
-#: Without a dash, which systemd takes for a step down in the tree.
+#: The name has no dash, which systemd takes for a step down in the tree.
 PODS = "h9spods"
-#: How the cgroup of one pod begins.
+#: How the name of one pod's cgroup begins.
 ONE_POD = "h9spod_"
 _LONGEST_FILE = 16 << 10
 
@@ -31,7 +31,7 @@ class Cgroup:
         self._pids_current = pids / "pids.current"
 
     def memory_limit(self) -> int | None:
-        """In bytes. Version 1 has a huge number for none."""
+        """Return the memory limit in bytes. Version 1 writes a huge number if there is none."""
         return _number(self.memory_limit_file)
 
     def memory_used(self) -> int | None:
@@ -46,11 +46,11 @@ class Cgroup:
         return max((_number(self._memory_current) or 0) - caches, 0)
 
     def pid_limit(self) -> int | None:
-        """Return how many processes and threads it may have."""
+        """Return how many processes and threads the cgroup may have."""
         return _number(self.pid_limit_file)
 
     def pids_used(self) -> int | None:
-        """Return how many it has."""
+        """Return how many processes and threads the cgroup has."""
         return _number(self._pids_current)
 
 
@@ -59,11 +59,11 @@ class PodsCgroup(Cgroup):
     while the howbelet does not run. The engine creates it with the first container."""
 
     def __init__(self, driver: str, *, mount: Path = MOUNT) -> None:
-        """`driver`: the engine's, systemd or cgroupfs."""
-        #: As the engine wants it named.
+        """Create the object for the engine's cgroup `driver`, which is systemd or cgroupfs."""
+        #: The cgroup's name, as the engine wants it.
         self.parent = f"{PODS}.slice" if driver == "systemd" else f"/{PODS}"
         super().__init__(self.parent.lstrip("/"), mount=mount)
-        #: The limits that it should have; 0: not known yet.
+        #: The limits that the cgroup should have; 0 means that they are not known yet.
         self.memory_bytes = self.pids = 0
         #: The limit of one container, so that it cannot take the last pids of the others.
         self.container_pids = 0
@@ -97,7 +97,8 @@ class PodsCgroup(Cgroup):
 
 
 def remove_pods_cgroup(mount: Path = MOUNT) -> None:
-    """Remove it and those of single pods, unless containers are in them. A slice is left to systemd."""
+    """Remove the cgroup of all pods and those of single pods, unless containers are in them. A slice is left
+    to systemd."""
     own = (f"{PODS}/{ONE_POD}*", f"{ONE_POD}*", PODS)
     for group in (found for name in own for found in (*mount.glob(name), *mount.glob(f"*/{name}"))):
         try:
@@ -110,8 +111,11 @@ def remove_pods_cgroup(mount: Path = MOUNT) -> None:
 
 
 def read_small(file: Path) -> bytes:
-    """Return the content of a short file of the kernel, with a third of the system calls of
-    `Path.read_bytes`. A dozen of them are read every second. Raises OSError."""
+    """Return the content of a short file of the kernel. Raises OSError.
+
+    This takes a third of the system calls of `Path.read_bytes`, which matters because a dozen such files are
+    read every second.
+    """
     descriptor = os.open(file, os.O_RDONLY)
     try:
         return os.read(descriptor, _LONGEST_FILE)

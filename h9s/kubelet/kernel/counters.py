@@ -1,4 +1,4 @@
-"""Reads the kernel's counters of network interfaces and file systems. Blocks."""
+"""Reads the kernel's counters of network interfaces and file systems. The functions block."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Interface(NamedTuple):
 
 
 class FileSystem(NamedTuple):
-    """The size and use of a file system. `available_bytes`: for users other than root."""
+    """The size and use of a file system. `available_bytes` is what users other than root can still take."""
 
     capacity_bytes: int
     available_bytes: int
@@ -37,7 +37,7 @@ class FileSystem(NamedTuple):
 
 
 def interfaces(process: Path) -> tuple[Interface, ...]:
-    """Return the interfaces in the network namespace of /proc/PID, but loopback. Raises OSError."""
+    """Return the interfaces in the network namespace of /proc/PID, except loopback. Raises OSError."""
     found = []
     for line in _lines(process / "net/dev")[2:]:
         name, _, rest = line.rpartition(":")
@@ -60,7 +60,7 @@ def booted_at(proc: Path) -> int:
 
 
 def file_system(path: str | Path) -> FileSystem | None:
-    """Return the file system that has this path; None if the path cannot be reached."""
+    """Return the file system that has this path, or None if the path cannot be reached."""
     try:
         found = os.statvfs(path)
     except OSError:

@@ -1,4 +1,4 @@
-"""Measures how much of its disk a directory takes, as `du -x` does. Blocks."""
+"""Measures how much of its disk a directory takes, as `du -x` does. The functions block."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ class DiskUse(NamedTuple):
 
 
 def disk_use(directories: Iterable[str | Path]) -> DiskUse:
-    """Of what is in these directories. Links are not followed. What vanishes meanwhile, or may not be read,
-    is left out."""
+    """Return the disk use of what is in these directories. Links are not followed. What vanishes meanwhile,
+    or may not be read, is left out."""
     blocks = inodes = 0
     linked: set[tuple[int, int]] = set()
     for top in directories:

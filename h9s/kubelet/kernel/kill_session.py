@@ -1,7 +1,7 @@
 """Kills a command with all processes that it has started.
 
-A command in a container is the leader of a session. Its children belong to that session or descend from
-its members. Blocks: to be called in a thread.
+A command in a container is the leader of a session. Its children belong to that session or descend from its
+members. The functions block, so call them in a thread.
 """
 
 from __future__ import annotations
@@ -23,17 +23,18 @@ class _Process(NamedTuple):
 
 
 def kill_session(leader: int, *, is_meant: Callable[[int], bool]) -> bool:
-    """Kill the whole session, and wait until it has ended. Returns whether it has.
+    """Kill the whole session, wait until it has ended, and return whether it has.
 
-    `leader`: the process that the session is named after; it may have ended. `is_meant`: whether a process
-    may be killed. Raises PermissionError.
+    `leader` is the process that the session is named after; it may have ended. `is_meant` returns whether a
+    process may be killed. Raises PermissionError.
     """
     killed: set[int] = set()
     for number in range(_ROUNDS):
         members = [pid for pid in session_members(leader, killed) if is_meant(pid)]
         if not members:
             return True
-        # One with a session of its own may start a child before it is killed, and leave an orphan there.
+        # A process with a session of its own may start a child before it is killed, and leave an orphan in
+        # that session.
         killed.update(members)
         # First kill the leader's descendants, so that it can still reap them: a container's main process
         # often does not.
@@ -60,7 +61,7 @@ def session_members(leader: int, other_sessions: Collection[int] = ()) -> list[i
 
 
 def _read(name: str) -> _Process | None:
-    """None where it has ended."""
+    """Return the parent and session of a process, or None if it has ended."""
     try:
         # After the program's name, which may have blanks and brackets in it: state, parent, group, session.
         fields = Path(f"/proc/{name}/stat").read_bytes().rpartition(b")")[2].split()

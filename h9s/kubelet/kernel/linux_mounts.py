@@ -23,7 +23,7 @@ def may_mount() -> bool:
 
 
 def has_capability(number: int) -> bool:
-    """Return whether this process has it in effect; see capabilities(7)."""
+    """Return whether this process has a capability in effect; see capabilities(7)."""
     for line in Path("/proc/self/status").read_text(encoding="ascii").splitlines():
         if line.startswith("CapEff:"):
             return bool(int(line.split()[1], 16) >> number & 1)
@@ -31,7 +31,7 @@ def has_capability(number: int) -> bool:
 
 
 def mount_tmpfs(target: Path, *, size_bytes: int = 0, mode: int = 0o755) -> None:
-    """Mount a tmpfs; `size_bytes` 0: the kernel's default size. Raises OSError."""
+    """Mount a tmpfs. Without `size_bytes`, it has the kernel's default size. Raises OSError."""
     options = f"mode={mode:o}" + (f",size={size_bytes}" if size_bytes else "")
     _mount("tmpfs", str(target), "tmpfs", _MS_NOSUID | _MS_NODEV, options)
 
@@ -82,7 +82,8 @@ def mounts_of_device(major: int, minor: int) -> list[Path]:
 
 
 def file_system_types() -> dict[str, str]:
-    """By mount point. Of several mounts at one point, the last hides the others."""
+    """Return the types of all file systems, by mount point. Of several mounts at one point, the last hides
+    the others."""
     return {_unescaped(each[4]): each[5].partition(" - ")[2].partition(" ")[0] for each in _mount_table()}
 
 

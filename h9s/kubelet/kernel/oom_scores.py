@@ -1,4 +1,5 @@
-"""Whom the kernel kills first when memory runs out: the process with the highest score. See proc(5)."""
+"""Sets and computes OOM scores. When memory runs out, the kernel first kills the process with the highest
+score. See proc(5)."""
 
 from __future__ import annotations
 
@@ -14,7 +15,8 @@ OWN_FILE = Path("/proc/self/oom_score_adj")
 
 
 def protect(file: Path = OWN_FILE) -> None:
-    """Have the kernel kill this process, and those that it starts, last. Logs it if the kernel refuses."""
+    """Have the kernel kill this process, and those that it starts, last. A refusal of the kernel is
+    logged."""
     try:
         file.write_text(str(_OWN), encoding="ascii")
     except OSError as error:
@@ -31,8 +33,12 @@ def is_protected(file: Path = OWN_FILE) -> bool:
 
 
 def container_score(qos_class: str, *, request_bytes: int, node_bytes: int, may_protect: bool = False) -> int:
-    """BestEffort goes before Burstable, and among those the one with the smallest request. A Guaranteed
-    container keeps the neutral 0 unless `may_protect`: a lower score takes a privilege. Pure."""
+    """Return a container's OOM score.
+
+    BestEffort containers are killed before Burstable ones, and among those the one with the smallest request
+    first. A Guaranteed container keeps the neutral 0 unless `may_protect`, because a lower score takes a
+    privilege.
+    """
     if qos_class == "Guaranteed":
         return _GUARANTEED if may_protect else 0
     if qos_class == "BestEffort" or not node_bytes:

@@ -31,7 +31,7 @@ def remove_tree(directory: Path) -> None:
 
 
 def _lift(name: str, top: int, free: Iterator[str]) -> list[str]:
-    """Empty the directory `name` in `top`. Returns the new names of its subdirectories, which are moved to
+    """Empty the directory `name` in `top`. Return the new names of its subdirectories, which are moved to
     `top`."""
     folder = os.open(name, _DIRECTORY, dir_fd=top)
     try:
@@ -45,7 +45,7 @@ def _lift(name: str, top: int, free: Iterator[str]) -> list[str]:
 
 
 def _remove_files(folder: int) -> list[str]:
-    """Remove everything but directories. Returns the names of those."""
+    """Remove everything but directories. Return the names of those."""
     with os.scandir(folder) as found:
         entries = list(found)
     directories = []

@@ -1,4 +1,4 @@
-"""Computes pod addresses, and the names and hardware addresses that follow from them. Pure.
+"""Computes pod addresses, and the names and hardware addresses that follow from them. The functions are pure.
 
 The first address of a pod range is the gateway, which the host's bridge has; the last one is not used.
 Hardware addresses follow from IP addresses, so that a pod with a reused address is reachable at once.
@@ -23,8 +23,8 @@ def gateway(pods: IPv4Network) -> IPv4Interface:
 
 
 def choose(pods: IPv4Network, used: Collection[IPv4Address], *, after: IPv4Address) -> IPv4Address | None:
-    """Return the next free address after `after`, starting again at the end of the range; None if all are in
-    use. So an address that has just become free is used last."""
+    """Return the next free address after `after`, starting again at the end of the range, or None if all are
+    in use. So an address that has just become free is used last."""
     first, last = int(pods.network_address) + 2, int(pods.broadcast_address) - 1
     count = last - first + 1
     begin = int(after) + 1 - first if first <= int(after) <= last else 0
@@ -43,7 +43,7 @@ def pod_device(address: IPv4Address) -> str:
 
 
 def address_of_device(name: str) -> IPv4Address | None:
-    """Return the address of the pod that the device belongs to; None if it is no pod's."""
+    """Return the address of the pod that the device belongs to, or None if it is no pod's."""
     digits = name.removeprefix(_POD_DEVICE)
     if not name.startswith(_POD_DEVICE) or len(digits) != 8:
         return None
@@ -54,12 +54,13 @@ def address_of_device(name: str) -> IPv4Address | None:
 
 
 def bridge_name(cluster: str) -> str:
-    """Return the bridge of a cluster's pods on one host; all howbelets there share it."""
+    """Return the name of the bridge of a cluster's pods on one host. All howbelets there share it."""
     return f"h9s-{_short(cluster)}"
 
 
 def bridge_hardware_address(cluster: str) -> str:
-    """Stays the same after a restart, since pods have it in their neighbour tables."""
+    """Return the bridge's hardware address. It stays the same after a restart, since pods have it in their
+    neighbour tables."""
     digits = _short(cluster)
     return ":".join([_OF_BRIDGE, *(digits[at : at + 2] for at in range(0, 8, 2))])
 
@@ -80,7 +81,7 @@ def table_name(cluster: str, node: str) -> str:
 
 
 def comment(cluster: str) -> str:
-    """Marks the cluster's rules in iptables chains."""
+    """Return the comment that marks the cluster's rules in iptables chains."""
     return f"h9s-{_short(cluster)}"
 
 

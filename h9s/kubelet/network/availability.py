@@ -15,8 +15,8 @@ _CREDENTIALS = struct.Struct("=3i")
 
 
 def unavailable_reason(engine_address: str) -> str:
-    """Return why it cannot, "" if it can. It needs root, nftables, and an engine on the same host with the
-    same process and network namespaces."""
+    """Return why the howbelet cannot connect pods itself, or "" if it can. It needs root, nftables, and an
+    engine on the same host with the same process and network namespaces."""
     if not has_capability(CAP_NET_ADMIN) or not has_capability(CAP_SYS_ADMIN):
         return "the howbelet is not root"
     try:
@@ -30,7 +30,7 @@ def unavailable_reason(engine_address: str) -> str:
 
 
 def transport_features() -> list[str]:
-    """Return what the node declares of the transports that it can use."""
+    """Return the features by which the node declares the transports that it can use."""
     return [NODE_FEATURES[VXLAN], *([] if wireguard.unavailable_reason() else [NODE_FEATURES[WIREGUARD]])]
 
 

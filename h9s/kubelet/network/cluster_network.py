@@ -17,7 +17,7 @@ from h9s.files.checkpoint import Checkpoint
 
 logger = logging.getLogger(__name__)
 
-#: After an error that is not retriable: older apiservers do not have this kind.
+#: How soon to try again after an error that is not retriable. Older apiservers do not have this kind.
 _RETRY_SECONDS = 30.0
 
 
@@ -25,7 +25,7 @@ class ClusterNetworkWatch:
     """Watches the cluster's single ClusterNetwork."""
 
     def __init__(self, client: Client, file: Path) -> None:
-        """`file`: stores its spec."""
+        """Create the watch. `file` stores the last known spec."""
         self._client = client
         self._file = Checkpoint(file, network_pb2.ClusterNetworkSpec.FromString)
         self._handlers: list[Callable[[network_pb2.ClusterNetworkSpec], None]] = []

@@ -1,7 +1,8 @@
-"""Creates and removes the host's network devices and routes for pods. Blocks; used by one thread alone.
+"""Creates and removes the host's network devices and routes for pods. The methods block, and each instance is
+used by one thread alone.
 
-Reads the kernel's state first and changes only what differs, so a repetition costs little and does not
-disturb a second howbelet on the host. Changes only h9s's own devices, and routes with h9s's protocol
+It reads the kernel's state first and changes only what differs, so a repetition costs little and does not
+disturb a second howbelet on the host. It changes only h9s's own devices, and routes with h9s's protocol
 number.
 """
 
@@ -36,7 +37,7 @@ class HostDevices:
     """The devices in the network namespace of the thread that creates this."""
 
     def __init__(self, *, cluster: str, tunnel: str) -> None:
-        """`tunnel`: the name of the WireGuard device."""
+        """Connect to the kernel. `tunnel` is the name of the WireGuard device."""
         self._cluster = cluster
         self._tunnel = tunnel
         self._kernel = Links()
@@ -72,14 +73,14 @@ class HostDevices:
     # -- the bridge and the veth pairs
 
     def bridge(self) -> int:
-        """Return the bridge's index; 0 if there is none."""
+        """Return the bridge's index, or 0 if there is no bridge."""
         try:
             return socket.if_nametoindex(addresses.bridge_name(self._cluster))
         except OSError:
             return 0
 
     def ensure_bridge(self, gateways: Iterable[IPv4Interface], *, mtu: int) -> int:
-        """Create the bridge if needed, with at least these addresses. Returns its index. Raises LinkError,
+        """Create the bridge if needed, with at least these addresses. Return its index. Raises LinkError,
         OSError."""
         name = addresses.bridge_name(self._cluster)
         hardware_address = addresses.bridge_hardware_address(self._cluster)
@@ -119,9 +120,9 @@ class HostDevices:
         veth.set_mtu(link.name, mtu)
 
     def connect_sandbox(self, process_id: int, address: IPv4Interface, *, bridge: int, mtu: int) -> int:
-        """Connect a sandbox, whose first process this is, to the bridge by a veth pair; an existing pair
-        is corrected. Returns the index of the host's end. Raises LinkError, OSError (FileNotFoundError:
-        the process has ended)."""
+        """Connect a sandbox, whose first process this is, to the bridge by a veth pair; an existing pair is
+        corrected. Return the index of the host's end. Raises LinkError, OSError (FileNotFoundError: the
+        process has ended)."""
         namespace = namespace_of(process_id)
         name = addresses.pod_device(address.ip)
         with namespace.open("rb") as there:
@@ -148,7 +149,7 @@ class HostDevices:
 
     def _await_running(self, name: str) -> int:
         """Wait until the kernel has noticed that both ends are up: before that, the bridge sends nothing.
-        Returns the index."""
+        Return the index."""
         for _ in range(_LOOKS):
             if (index := self._kernel.running_veth_index(name)) is not None:
                 return index
@@ -245,7 +246,8 @@ class HostDevices:
             self._kernel.remove_link(self._tunnel)
 
     def _bring_up(self, link: Link, address: IPv4Address, mtu: int) -> None:
-        """Of the overlay or the tunnel. `address`: the source of what the host itself sends through it."""
+        """Configure the overlay or the tunnel, and bring it up. `address` is the source of what the host
+        itself sends through it."""
         _set(f"net/ipv6/conf/{link.name}/disable_ipv6", "1")
         # Packets may arrive on another path than the answers take.
         _set(f"net/ipv4/conf/{link.name}/rp_filter", "2")
@@ -260,8 +262,8 @@ class HostDevices:
     # -- taking it all away
 
     def clear(self, own: Collection[IPv4Network], *, pods: IPv4Network) -> bool:
-        """Remove everything of a howbelet with these ranges. Returns whether it was the host's last one;
-        then what howbelets share is removed too."""
+        """Remove everything of a howbelet with these ranges. Return whether it was the host's last one; then
+        what howbelets share is removed too."""
         bridge = self._kernel.link(addresses.bridge_name(self._cluster))
         overlay = self._kernel.link(addresses.overlay_name(self._cluster))
         gateways = {addresses.gateway(one) for one in own}
@@ -316,7 +318,7 @@ def _is_as(link: Link, overlay: Overlay) -> bool:
 
 
 def _set(name: str, value: str) -> None:
-    """Set a sysctl of this thread's network namespace. Does nothing if the kernel does not have it."""
+    """Set a sysctl of this thread's network namespace. It does nothing if the kernel does not have it."""
     path = Path("/proc/sys") / name
     try:
         if path.read_text(encoding="ascii").strip() != value:

@@ -1,7 +1,7 @@
-"""Keeps the host's network as the pods of one howbelet need it: veth pairs, routes, rules, forwarding.
-Blocks.
+"""Keeps the host's network as the pods of one howbelet need it: veth pairs, routes, rules, forwarding. The
+functions block.
 
-Compares the actual state with the desired one and corrects the differences, whoever caused them.
+It compares the actual state with the desired one and corrects the differences, whoever caused them.
 `pod_network` provides the desired state.
 """
 
@@ -33,7 +33,7 @@ _TABLES_OF_THE_ENGINE = {"filter"}
 
 @dataclass(frozen=True)
 class ConnectedSandbox:
-    """A connected sandbox. `namespace`: the inode number of its network namespace."""
+    """A connected sandbox. `namespace` is the inode number of its network namespace."""
 
     address: IPv4Interface
     process_id: int
@@ -47,7 +47,8 @@ class ConnectedSandbox:
 
 @dataclass(frozen=True)
 class DesiredNetwork:
-    """The desired state. `peers` None: the other nodes are not known yet, so no routes are removed."""
+    """The desired state of the host's network. `peers` is None while the other nodes are not known, and no
+    routes are removed then."""
 
     own: NodeRange
     peers: tuple[Peer, ...] | None
@@ -72,7 +73,7 @@ class _Applied:
     unreachable: tuple[str, ...] = ()
     #: Why the forwarding rules could not be checked.
     refusal: str = ""
-    #: The pod ranges that the bridge's table guards, and its chain as the kernel lists it.
+    #: The pod ranges that the bridge's table protects, and its chain as the kernel lists it.
     guarded: tuple[set[IPv4Network], str] | None = None
     heard: dict[str, tunnel_peers.Heard] = field(default_factory=dict)
 
@@ -95,12 +96,12 @@ class HostNetwork:
         self.watch_filter = WatchFilter(ROUTE_PROTOCOL, tables={self._table, *_TABLES_OF_THE_ENGINE})
 
     def set_former_ranges(self, networks: Iterable[IPv4Network]) -> None:
-        """An earlier run may have left the gateways of these ranges on the host."""
+        """Note the ranges whose gateways an earlier run may have left on the host."""
         self._former = {addresses.gateway(network) for network in networks}
 
     def connect(self, sandbox: ConnectedSandbox) -> int:
-        """Connect a sandbox. Returns the index of the host's end of its veth pair. Raises
-        FileNotFoundError if the sandbox has ended."""
+        """Connect a sandbox. Return the index of the host's end of its veth pair. Raises FileNotFoundError if
+        the sandbox has ended."""
         machine = self._devices()
         gateways = {addresses.gateway(sandbox.address.network)}
         bridge = machine.bridge() if gateways <= self._applied.gateways else 0
@@ -112,7 +113,7 @@ class HostNetwork:
     def reconcile(self, wanted: DesiredNetwork) -> None:
         """Correct everything. The nftables rules are only compared with the last ones that were applied."""
         machine, own = self._devices(), wanted.own
-        # First, so that nothing is open before it is guarded.
+        # The rules come first, so that nothing is open before it is protected.
         self.apply_rules(wanted, check=False)
         devices = machine.devices()
         self._applied.mtu = peer_routes.pod_mtu(own.address, devices, own.transport)
@@ -218,7 +219,8 @@ class HostNetwork:
         self._applied.heard = heard
 
     def _guard_bridge(self, ranges: set[IPv4Network]) -> None:
-        """A failure is only logged: some kernels have nftables, but not for bridges."""
+        """Apply the rules that filter what pods send to the bridge. A failure is only logged: some kernels
+        have nftables, but not for bridges."""
         chain = f"chain bridge {self._table} from_pods"
         if self._applied.guarded == (ranges, self._listing(chain)):
             return
@@ -231,8 +233,8 @@ class HostNetwork:
         self._applied.guarded = (ranges, self._listing(chain))
 
     def _allow_forwarding(self, pods: IPv4Network) -> None:
-        """A failure is only logged: a host may have iptables without the kernel's support for it, and then
-        no rules that forbid forwarding."""
+        """Make sure that iptables lets the host forward the traffic of pods. A failure is only logged: a host
+        may have iptables without the kernel's support for it, and then no rules that forbid forwarding."""
         refusal = ""
         try:
             forwarding.allow(pods, comment=addresses.comment(self._cluster))
@@ -243,7 +245,7 @@ class HostNetwork:
         self._applied.refusal = refusal
 
     def apply_rules(self, wanted: DesiredNetwork, *, check: bool) -> None:
-        """Apply the nftables rules. `check`: compare them with the kernel's even if nothing has changed
+        """Apply the nftables rules. With `check`, compare them with the kernel's even if nothing has changed
         here."""
         ports = [port for sandbox in wanted.connected_sandboxes for port in sandbox.ports]
         table = f"table ip {self._table}"
@@ -264,15 +266,15 @@ class HostNetwork:
         return self._nftables
 
     def _listing(self, what: str) -> str:
-        """Return a table or chain as the kernel has it; "" if there is none."""
+        """Return a table or chain as the kernel has it, or "" if there is none."""
         try:
             return self._rules().run(f"list {what}")
         except NftablesError:
             return ""
 
     def clear(self, own: Collection[IPv4Network], *, pods: IPv4Network) -> bool:
-        """Remove everything of this howbelet, which had these ranges. Returns whether nothing of the
-        cluster is left on the host."""
+        """Remove everything of this howbelet, which had these ranges. Return whether nothing of the cluster
+        is left on the host."""
         self._rules().run(removal(self._table))
         if self._listing(f"table bridge {self._table}"):
             self._rules().run(f"delete table bridge {self._table}")
@@ -285,7 +287,7 @@ class HostNetwork:
         return is_last
 
     def close(self) -> None:
-        """Close this thread's connections; the network stays. To be called in both threads."""
+        """Close this thread's connections; the network stays. Call this in both threads."""
         machine = self._devices_by_thread.pop(threading.get_ident(), None)
         if machine is not None:
             machine.close()
@@ -293,7 +295,7 @@ class HostNetwork:
             self._nftables.close()
 
     def _devices(self) -> HostDevices:
-        """Return the instance of this thread."""
+        """Return the `HostDevices` of the calling thread."""
         thread = threading.get_ident()
         if thread not in self._devices_by_thread:
             self._devices_by_thread[thread] = HostDevices(cluster=self._cluster, tunnel=self._tunnel)
@@ -301,7 +303,7 @@ class HostNetwork:
 
 
 def namespace_number(process_id: int) -> int | None:
-    """Return the inode number of a process's network namespace; None if there is no such process."""
+    """Return the inode number of a process's network namespace, or None if there is no such process."""
     try:
         return os.stat(namespaces.namespace_of(process_id)).st_ino
     except (FileNotFoundError, ProcessLookupError):

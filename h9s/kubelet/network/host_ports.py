@@ -64,8 +64,8 @@ def _bind(one: socket.socket, port: HostPort) -> None:
 
 
 def forget_stale(changed: Iterable[HostPort], ports: Collection[HostPort], *, local: Collection[str]) -> None:
-    """Delete the UDP flows to these host ports that do not go where `ports` says. `local`: the host's
-    addresses. Works in this thread's network namespace; blocks. Raises OSError."""
+    """Delete the UDP flows to these host ports that do not go where `ports` says. `local` has the host's
+    addresses. The call works in this thread's network namespace, and blocks. Raises OSError."""
     numbers = {port.host_port for port in changed if port.protocol == "udp"}
     if not numbers:
         return
@@ -80,7 +80,7 @@ def forget_stale(changed: Iterable[HostPort], ports: Collection[HostPort], *, lo
 
 
 def is_stale(flow: Flow, ports: Iterable[HostPort], *, local: Collection[str]) -> bool:
-    """Return whether a UDP flow to the host goes elsewhere than the ports say. Pure."""
+    """Return whether a UDP flow to the host goes elsewhere than the ports say."""
     if flow.destination not in local:
         return False
     led = {

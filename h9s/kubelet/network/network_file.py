@@ -11,21 +11,22 @@ from typing import Any
 from h9s.files.checkpoint import json_checkpoint
 from h9s.kubelet.network.peer_routes import ClusterRanges, Peer, ipv4
 
-#: In the howbelet's directory.
+#: The file's name in the howbelet's data directory.
 NETWORK_FILE = "network.json"
 
 
 @dataclass(frozen=True)
 class StoredRanges:
-    """The last known ranges. `own`: all pod ranges that this node has had since the last cleanup; the current
-    one is last."""
+    """The last known ranges. `own` has all pod ranges that this node has had since the last cleanup, the
+    current one last."""
 
     own: tuple[IPv4Network, ...]
     ranges: ClusterRanges
 
 
 class NetworkFile:
-    """Stores the ranges, and beside them the other nodes. `keys`: the file for the node's WireGuard keys."""
+    """The files with the ranges and with the other nodes. `keys` is the path of the file for the node's
+    WireGuard keys."""
 
     def __init__(self, path: Path) -> None:
         self._ranges = json_checkpoint(path, _ranges)
@@ -33,7 +34,8 @@ class NetworkFile:
         self.keys = path.with_name("wireguard-keys.json")
 
     def load(self) -> StoredRanges | None:
-        """None if there is no file, or if it was damaged by a crash of the machine."""
+        """Return the stored ranges, or None if there is no file, or if a crash of the machine has damaged
+        it."""
         return self._ranges.load()
 
     def save(self, pods: IPv4Network, ranges: ClusterRanges) -> None:
@@ -49,16 +51,17 @@ class NetworkFile:
         self._ranges.save(content)
 
     def load_peers(self) -> list[Peer] | None:
-        """None if they were never stored, or if the file is damaged."""
+        """Return the stored other nodes, or None if they were never stored, or if the file is damaged."""
         return self._peers.load()
 
     def save_peers(self, peers: Iterable[Peer]) -> None:
-        """Store the other nodes. Blocks. A failure is logged: a full disk must not stop the network."""
+        """Store the other nodes. The call blocks. A failure is logged: a full disk must not stop the
+        network."""
         content = {"version": 1, "peers": [asdict(peer) for peer in peers]}
         self._peers.try_save(content, "the addresses of the other nodes")
 
     def delete(self) -> None:
-        """The node's network was cleaned up."""
+        """Delete all files, after the node's network was cleaned up."""
         for path in (self._ranges.path, self._peers.path, self.keys):
             path.unlink(missing_ok=True)
 

@@ -71,7 +71,7 @@ class NetworkSyncer:
         away_seconds: float,
         source_towards: Callable[[IPv4Address], IPv4Address | None] = _source_or_none,
     ) -> None:
-        """`away_seconds`: how long to wait for the apiservers before using the file."""
+        """Create the syncer. `away_seconds` is how long to wait for the apiservers before using the file."""
         self._client = client
         self._network = network
         self._cluster = cluster
@@ -141,7 +141,8 @@ class NetworkSyncer:
         self._must_publish.set()
 
     def _sources(self, peers: Iterable[Peer]) -> str:
-        """On a machine with several addresses, the kernel may choose others than the node's own."""
+        """Return the other addresses from which this machine sends to its peers, separated by commas. On a
+        machine with several addresses, the kernel may choose others than the node's own."""
         found = {self._source_towards(peer.address) for peer in peers} - {self._address}
         return ",".join(sorted(str(one) for one in found if one is not None and not one.is_loopback))
 

@@ -1,8 +1,8 @@
-"""The nftables tables of one howbelet, as text. Pure.
+"""The nftables tables of one howbelet, as text. The functions are pure.
 
 The first masquerades traffic from pods to outside the cluster, forwards host ports to pods, and keeps others
-from pods and cluster IPs. A change replaces the whole table in one transaction. The second guards the bridge.
-Each howbelet of a host has its own tables; rules that are in several tables do no harm.
+from pods and cluster IPs. A change replaces the whole table in one transaction. The second filters what pods
+send to the bridge. Each howbelet of a host has its own tables; rules that are in several tables do no harm.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ EVERY_ADDRESS = IPv4Address(0)
 TUNNEL_MARK = 0x2000
 #: Pods that were started without the pod network are connected there.
 _BRIDGE_OF_THE_ENGINE = "docker0"
-#: The proxy guards its client tunnel, whose packets then take the transport.
+#: The proxy protects its client tunnel, whose packets then take the transport.
 _CLIENT_TUNNEL = f"{client_addresses.DEVICE_PREFIX}*"
 
 
 @dataclass(frozen=True, order=True)
 class HostPort:
-    """A host port that is forwarded to a pod. `host_address` 0.0.0.0: on all of the host's addresses.
-    `protocol`: tcp, udp or sctp."""
+    """A host port that is forwarded to a pod. The `host_address` 0.0.0.0 means all of the host's addresses.
+    `protocol` is tcp, udp or sctp."""
 
     host_address: IPv4Address
     protocol: str
@@ -45,7 +45,8 @@ class HostPort:
 def ruleset(
     *, cluster: str, node: str, own: NodeRange, peers: Collection[Peer] | None, host_ports: Iterable[HostPort]
 ) -> str:
-    """Return the nft commands that create the first table. `peers` None: the other nodes are not known."""
+    """Return the nft commands that create the first table. `peers` is None if the other nodes are not
+    known."""
     ranges, bridge, tunnel = own.ranges, addresses.bridge_name(cluster), addresses.tunnel_name(cluster, node)
     overlay = addresses.overlay_name(cluster)
     # If two pods have the same port, only one gets it: nftables would refuse duplicate entries.
@@ -93,8 +94,9 @@ table ip {addresses.table_name(cluster, node)} {{
 
 
 def _guard(own: NodeRange, peers: Collection[Peer] | None, *, bridge: str, inside: Iterable[str]) -> str:
-    """Drops what others send to pods and cluster IPs. It comes before any address is translated, so it sees
-    neither what is published nor the answers to pods: both are sent to other addresses."""
+    """Return the rules that drop what others send to pods and cluster IPs. They come before any address is
+    translated, so they see neither what is published nor the answers to pods: both are sent to other
+    addresses."""
     pods, is_direct = own.ranges.pods, own.transport == DIRECT
     # A server that holds the virtual address may send from that one.
     nodes = {
@@ -102,7 +104,7 @@ def _guard(own: NodeRange, peers: Collection[Peer] | None, *, bridge: str, insid
     }
     trusted = [*own.trusted, *([pods, *map(IPv4Network, nodes)] if is_direct else [])]
     devices = ", ".join(f'"{name}"' for name in (bridge, "lo", *inside, _BRIDGE_OF_THE_ENGINE))
-    # The number in the VXLAN header, so that overlays of other programs are left alone.
+    # This matches the number in the VXLAN header, so that overlays of other programs are left alone.
     is_overlay = f"udp dport {OVERLAY_PORT} @th,96,24 {own.ranges.overlay_number}"
     return f"""\
 \tset nodes {{
@@ -133,8 +135,8 @@ def _guard(own: NodeRange, peers: Collection[Peer] | None, *, bridge: str, insid
 
 
 def _encapsulation(own: NodeRange, device: str) -> str:
-    """Gives what enters the overlay or tunnel a source of this node's range, so that the answer returns the
-    same way. It follows the proxy's chains, which would be skipped after it."""
+    """Return the chain that gives what enters the overlay or tunnel a source of this node's range, so that
+    the answer returns the same way. It follows the proxy's chains, which would be skipped after it."""
     return f"""\
 \tchain encapsulated {{
 \t\ttype nat hook postrouting priority 102; policy accept;
@@ -145,9 +147,10 @@ def _encapsulation(own: NodeRange, device: str) -> str:
 
 
 def _encryption(own: NodeRange, peers: Collection[Peer], *, bridge: str, tunnel: str) -> str:
-    """Pods and Services reach the other nodes' own addresses through the tunnel too; the machine's other
-    traffic, WireGuard's included, does not. What would leave unencrypted while the tunnel is missing is
-    dropped. The howbelet answers at the gateway's address, where it is reached even behind NAT."""
+    """Return the rules that keep the traffic between nodes in the tunnel. Pods and Services reach the other
+    nodes' own addresses through the tunnel too; the machine's other traffic, WireGuard's included, does not.
+    What would leave unencrypted while the tunnel is missing is dropped. The howbelet answers at the gateway's
+    address, where it is reached even behind NAT."""
     to_node = "ip daddr @tunnelled ct direction original"
     mark = f"meta mark set meta mark | {TUNNEL_MARK}"
     gateway = addresses.gateway(own.pods).ip

@@ -40,19 +40,20 @@ _DNS_PORT = 53
 
 @dataclass(frozen=True)
 class ProbeTiming:
-    """In seconds."""
+    """The intervals and time limits of the probe, in seconds."""
 
-    #: Between two rounds; and while something is undecided.
+    #: The pause between two rounds, and the shorter one while something is undecided.
     interval: float = 10.0
     retry: float = 1.0
-    #: Longer than the 3 s after which another machine says that it has no probe.
+    #: How long an answer may take. This is longer than the 3 s after which another machine says that it has
+    #: no probe.
     answer: float = 4.0
     #: How long a problem has to last. A node whose howbelet has stopped stays Ready for 40 s.
     timeout: float = 50.0
 
 
 def probed_nodes(nodes: Iterable[core_pb2.Node], *, own_name: str) -> dict[str, IPv4Network]:
-    """Return the pod ranges of the other nodes that should answer: they are ready, and have a probe. Pure."""
+    """Return the pod ranges of the other nodes that should answer: they are ready, and have a probe."""
     return {
         node.metadata.name: pods
         for node in nodes
@@ -84,7 +85,8 @@ class PathProbe:
         clock: Clock,
         timing: ProbeTiming = ProbeTiming(),
     ) -> None:
-        """`names`: the DNS that pods use. `on_change` is called when `conditions` has changed."""
+        """Create the probe. `names` returns the DNS that pods use. `on_change` is called when `conditions`
+        has changed."""
         self._network = network
         self._nodes = nodes
         self._node_name = node_name
@@ -99,7 +101,7 @@ class PathProbe:
         self._since: dict[str, float] = {}
 
     def conditions(self) -> list[meta_pb2.Condition]:
-        """Return the node's condition; none while that of the last run still stands."""
+        """Return the node's condition. The list is empty while the condition of the last run still stands."""
         return [self._condition] if self._condition is not None else []
 
     async def run(self) -> NoReturn:
@@ -120,7 +122,7 @@ class PathProbe:
             await asyncio.sleep(self._timing.interval)
 
     async def _round(self, endpoint: ProbeEndpoint, own: NodeRange) -> float:
-        """Try every path once. Returns the seconds until the next round."""
+        """Try every path once. Return the seconds until the next round."""
         node = self._nodes.get("", self._node_name)
         if node is None:
             return self._timing.retry
@@ -155,7 +157,7 @@ class PathProbe:
         return {name: problem for name, task in tries.items() if (problem := task.result()) is not None}
 
     async def _try_dns(self, endpoint: ProbeEndpoint, names: ClusterNames) -> PathProblem | None:
-        # This first: without the server, a pod's question would leave the machine.
+        # The host asks first: without the server, a pod's question would leave the machine.
         if not await self._network.on_host(partial(cluster_dns.answers, names.server, names.domain)):
             return PathProblem(Cause.NO_DNS_SERVER)
         question = dns.message.make_query(f"dns-version.{names.domain}", "TXT").to_wire()

@@ -1,4 +1,5 @@
-"""The causes of a broken path between pods, their cures, and the node's condition that tells them. Pure."""
+"""The causes of a broken path between pods, their cures, and the node's condition that tells them. The
+functions are pure."""
 
 from __future__ import annotations
 
@@ -14,7 +15,7 @@ _MANUAL = "(docs/networking/firewalls.md)"
 
 
 class Cause(enum.Enum):
-    """The values are the condition's reasons. The first that applies is given."""
+    """Why a path is broken. The values are the condition's reasons, and the first that applies is given."""
 
     NO_DNS_SERVER = "DNSNotServed"
     DNS_BLOCKED = "DNSBlocked"
@@ -68,7 +69,8 @@ _TEXTS = {
 
 @dataclass(frozen=True)
 class PathProblem:
-    """`full` and `passes`: sizes of packets, for Cause.MTU."""
+    """What is wrong with one path. For `Cause.MTU`, `full` is the size of a full packet, and `passes` that of
+    the largest one that passes."""
 
     cause: Cause
     full: int = 0
@@ -76,15 +78,16 @@ class PathProblem:
 
 
 def cause_of_silence(device: str, *, machine_answers: bool) -> Cause:
-    """Return why not even small packets reach another node's pods. `device`: that of the route to them.
-    `machine_answers`: their gateway does, so the way between the machines is open."""
+    """Return why not even small packets reach another node's pods. `device` is that of the route to them.
+    `machine_answers` says that their gateway answers, so that the way between the machines is open."""
     if machine_answers or device.startswith("h9s-"):
         return Cause.NOT_FORWARDED
     return {"h9v-": Cause.VXLAN, "h9w-": Cause.WIREGUARD}.get(device[:4], Cause.DIRECT)
 
 
 def condition_of(problems: Mapping[str, PathProblem]) -> meta_pb2.Condition:
-    """`problems`: by the name of the node, or the address of the DNS."""
+    """Return the node's condition for these problems, whose keys are the names of nodes, or the address of
+    the DNS."""
     if not problems:
         message = "full-size packets pass between pods here and on other nodes, and the DNS answers if used"
         return meta_pb2.Condition(type=POD_NETWORK_READY, status="True", reason="PathsWork", message=message)

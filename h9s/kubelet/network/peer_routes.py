@@ -1,4 +1,4 @@
-"""Computes the routes from this host to the pods of other nodes. Pure.
+"""Computes the routes from this host to the pods of other nodes. The functions are pure.
 
 With the transport `direct`, a node on the same link is reached by a route through its address. All others,
 and all nodes with `vxlan`, are reached through an overlay, whose entries follow from the nodes' addresses.
@@ -42,7 +42,7 @@ class ClusterRanges:
 @dataclass(frozen=True)
 class NodeRange:
     """What a node needs to connect its pods: its own pod range and address, and the cluster's settings. With
-    WireGuard also its private key, and the port of its howbelet."""
+    WireGuard, it also needs its private key, and the port of its howbelet."""
 
     pods: IPv4Network
     ranges: ClusterRanges
@@ -55,8 +55,11 @@ class NodeRange:
 
 @dataclass(frozen=True)
 class Peer:
-    """Another node: its address, and its pod range. `sources`: further addresses from which it sends.
-    `key`: its public key for WireGuard. `can_relay`: it is a ready server with such a key."""
+    """Another node, with its address and its pod range.
+
+    `sources` are further addresses from which it sends. `key` is its public key for WireGuard. `can_relay`
+    says that it is a ready server with such a key.
+    """
 
     name: str
     address: IPv4Address
@@ -78,8 +81,8 @@ class Device:
 
 @dataclass(frozen=True)
 class Route:
-    """A route to a pod range. `on_link`: the gateway `via` is reachable through the device, although no
-    address says so. A tunnel has no gateway."""
+    """A route to a pod range. `on_link` says that the gateway `via` is reachable through the device, although
+    no address says so. A tunnel has no gateway."""
 
     pods: IPv4Network
     via: IPv4Address | None
@@ -89,7 +92,7 @@ class Route:
 
 @dataclass(frozen=True)
 class Overlay:
-    """The VXLAN device. `machines`: the host behind each hardware address; `gateways`: the hardware
+    """The VXLAN device. `machines` has the host behind each hardware address, and `gateways` the hardware
     address of each gateway."""
 
     name: str
@@ -104,8 +107,8 @@ class Overlay:
 
 @dataclass(frozen=True)
 class PeerRoutes:
-    """The routes to the pods of all other hosts. `unreachable`: nodes without a route. `local_peers`: other
-    nodes on this host that use another address than this one."""
+    """The routes to the pods of all other hosts. `unreachable` are the nodes without a route. `local_peers`
+    are other nodes on this host that use another address than this one."""
 
     routes: frozenset[Route]
     overlay: Overlay | None
@@ -142,7 +145,7 @@ def _peer(node: core_pb2.Node, address: IPv4Address, pods: IPv4Network) -> Peer:
 
 
 def range_of(node: core_pb2.Node) -> IPv4Network | None:
-    """Return the node's pod range; None if it has none (yet)."""
+    """Return the node's pod range, or None if it has none (yet)."""
     for text in (node.spec.pod_cidr, *node.spec.pod_cidrs):
         try:
             return IPv4Network(text)
@@ -168,7 +171,7 @@ def compute_routes(
     transport: str = DIRECT,
     tunnel: str = "",
 ) -> PeerRoutes:
-    """Return the routes to the pods of other hosts. `devices`: the host's devices without h9s's own. Nodes
+    """Return the routes to the pods of other hosts. `devices` are the host's devices without h9s's own. Nodes
     with one of the host's addresses are on this host, except with WireGuard, whose device is `tunnel`."""
     peers = list(peers)
     near = peers_on_this_host(peers, devices) if transport != WIREGUARD else []
@@ -220,7 +223,8 @@ def pod_mtu(own_address: IPv4Address | None, devices: Iterable[Device], transpor
 
 
 def _longest_packet(device: Device) -> int:
-    """The host's address may be on the loopback device, whose MTU is larger than that of any uplink."""
+    """Return the MTU of an uplink. The host's address may be on the loopback device, whose own MTU is larger
+    than that of any real uplink, so the default counts there."""
     return _DEFAULT_MTU if device.name == "lo" else device.mtu
 
 
@@ -237,7 +241,7 @@ def _address(node: core_pb2.Node, kind: str) -> IPv4Address | None:
 
 
 def ipv4(text: str) -> IPv4Address | None:
-    """None if the text is no IPv4 address."""
+    """Return the IPv4 address in the text, or None if it is not one."""
     try:
         return IPv4Address(text)
     except ValueError:

@@ -17,7 +17,7 @@ _LOOPBACK = ("127.0.0.1", "::1")
 
 
 async def connect_inside(namespace: Path, address: str, port: int) -> socket.socket:
-    """Connect as a program of the pod would: to its loopback address, else to its `address` ("": it has
+    """Connect as a program of the pod would: to its loopback address, or else to its `address` ("" if it has
     none).
 
     Raises OSError as connect(2) does; PermissionError or FileNotFoundError if the namespace cannot be
@@ -34,7 +34,7 @@ async def connect(address: str, port: int) -> socket.socket:
 
 
 def _sockets(hosts: Sequence[str]) -> list[tuple[str, socket.socket]]:
-    """One socket for each host; a machine without IPv6 has none for that."""
+    """Return one socket for each host. On a machine without IPv6, "::1" is left out."""
     made = []
     for host in hosts:
         with contextlib.suppress(OSError) if host == "::1" else contextlib.nullcontext():
@@ -44,7 +44,8 @@ def _sockets(hosts: Sequence[str]) -> list[tuple[str, socket.socket]]:
 
 
 async def _first_taken(sockets: Sequence[tuple[str, socket.socket]], port: int) -> socket.socket:
-    """Return the first socket that connects; the others are closed. If none does, raises the first error."""
+    """Return the first socket that connects, and close the others. If none connects, raise the first
+    error."""
     with contextlib.ExitStack() as stack:
         for _, each in sockets:
             stack.callback(each.close)

@@ -2,7 +2,7 @@
 order.
 
 Blocking work runs in two threads, so that connecting a pod does not wait for a check of the whole network.
-Everything stays when the howbelet ends: pods keep their connections, and the next howbelet adopts them.
+Everything stays when the howbelet ends: pods keep their connections, and the next howbelet takes them over.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ _REST = 5
 _RANGE_SECONDS = 10.0
 #: After this time, an address that no sandbox uses is free again.
 _RESERVATION_SECONDS = 300.0
-#: In place of a sandbox's id.
+#: The probe is connected under this name, in place of a sandbox's id.
 _PROBE = "path probe"
 
 
@@ -59,7 +59,7 @@ class PodNetworkError(RuntimeFailureError):
 
 
 class PodNetwork:
-    """The pod network of one howbelet. Belongs to one event loop. `namespace`: another network namespace
+    """The pod network of one howbelet. It belongs to one event loop. `namespace` is another network namespace
     than the host's, for tests."""
 
     def __init__(self, *, cluster: str, node: str, clock: Clock, namespace: Path | None = None) -> None:
@@ -68,7 +68,7 @@ class PodNetwork:
         self._reconciling_thread = _thread("pods-network", namespace)
         self._host = HostNetwork(cluster=cluster, node=node, clock=clock)
         self._own: NodeRange | None = None
-        #: None: not known yet, so no routes are removed.
+        #: This is None until the other nodes are known, and no routes are removed until then.
         self._peers: tuple[Peer, ...] | None = None
         self._connected: dict[str, ConnectedSandbox] = {}
         self._reserved: dict[IPv4Address, float] = {}
@@ -85,11 +85,11 @@ class PodNetwork:
     # -- what the cluster says
 
     def set_former_ranges(self, networks: Iterable[IPv4Network]) -> None:
-        """The pod ranges that this node had in earlier runs."""
+        """Note the pod ranges that this node had in earlier runs."""
         self._host.set_former_ranges(networks)
 
     def set_range(self, own: NodeRange) -> None:
-        """The node's pod range. If it changes, new pods get addresses of the new one."""
+        """Set the node's pod range. If it changes, new pods get addresses of the new one."""
         if own != self._own:
             if self._own is None or own.pods != self._own.pods:
                 logger.info("pods of this node get addresses of %s", own.pods)
@@ -97,7 +97,7 @@ class PodNetwork:
             self._wake.set()
 
     def set_peers(self, peers: Collection[Peer]) -> None:
-        """All other nodes of the cluster."""
+        """Set all other nodes of the cluster."""
         if tuple(peers) != self._peers:
             self._peers = tuple(peers)
             self._wake.set()
@@ -109,13 +109,13 @@ class PodNetwork:
     # -- sandboxes
 
     def hold(self) -> None:
-        """Leave the network as the last howbelet has, until `resume`: its sandboxes are not known yet, and
-        would lose their host ports and addresses."""
+        """Leave the network as the last howbelet has left it, until `resume`. Its sandboxes are not known
+        yet, and would lose their host ports and addresses."""
         self._is_held = True
         self._set_problem("")
 
     def resume(self) -> None:
-        """All sandboxes that run have been connected."""
+        """End a `hold`, now that all running sandboxes have been connected."""
         self._is_held = False
         self._wake.set()
 
@@ -138,13 +138,13 @@ class PodNetwork:
         return IPv4Interface((address, own.pods.prefixlen))
 
     def release_address(self, address: IPv4Interface) -> None:
-        """The sandbox will not be created."""
+        """Free the reserved address of a sandbox that will not be created."""
         self._reserved.pop(address.ip, None)
 
     async def connect(
         self, sandbox_id: str, process_id: int, address: IPv4Interface, ports: tuple[HostPort, ...] = ()
     ) -> None:
-        """Connect a running sandbox, if it is not connected yet. Does nothing if it has ended meanwhile.
+        """Connect a running sandbox, if it is not connected yet. It does nothing if it has ended meanwhile.
         Raises PodNetworkError for new sandboxes only; older ones are retried with the next check."""
         async with self._connecting:
             known = self._connected.get(sandbox_id)
@@ -200,7 +200,8 @@ class PodNetwork:
         self._wake.set()
 
     def disconnect(self, sandbox_id: str) -> None:
-        """The sandbox has ended; the kernel has removed its veth pair."""
+        """Forget a sandbox that has ended, and release its host ports. The kernel has removed its veth
+        pair."""
         sandbox = self._connected.pop(sandbox_id, None)
         self._host_ports.release(sandbox_id)
         if sandbox is not None and sandbox.ports:
@@ -226,7 +227,7 @@ class PodNetwork:
         await self.connect(_PROBE, thread_id, IPv4Interface((address, pods.prefixlen)))
 
     def disconnect_probe(self) -> None:
-        """Its namespace has ended."""
+        """Forget the probe, whose namespace has ended."""
         self.disconnect(_PROBE)
 
     async def on_host(self, work: Callable[[], T]) -> T:
@@ -259,7 +260,7 @@ class PodNetwork:
             watch.close()
 
     async def _keep(self) -> float:
-        """Check and correct everything. Returns the seconds until the next check."""
+        """Check and correct everything. Return the seconds until the next check."""
         self._drop_dead()
         if (wanted := self._wanted()) is None:
             return _LOOK_SECONDS
@@ -310,8 +311,8 @@ class PodNetwork:
         self._reconciling_thread.shutdown(wait=False)
 
     async def clear(self, own: Collection[IPv4Network], *, pods: IPv4Network) -> bool:
-        """Remove everything of this howbelet, which had these ranges. Returns whether nothing of the
-        cluster is left on the host. Raises LinkError, NftablesError."""
+        """Remove everything of this howbelet, which had these ranges. Return whether nothing of the cluster
+        is left on the host. Raises LinkError, NftablesError."""
         return await self._in(self._reconciling_thread, lambda: self._host.clear(own, pods=pods))
 
     async def _in(self, thread: ThreadPoolExecutor, work: Callable[[], T]) -> T:

@@ -24,7 +24,7 @@ logger = logging.getLogger(__name__)
 
 _PORT = 7460
 _QUESTION, _ANSWER = b"h9s?", b"h9s!"
-#: Of IP and UDP.
+#: The size of the IP and UDP headers.
 _HEADER_BYTES = 28
 _LARGEST = 65535
 #: A new node's first packets often come just before a firewall lets them in. Linux sends no more than one
@@ -34,7 +34,7 @@ _RESEND_SECONDS = 1.0
 _IP_RECVERR, _IP_MTU = 11, 14
 #: sock_extended_err of ip(7), of which only the ICMP type and code matter, and the address of its sender.
 _ERROR = struct.Struct("=5xBB9x4x4s")
-#: The ICMP type of undeliverable packets, and its codes: for a missing host; and those of firewalls.
+#: The ICMP type of undeliverable packets, its code for a missing host, and the codes that firewalls send.
 _UNREACHABLE, _NO_HOST, _REJECTIONS = 3, 1, (3, 9, 10, 13)
 #: An ICMP echo request without data, with its checksum.
 _PING = bytes.fromhex("0800f7ff00000000")
@@ -45,24 +45,26 @@ class Outcome(enum.Enum):
 
     ANSWERED = enum.auto()
     LOST = enum.auto()
-    #: A firewall on the way has said so.
+    #: A firewall on the way has said that it rejects the packet.
     REJECTED = enum.auto()
     #: It reached the other node, which has no probe at that address.
     NOBODY_THERE = enum.auto()
 
 
 class ProbeEndpoint:
-    """Belongs to one event loop. Its coroutines raise OSError if the kernel gives no namespace or socket."""
+    """The network namespace and the sockets of the probe. It belongs to one event loop. Its coroutines raise
+    OSError if the kernel gives no namespace or socket."""
 
     def __init__(self, gateway: IPv4Address, pods: IPv4Network) -> None:
-        """`gateway`: that of this node's pods; `pods`: the cluster's range, from which it takes questions."""
+        """Create the endpoint. `gateway` is that of this node's pods. `pods` is the cluster's range, from
+        which it takes questions."""
         self._gateway = gateway
         self._pods = pods
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="path-probe")
         self._answering: socket.socket | None = None
 
     async def open(self) -> int:
-        """Create the namespace, and answer other probes there. Returns the id of its thread, which serves
+        """Create the namespace, and answer other probes there. Return the id of its thread, which serves
         where a process id does."""
         loop = asyncio.get_running_loop()
         await loop.run_in_executor(self._thread, namespaces.enter_new)
@@ -72,7 +74,7 @@ class ProbeEndpoint:
         return await loop.run_in_executor(self._thread, threading.get_native_id)
 
     def close(self) -> None:
-        """The kernel then removes the namespace and its link."""
+        """Stop answering, and end the thread. The kernel then removes the namespace and its link."""
         if self._answering is not None:
             asyncio.get_running_loop().remove_reader(self._answering)
             self._answering.close()
@@ -116,7 +118,7 @@ class ProbeEndpoint:
             return bool(await _ask(asking, (str(address), 0), _PING, seconds))
 
     async def ask(self, address: tuple[str, int], question: bytes, *, seconds: float) -> bytes:
-        """Return the answer to a UDP packet; empty if none comes."""
+        """Send a UDP packet, and return the answer, or no bytes if none comes."""
         with await self._socket() as asking:
             return await _ask(asking, address, question, seconds)
 
@@ -127,7 +129,7 @@ class ProbeEndpoint:
 
 
 async def _ask(asking: socket.socket, address: tuple[str, int], question: bytes, seconds: float) -> bytes:
-    """Return the answer; empty if none comes in time, or an ICMP error does."""
+    """Send a question, and return the answer, or no bytes if none comes in time or an ICMP error does."""
     tries = math.ceil(seconds / _RESEND_SECONDS)
     with contextlib.suppress(OSError):
         asking.connect(address)

@@ -24,7 +24,7 @@ LIFETIME_SECONDS = 30 * 24 * 3600.0
 
 @dataclass(frozen=True)
 class _Keys:
-    """Private keys. `since`: the wall-clock time from which `current` is used."""
+    """The node's private keys. `since` is the wall-clock time from which `current` is used."""
 
     current: str = field(default="", repr=False)
     coming: str = field(default="", repr=False)
@@ -45,8 +45,8 @@ class TunnelKeys:
         return self._keys.current or self._coming()
 
     def follow(self, published: str) -> str:
-        """The Node has this public key ("": none). Returns the one that it should have: a new one if the key
-        is old, or if somebody has removed or changed it."""
+        """Return the public key that the Node should have, given the one that it has ("" if none). That is a
+        new one if the key is old, or if somebody has removed or changed it."""
         keys, now = self._keys, self._clock.wall()
         if keys.coming and published == public_key(keys.coming):
             logger.info("this node's WireGuard key is %s now", published)
@@ -69,7 +69,8 @@ class TunnelKeys:
 
 
 def new_key() -> str:
-    """Return a private key, clamped as in RFC 7748: WireGuard does that too, and would show another key."""
+    """Return a new private key. It is clamped as in RFC 7748, because WireGuard does that too, and would
+    otherwise show another key."""
     key = bytearray(X25519PrivateKey.generate().private_bytes_raw())
     key[0] &= 248
     key[31] = key[31] & 127 | 64
@@ -77,7 +78,7 @@ def new_key() -> str:
 
 
 def public_key(private_key: str) -> str:
-    """Both are in base64. Raises ValueError."""
+    """Return the public key of a private one. Both are in base64. Raises ValueError."""
     key = X25519PrivateKey.from_private_bytes(b64decode(private_key))
     return b64encode(key.public_key().public_bytes_raw()).decode()
 

@@ -1,4 +1,4 @@
-"""Computes the peers of a node's WireGuard device. Pure.
+"""Computes the peers of a node's WireGuard device. The functions are pure.
 
 WireGuard answers to wherever a peer's packets come from, so it is enough that one of two nodes reaches the
 other. If neither does, as behind two NATs, both send through the same server until they hear each other.

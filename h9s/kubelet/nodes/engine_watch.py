@@ -32,7 +32,7 @@ _LATE_SECONDS = 2.0
 
 
 class EngineWatch:
-    """Of one node. `on_change` is called when `conditions` has changed."""
+    """Watches the container runtime of one node. `on_change` is called when `conditions` has changed."""
 
     def __init__(self, context: NodeContext, workers: PodWorkers, *, on_change: Callable[[], None]) -> None:
         self._context, self._workers, self._on_change = context, workers, on_change
@@ -56,7 +56,7 @@ class EngineWatch:
         )
 
     def conditions(self) -> list[meta_pb2.Condition]:
-        """Return the node's condition."""
+        """Return the node's condition that says whether the runtime responds."""
         if problem := self._problem:
             message = f"{problem}; the node accepts no new pods, and those that work keep running"
             return [

@@ -39,8 +39,8 @@ class Heartbeats:
         is_healthy: Callable[[], bool],
         on_missing: Callable[[], None],
     ) -> None:
-        """While `is_healthy` returns False there are no heartbeats, so that the pods are replaced
-        elsewhere. `on_missing` is called if there is no Node object of that name."""
+        """Create the sender. While `is_healthy` returns False there are no heartbeats, so that the pods are
+        replaced elsewhere. `on_missing` is called if there is no Node object of that name."""
         self._client = client
         self._node_name = node_name
         self._clock = clock
@@ -79,8 +79,8 @@ class Heartbeats:
                 await asyncio.sleep(backoff.next())
 
     async def announce_shutdown(self) -> NoReturn:
-        """Tell the leader that the node shuts down, until cancelled. Repeated, because another apiserver
-        may lead meanwhile. `run` must have ended."""
+        """Tell the leader that the node shuts down, until cancelled. The message is repeated, because another
+        apiserver may lead meanwhile. `run` must have ended."""
         while True:
             try:
                 await self._client.heartbeat(self._node_name, shutting_down=True, timeout=_TIMEOUT_SECONDS)
@@ -117,8 +117,8 @@ class Heartbeats:
         self._failures = 0
 
     def _failed(self, error: H9sError, *, is_new: bool) -> None:
-        """Handle a failure. `is_new`: the connection had not worked before it. Raises the error if a retry
-        cannot fix it."""
+        """Handle a failure. `is_new` says that the connection had not worked before it. Raises the error if a
+        retry cannot fix it."""
         if isinstance(error, NotFoundError):
             logger.warning("node %s was deleted; registering it again", self._node_name)
             self._on_missing()

@@ -33,7 +33,7 @@ logger = logging.getLogger(__name__)
 
 
 def config_path(data_dir: Path) -> Path:
-    """Return the configuration of a node that has joined."""
+    """Return the path of the configuration of a node that has joined."""
     return data_dir / "howbelet.yaml"
 
 
@@ -47,8 +47,8 @@ async def join(
     rng: random.Random,
     retry: RetryPolicy = DEFAULT_POLICY,
 ) -> ClientConfig:
-    """Return the node's client configuration, from any of these join addresses. Its certificate is also the
-    one of the node's own server.
+    """Join the cluster at any of these addresses, and return the node's client configuration. Its certificate
+    is also the one of the node's own server.
 
     A node that has joined before keeps its configuration and needs no token, unless its certificate has
     expired: then it joins again, or if that fails, goes on running its pods without the cluster.
@@ -123,7 +123,8 @@ _LONGEST = 64 * 1024
 
 
 def read_token(*, argument: str, file: str) -> str:
-    """Return the token, "" if there is none. `file`: "-" for standard input. Raises UsageError."""
+    """Return the join token, or "" if there is none. The `file` "-" means standard input. Raises
+    UsageError."""
     if argument and file:
         raise UsageError("specify --token or --token-file, not both")
     if argument:
@@ -136,8 +137,9 @@ def read_token(*, argument: str, file: str) -> str:
 
 
 def find_token(file: str, *, variable: str, prompt: str) -> str:
-    """Return the token in a file ("-": standard input), else in an environment variable, else from a prompt
-    on a terminal; "" if there is none. Without `prompt` nobody is asked. Raises UsageError."""
+    """Return the token in a file ("-" means standard input), or else in an environment variable, or else from
+    a prompt on a terminal. Return "" if there is none. Without `prompt`, nobody is asked. Raises
+    UsageError."""
     # Child processes must not inherit it.
     inherited = os.environ.pop(variable, "")
     if file:
@@ -153,7 +155,7 @@ def find_token(file: str, *, variable: str, prompt: str) -> str:
 
 @contextmanager
 def _interruptible() -> Iterator[None]:
-    """Ctrl-C at the prompt raises UsageError. The event loop handles the signal otherwise, and would only
+    """Make Ctrl-C in the block raise UsageError. The event loop handles the signal otherwise, and would only
     notice it afterwards."""
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     try:

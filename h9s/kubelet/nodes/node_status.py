@@ -49,14 +49,14 @@ logger = logging.getLogger(__name__)
 
 #: How many pods a node takes: Kubernetes' default.
 _MAX_PODS = 110
-#: Between two attempts to register.
+#: The pause between two attempts to register.
 _RETRY_SECONDS = 1.0
 #: How long a starting node waits for its pod network before it reports that there is none.
 _NETWORK_SECONDS = 2.0
 
 
 def allocatable(capacity: Allocatable, policy: EvictionPolicy) -> Allocatable:
-    """Return what pods get of the machine. Pure."""
+    """Return what pods get of the machine."""
     return Allocatable(
         policy.allocatable("cpu", capacity.cpu_millis),
         policy.allocatable("memory", capacity.memory_bytes),
@@ -76,7 +76,7 @@ def _quantities(amounts: Allocatable, *, has_disk: bool) -> dict[str, str]:
 def node_status(
     info: RuntimeInfo, capacity: Allocatable, settings: HowbeletSettings, *, machine_id: str
 ) -> core_pb2.NodeStatus:
-    """Return the node's resources and addresses. Pure."""
+    """Return the node's resources and addresses."""
     has_disk = capacity.storage_bytes > 0
     status = core_pb2.NodeStatus(
         capacity=_quantities(capacity, has_disk=has_disk),
@@ -129,7 +129,8 @@ def node_labels(info: RuntimeInfo, settings: HowbeletSettings) -> dict[str, str]
 
 
 def network_condition(problem: str) -> meta_pb2.Condition:
-    """Return the NetworkUnavailable condition; `problem`: why pods cannot be connected, "" if they can."""
+    """Return the NetworkUnavailable condition. `problem` says why pods cannot be connected, and is "" if they
+    can."""
     return meta_pb2.Condition(
         type="NetworkUnavailable",
         status="True" if problem else "False",
@@ -156,16 +157,19 @@ class NodeStatusManager:
         network: PodNetwork | None,
         extended_capacity: Callable[[Mapping[str, str]], Mapping[str, str]],
     ) -> None:
-        """While `is_healthy` returns False there are no heartbeats, so that the pods are replaced
-        elsewhere. `network`: the node reports its state. `extended_capacity`: returns its extended
-        resources, given the capacity that is stored."""
+        """Create the manager.
+
+        While `is_healthy` returns False there are no heartbeats, so that the pods are replaced elsewhere. The
+        node reports the state of `network`. `extended_capacity` returns the node's extended resources, given
+        the capacity that is stored.
+        """
         self._client = context.client
         self._clock = context.clock
         self._settings = context.settings
         self._extended_capacity = extended_capacity
         #: Each returns conditions of the node. Whoever adds one calls `refresh` when they change.
         self.reporters: list[Callable[[], Iterable[meta_pb2.Condition]]] = []
-        #: The same for further annotations.
+        #: This returns further annotations. Whoever sets it calls `refresh` when they change.
         self.annotations: Callable[[], dict[str, str]] = dict
         self._must_register = asyncio.Event()
         self._heartbeats = Heartbeats(
@@ -185,7 +189,8 @@ class NodeStatusManager:
             network.on_problem = self._must_register.set
 
     async def run(self, info: RuntimeInfo, capacity: Callable[[], Allocatable]) -> NoReturn:
-        """Run until cancelled. `capacity`: the machine's size. Raises errors that a retry cannot fix."""
+        """Run until cancelled. `capacity` returns the machine's size. Raises errors that a retry cannot
+        fix."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._keep_registered(info, capacity))
             beating = group.create_task(self._beat())
@@ -200,7 +205,7 @@ class NodeStatusManager:
         self._must_register.set()
 
     def shut_down(self) -> None:
-        """The machine shuts down: the node is not ready any more."""
+        """Announce that the machine shuts down, so that the node is not ready any more."""
         self._shutting_down.set()
 
     async def _keep_registered(self, info: RuntimeInfo, capacity: Callable[[], Allocatable]) -> NoReturn:
@@ -265,8 +270,8 @@ class NodeStatusManager:
             await self._client.update_status(node)
 
     async def _create(self, metadata: meta_pb2.ObjectMeta) -> core_pb2.Node:
-        """If the object was deleted, it is created with its former pod range, if that is still free:
-        running pods have addresses of it."""
+        """Create the Node object. One that was deleted gets its former pod range, if that is still free,
+        because running pods have addresses in it."""
         taints = self._settings.node_taints
         fresh = core_pb2.Node(
             metadata=metadata, spec=core_pb2.NodeSpec(pod_cidr=self._pod_cidr, taints=taints)

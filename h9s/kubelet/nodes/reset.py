@@ -18,7 +18,7 @@ _POLL_SECONDS = 0.05
 
 
 async def remove_all_pods(runtime: Runtime, *, clock: Clock, longest_grace: float) -> int:
-    """Stop and remove every pod that the runtime has of this node. Returns how many there were.
+    """Stop and remove every pod that the runtime has of this node. Return how many there were.
 
     Containers get their own grace period, but no more than `longest_grace` seconds. Raises
     RuntimeFailureError.
@@ -44,7 +44,7 @@ async def _remove(runtime: Runtime, pod: ObservedPod, clock: Clock, longest_grac
             await runtime.terminate_container(container.id)
     graces = [min(container.grace_seconds, longest_grace) for container in pod.running]
     deadline = clock.monotonic() + max(graces, default=0.0)
-    # Polled: some runtimes only notice changes when asked.
+    # This polls, because some runtimes only notice changes when asked.
     while clock.monotonic() < deadline and (await runtime.observe(pod.identity.uid)).running:  # noqa: ASYNC110
         await asyncio.sleep(_POLL_SECONDS)
     for container in pod.containers:

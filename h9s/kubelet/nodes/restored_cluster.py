@@ -22,14 +22,15 @@ from h9s.pki import Identity, make_csr
 logger = logging.getLogger(__name__)
 
 _ANSWER_SECONDS = 2.0
-#: Between two looks. Servers that have just started can need several rounds to elect a leader.
+#: The pause between two looks. Servers that have just started can need several rounds to elect a leader.
 _ELECTION_SECONDS = 6.0
 
 
 async def follow_restores(
     client: Client, renewal: CertificateRenewal, *, suspicion: asyncio.Event
 ) -> NoReturn:
-    """Run until cancelled. `suspicion`: is set when the client meets a server of another cluster."""
+    """Follow the cluster into its restored successor, until cancelled. `suspicion` is set when the client
+    meets a server of another cluster."""
     while True:
         await suspicion.wait()
         suspicion.clear()
@@ -52,7 +53,7 @@ async def follow_restores(
 
 
 async def _successor(client: Client, transport: GrpcTransport) -> str:
-    """Return a server of the latest generation; "" if there is no later one, or the node's own has a
+    """Return a server of the latest generation, or "" if there is no later one, or the node's own has a
     leader."""
     working: dict[int, str] = {}
 

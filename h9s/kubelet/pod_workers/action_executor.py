@@ -1,4 +1,4 @@
-"""Executes the actions of a pod. Decides nothing."""
+"""Executes the actions of a pod. It decides nothing."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ class ActionExecutor:
         *,
         news: asyncio.Event,
     ) -> None:
-        """`news`: set if the pod should be looked at again."""
+        """Create the executor. `news` is set when the pod should be looked at again."""
         self._context = context
         self._recorder = context.recorder
         self._probe_manager = probe_manager
@@ -145,7 +145,8 @@ class ActionExecutor:
         )
 
     async def _require_room(self, run: ObservedContainer, limit_bytes: int) -> None:
-        """At a limit below what a container uses, the kernel would kill it."""
+        """Raise RuntimeFailureError if the container uses as much memory as the new limit, at which the
+        kernel would kill it."""
         sample = (await self._context.runtime.sample([run.id])).get(run.id)
         if sample is not None and sample.memory_bytes >= limit_bytes:
             limit = quantity.format_bytes(limit_bytes)
@@ -277,8 +278,8 @@ class ActionExecutor:
     async def image_id(
         self, pod: core_pb2.Pod, container: core_pb2.Container, last: ObservedContainer | None, *, pull: bool
     ) -> str:
-        """Return the image that the container's image name means now. Pulls as its policy says, or if told
-        so."""
+        """Return the id of the image that the container's image name stands for now. The image is pulled if
+        its policy or `pull` says so."""
         logins, _ = await self._context.run_options.pull_logins(pod)
         if self._context.image_pins is not None:
             return (await self._context.image_pins.newest(pod, container, logins, last, pull)).id
@@ -304,7 +305,7 @@ class ActionExecutor:
         )
 
     async def _before_news(self, getting: Coroutine[Any, Any, Image]) -> Image | None:
-        """Return the image; None where the pull takes long and the pod should be looked at first, since it
+        """Return the image, or None if the pull takes long and the pod should be looked at first, since it
         may have been deleted. The pull continues, and the next call joins it."""
         image = asyncio.create_task(getting)
         news = asyncio.create_task(self._news.wait())

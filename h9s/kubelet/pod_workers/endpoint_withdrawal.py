@@ -36,8 +36,8 @@ class EndpointWithdrawals(Protocol):
     """Tells whether a pod may still get traffic."""
 
     def begin(self, pod: core_pb2.Pod, seconds: float) -> bool:
-        """Start to wait until the pod gets no traffic, for `seconds` at most. False: it gets none. May be
-        repeated."""
+        """Start to wait until the pod gets no traffic, for `seconds` at most. Return False if it gets none
+        anyway. The call may be repeated."""
         ...
 
     def is_over(self, uid: str) -> bool:
@@ -45,12 +45,12 @@ class EndpointWithdrawals(Protocol):
         ...
 
     def forget(self, uid: str) -> None:
-        """The pod is gone."""
+        """Stop waiting for a pod that is gone."""
         ...
 
 
 class ApiEndpointWithdrawals:
-    """Asks the leader of the apiservers. `run` must be running."""
+    """The `EndpointWithdrawals` that ask the leader of the apiservers. They work only while `run` runs."""
 
     def __init__(
         self,

@@ -30,7 +30,7 @@ class LastKnown(NamedTuple):
 
 
 class PodOutage:
-    """Of one pod. Calls of `tend` must not overlap."""
+    """Looks after one pod while the runtime does not answer. Calls of `tend` must not overlap."""
 
     def __init__(
         self,
@@ -42,7 +42,7 @@ class PodOutage:
     ) -> None:
         self._uid, self._context, self._probes, self._messages = uid, context, probes, messages
         self._last_known = last_known
-        #: Since when the worker tries to observe the pod, monotonic; None: it has succeeded.
+        #: The monotonic time since when the worker tries to observe the pod, or None if it has succeeded.
         self.waiting_since: float | None = None
         #: Whether the pod was ready at that time.
         self.was_ready = False
@@ -54,7 +54,8 @@ class PodOutage:
 
     @contextmanager
     def observing(self) -> Iterator[None]:
-        """The worker observes the pod within this block."""
+        """Mark the block in which the worker observes the pod, so that a long wait for the runtime is
+        noticed."""
         if self.waiting_since is None:
             self.waiting_since, pod = self._context.clock.monotonic(), self._context.desired.get(self._uid)
             self.was_ready = pod is not None and pods.is_ready(pod)
@@ -63,8 +64,8 @@ class PodOutage:
         self._observations += 1
 
     async def tend(self, engine: Engine, *, is_overdue: bool) -> None:
-        """Look at the pod once. `is_overdue`: if it has failed, it is not to wait for the runtime any longer.
-        Raises RuntimeFailureError."""
+        """Look at the pod once. `is_overdue` says that a pod that has failed is not to wait for the runtime
+        any longer. Raises RuntimeFailureError."""
         observations = self._observations
         pod = self._pod()
         if pod is None or self._is_ended or (not observations and self.waiting_since is None):
@@ -89,7 +90,7 @@ class PodOutage:
         return pod
 
     def _report(self, pod: core_pb2.Pod, living: ObservedPod, is_overdue: bool) -> bool:
-        """Returns whether the pod is still at work."""
+        """Probe the pod and report its status. Return whether it is still at work."""
         probes, now = self._probes, self._context.clock.wall()
         probes.adopt(pod, living)
         sync_state = self._last_known().sync_state.with_probe_results(probes.health, probes.hooks)
@@ -103,7 +104,8 @@ class PodOutage:
         return not has_failed
 
     async def _end(self, engine: Engine, pod: core_pb2.Pod, ids: list[str]) -> None:
-        """Its replacement may be waiting for its name or its volumes."""
+        """Stop a deleted pod without the runtime, and finish it once nothing runs. Its replacement may be
+        waiting for its name or its volumes."""
         context = self._context
         if self._stopping_since is None:
             self._stopping_since = context.clock.monotonic()

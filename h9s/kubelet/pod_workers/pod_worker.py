@@ -46,8 +46,8 @@ _ROUNDS_WITHOUT_REST = 30
 
 @dataclass(frozen=True)
 class SyncResult:
-    """The result of one reconciliation. `acted`: reconcile again at once. `wake_in`: seconds; None: wait
-    for a change."""
+    """The result of one reconciliation. If it has `acted`, the next one follows at once. Otherwise it follows
+    in `wake_in` seconds, or after a change if that is None."""
 
     acted: bool = False
     wake_in: float | None = None
@@ -78,7 +78,7 @@ class PodWorker:
         #: By container and reason: the last attempt for which an event was recorded.
         self._announced: dict[tuple[str, str], int] = {}
         self._references_changed = False
-        #: From when a resize is granted until that is announced as done.
+        #: This is true from when a resize is granted until that is announced as done.
         self._is_resizing = False
         self._shutdown_at: float | None = None
         #: After `shut_down`: set when nothing of the pod runs any more.
@@ -109,7 +109,8 @@ class PodWorker:
         self.wake()
 
     def references_changed(self) -> None:
-        """An object that the pod refers to has changed: retry at once instead of waiting for a back-off."""
+        """Retry at once instead of waiting for a back-off, because an object that the pod refers to has
+        changed."""
         self._references_changed = True
         self.wake()
 
@@ -125,7 +126,8 @@ class PodWorker:
         return self._claims
 
     async def image_id(self, pod: core_pb2.Pod, container: core_pb2.Container, *, pull: bool) -> str:
-        """See `ActionExecutor.image_id`."""
+        """Return the id of the image that the container's image name stands for now; see
+        `ActionExecutor.image_id`."""
         return await self._executor.image_id(
             pod, container, self._sync_state.of(container.name).last, pull=pull
         )
@@ -217,7 +219,7 @@ class PodWorker:
             # Other nodes wait for its replicated volumes, and removing many sandboxes takes a while.
             await self._context.run_options.release_replicated(self.uid)
         if self._sync_state.eviction is not None and not self.observed.running:
-            # Without waiting for the API to know: its server may need what this frees.
+            # This does not wait until the API knows the end, because the apiserver may need what it frees.
             await self._context.run_options.release(self.uid)
             if self.observed.is_empty:
                 self.cleared.set()
@@ -225,7 +227,8 @@ class PodWorker:
         return await self._act(pod, pod_actions, now)
 
     def _consider_resize(self) -> None:
-        """Grant what the pod asks for, or note why not. Does not wait, so no two pods get the same room."""
+        """Grant what the pod asks for, or note why not. This never awaits, so no two pods get the same
+        room."""
         desired, pending, before = self._context.desired, None, self._sync_state.resize_pending
         asked, granted = desired.resize_request(self.uid), desired.get(self.uid)
         if asked is not None and granted is not None and pods.is_active(asked):
@@ -272,7 +275,8 @@ class PodWorker:
     def _await_endpoint_removal(
         self, pod: core_pb2.Pod, sync_state: PodSyncState, now: float
     ) -> PodSyncState:
-        """Return a pod that has to end keeps running until no traffic is sent to it any more."""
+        """Return the sync state with the time until which the pod may get traffic. A pod that has to end
+        keeps running until no traffic is sent to it any more."""
         if not pod.metadata.HasField("deletion_timestamp") and sync_state.shutdown_at is None:
             return sync_state
         if sync_state.traffic_until is None:

@@ -15,12 +15,12 @@ from h9s.kubelet.runtime.observed import ObservedContainer, ObservedPod, State
 #: A program that ran longer ended for another reason.
 _SECONDS = 10.0
 _LINES, _LINE_CHARACTERS = 40, 200
-#: As programs write errno EADDRINUSE.
+#: The ways in which programs write the errno EADDRINUSE.
 _SIGNS = ("address already in use", "eaddrinuse", "address in use", "addrinuse")
 
 
 def find_address_in_use(output: str) -> str:
-    """Return the last line that says that an address is in use; "" if there is none. Pure."""
+    """Return the last line that says that an address is in use, or "" if there is none."""
     lines = [line.strip() for line in output.splitlines()]
     found = [line for line in lines if any(sign in line.lower() for sign in _SIGNS)]
     return found[-1][:_LINE_CHARACTERS] if found else ""

@@ -56,7 +56,8 @@ E = TypeVar("E", ContainerConfigError, VolumeError)
 
 
 class RunOptionsGenerator:
-    """May be called for several containers of a pod at once."""
+    """Prepares what the containers of this node get beside their spec. It may be called for several
+    containers of a pod at once."""
 
     def __init__(
         self,
@@ -74,9 +75,12 @@ class RunOptionsGenerator:
         devices: DeviceManager | None = None,
         sockets: DockerSockets | None = None,
     ) -> None:
-        """`find`: returns a pod of this node by its uid. `names`: the cluster's DNS; None: there is none.
-        `connects`: the howbelet connects the pods, not their runtime. `can_mount`: whether the runtime can
-        give containers any volume. `devices` None: the node has none."""
+        """Create the generator.
+
+        `find` returns a pod of this node by its uid. `names` is the cluster's DNS, or None if there is none.
+        `connects` says that the howbelet connects the pods, and not their runtime. `can_mount` says whether
+        the runtime can give containers any volume. `devices` is None if the node has none.
+        """
         self._objects = objects
         self._volumes = volumes
         self._devices = devices
@@ -112,13 +116,13 @@ class RunOptionsGenerator:
             no_token.append("the process runtime can mount it only as root")
             pod, container = _without_token(pod, container)
         async with self._locks[pod.metadata.uid]:
-            # Told at once: the folder exists from here on, even if this start fails.
+            # The event is recorded at once, because the folder exists from here on, even if this start fails.
             for path in await claims.lost_folders(self._objects, pod):
                 text = f"{path} is gone from this machine, so the pod gets an empty folder"
                 self._recorder.record(pod, "Warning", FOLDER_MISSING, text)
             volume_paths = await self._prepare(pod, no_token)
             if any(stack_volume_mounts.lenders(pod, container.name)):
-                # Not those of an NFS server, which could keep a thread forever.
+                # Volumes of an NFS server are left out, since the server could keep a thread forever.
                 places = {name: each.path for name, each in volume_paths.items() if each.export is None}
                 container = await asyncio.to_thread(
                     stack_volume_mounts.with_lent_volumes, pod, container, places
@@ -132,7 +136,7 @@ class RunOptionsGenerator:
                 allocatable=self.allocatable,
                 services={**await self._service_variables(pod), **grant.variables},
             )
-        # Without the lock: updates of the volumes of all pods wait for it.
+        # NFS is mounted without the lock, because updates of the volumes of all pods wait for that lock.
         nfs = await self._volumes.mount_nfs(pod, container, volume_paths, found.variables)
         async with self._locks[pod.metadata.uid]:
             mounts = await self._volumes.container_mounts(pod, container, volume_paths, found.variables, nfs)
@@ -171,25 +175,25 @@ class RunOptionsGenerator:
         return logins, warnings
 
     async def release(self, uid: str) -> None:
-        """Remove what was prepared for the pod: nothing of it runs or will run. May be repeated."""
+        """Remove what was prepared for a pod of which nothing runs or will run. The call may be repeated."""
         if self._devices:
             await self._devices.release(uid)
         if self._sockets:
             await self._sockets.release(uid)
         async with self._locks[uid]:
             await self._volumes.remove(uid)
-            # Not before: the previous holder of the lock may just have read an object.
+            # These are released only now: the previous holder of the lock may just have read an object.
             self._objects.release(uid)
             self._tokens.release(uid)
         self._locks.pop(uid, None)
 
     async def release_replicated(self, uid: str) -> None:
-        """See `VolumeManager.release_replicated`."""
+        """Call `VolumeManager.release_replicated` while holding the pod's lock."""
         async with self._locks[uid]:
             await self._volumes.release_replicated(uid)
 
     def touch(self, uid: str) -> None:
-        """The pod, or an object that it refers to, has changed."""
+        """Have the pod's volumes updated, because the pod or an object that it refers to has changed."""
         self._changed.add(uid)
         self._wakeup.set()
 
@@ -199,7 +203,8 @@ class RunOptionsGenerator:
             await self._wakeup.wait()
             self._wakeup.clear()
             changed, self._changed = sorted(self._changed), set()
-            # Concurrently: a pod that waits for an object must not delay the others.
+            # The pods are updated concurrently, so that one that waits for an object does not delay the
+            # others.
             results = await asyncio.gather(*map(self.refresh, changed), return_exceptions=True)
             for uid, result in zip(changed, results, strict=True):
                 if isinstance(result, Exception):
@@ -218,7 +223,8 @@ class RunOptionsGenerator:
             if not self._volumes.has_volumes(uid):
                 return
             used = volume_manager.used_volumes(pod)
-            # Each alone, and first: a token must not expire because another volume's Secret cannot be read.
+            # Volumes with tokens are updated first, and one by one: a token must not expire because another
+            # volume's Secret cannot be read.
             for volume in filter(_has_tokens, used):
                 if not await self._refresh_volumes(pod, [volume]) and uid not in self._retries:
                     self._retries.add(uid)
@@ -226,7 +232,7 @@ class RunOptionsGenerator:
             await self._refresh_volumes(pod, [volume for volume in used if not _has_tokens(volume)])
 
     async def _refresh_volumes(self, pod: core_pb2.Pod, volumes: Sequence[volumes_pb2.Volume]) -> bool:
-        """Returns whether all are current now."""
+        """Update these volumes of the pod, and return whether all are current now."""
         try:
             referenced = await self._shown(pod, volumes, [])
         except VolumeError as error:
@@ -265,10 +271,11 @@ class RunOptionsGenerator:
     async def _shown(
         self, pod: core_pb2.Pod, volumes: Sequence[volumes_pb2.Volume], no_token: list[str]
     ) -> env.Referenced:
-        """Return what the volumes show. Adds to `no_token` why a token is missing that the pod does not wait
-        for."""
+        """Return the objects and tokens that the volumes show. If a token is missing that the pod does not
+        wait for, the reason is added to `no_token`."""
         names = pods.references_in(volumes=volumes)
-        # No watch for each namespace, and no waiting for the controller that publishes this ConfigMap.
+        # The node makes this ConfigMap itself. So it needs no watch for each namespace, and does not wait for
+        # the controller that publishes it.
         names.config_maps.discard(token_volume.ROOT_CA_CONFIG_MAP)
         found = await self._referenced(pod, names, VolumeError)
         tokens = {}
@@ -354,7 +361,7 @@ def _mounts_token(container: core_pb2.Container) -> bool:
 def _without_token(
     pod: core_pb2.Pod, container: core_pb2.Container
 ) -> tuple[core_pb2.Pod, core_pb2.Container]:
-    """Copies without the volume that admission has added."""
+    """Return copies of the pod and the container without the token volume that admission has added."""
     pod = copy.deepcopy(pod)
     token_volume.remove(pod.spec)
     return pod, next(each for each in pods.all_containers(pod) if each.name == container.name)

@@ -32,11 +32,11 @@ class StatusReporter(Protocol):
         ...
 
     def finish(self, pod: core_pb2.Pod) -> None:
-        """A deleted pod has ended completely: remove it from the API."""
+        """Remove a deleted pod from the API, now that it has ended completely."""
         ...
 
     def forget(self, uid: str) -> None:
-        """The API does not have this pod any more."""
+        """Forget a pod that the API does not have any more."""
         ...
 
 

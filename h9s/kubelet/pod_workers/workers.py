@@ -23,7 +23,7 @@ _KILL_SECONDS = 2.0
 
 
 class PodWorkers:
-    """A worker stays until nothing is left of its pod."""
+    """The workers of one node's pods. A worker stays until nothing is left of its pod."""
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
@@ -33,11 +33,11 @@ class PodWorkers:
         self._is_shutting_down = False
 
     def start(self, group: asyncio.TaskGroup, shared: WorkerContext) -> None:
-        """From now on workers run, as tasks of this group."""
+        """Let workers run from now on, as tasks of this group."""
         self._group, self._shared = group, shared
 
     def wake(self, uid: str) -> None:
-        """Wake the pod's worker; make one if it has none. Does nothing before `start`."""
+        """Wake the pod's worker; make one if it has none. It does nothing before `start`."""
         if self._group is None:
             return
         worker = self.by_uid.get(uid)
@@ -47,7 +47,7 @@ class PodWorkers:
         worker.wake()
 
     def wake_all(self, uids: Iterable[str]) -> None:
-        """`wake` each of them."""
+        """Call `wake` for each of the pods."""
         for uid in sorted(uids):
             self.wake(uid)
 

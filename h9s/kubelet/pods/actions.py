@@ -14,21 +14,22 @@ SANDBOX_DIED = "its sandbox died, and its network with it"
 
 @dataclass(frozen=True)
 class CreateSandbox:
-    """Create the pod's sandbox, and with it its address."""
+    """The action to create the pod's sandbox, and with it its address."""
 
     attempt: int
 
 
 @dataclass(frozen=True)
 class RemoveSandbox:
-    """Kill and remove a sandbox."""
+    """The action to kill and remove a sandbox."""
 
     sandbox_id: str
 
 
 @dataclass(frozen=True)
 class RunContainer:
-    """Pull the image, create the container and start it. `container_id`: it is created already."""
+    """The action to pull the image, create the container and start it. `container_id` is set if the container
+    is created already."""
 
     name: str
     attempt: int
@@ -40,15 +41,15 @@ class RunContainer:
 
 @dataclass(frozen=True)
 class ResizeContainer:
-    """Give a running container the resources that are granted."""
+    """The action to give a running container the resources that are granted."""
 
     container: ObservedContainer
 
 
 @dataclass(frozen=True)
 class RunPreStop:
-    """Start the preStop hook, the first part of stopping a container. `why`: a text for people. `address`:
-    the pod's."""
+    """The action to start the preStop hook, which is the first part of stopping a container. `why` is a text
+    for people, and `address` is the pod's."""
 
     container: ObservedContainer
     why: str
@@ -58,7 +59,8 @@ class RunPreStop:
 
 @dataclass(frozen=True)
 class TerminateContainer:
-    """Send the stop signal. `why`: a text for people. `is_crash`: count the end as a crash."""
+    """The action to send the stop signal. `why` is a text for people. With `is_crash`, the end counts as a
+    crash."""
 
     container: ObservedContainer
     why: str
@@ -67,14 +69,14 @@ class TerminateContainer:
 
 @dataclass(frozen=True)
 class KillContainer:
-    """Send SIGKILL: the grace period is over."""
+    """The action to send SIGKILL, once the grace period is over."""
 
     container: ObservedContainer
 
 
 @dataclass(frozen=True)
 class RemoveContainer:
-    """Remove a container that does not run, with its log."""
+    """The action to remove a container that does not run, with its log."""
 
     container_id: str
 
@@ -101,8 +103,12 @@ class Waiting:
 
 @dataclass(frozen=True)
 class PodActions:
-    """`actions` are independent of each other. Nothing else is to be done before `wake_at` (seconds since
-    1970; None: never) unless something changes. `waiting`: by container name, what it waits for."""
+    """What to do next for a pod.
+
+    The `actions` are independent of each other. Unless something changes, nothing else is to be done before
+    `wake_at`, in seconds since 1970; None means never. `waiting` says what each container waits for, by its
+    name.
+    """
 
     actions: tuple[Action, ...] = ()
     wake_at: float | None = None
@@ -112,7 +118,7 @@ class PodActions:
 
 
 def merge(parts: Iterable[PodActions]) -> PodActions:
-    """Return all actions together. `finished` is never set."""
+    """Return the actions of all parts together. `finished` is never set."""
     parts = list(parts)
     moments = [pod_actions.wake_at for pod_actions in parts if pod_actions.wake_at is not None]
     waiting = {name: why for pod_actions in parts for name, why in pod_actions.waiting.items()}

@@ -23,7 +23,8 @@ class Hold(enum.Enum):
 
 
 def claims_of(pod: core_pb2.Pod) -> frozenset[ClaimKey]:
-    """Return the claims that the pod uses. One that only carries files in or out is never held."""
+    """Return the claims that the pod uses. A pod that only carries files in or out has none here, so it is
+    never held."""
     if is_helper(pod):
         return frozenset()
     names = (*storage.claim_names(pod), *host_folders.possible_claims(pod))

@@ -23,12 +23,12 @@ logger = logging.getLogger(__name__)
 
 
 class PodCheckpoint:
-    """One file for each pod, named by its uid, and another once it is resized. The next list corrects what is
-    lost in a crash."""
+    """The pods of a node on disk. Each has one file, named by its uid, and another once it is resized. The
+    next list corrects what is lost in a crash."""
 
     def __init__(self, folder: Path, *, run: Callable[[Callable[[], None]], object] = operator.call) -> None:
-        """`run` executes the writes, in order; a thread, because a slow disk must not block the event
-        loop."""
+        """Open the folder. `run` executes the writes, in order. It should use a thread, because a slow disk
+        must not block the event loop."""
         self._folder = folder
         self._run = run
         self._saved: dict[str, bytes] = {}
@@ -47,7 +47,7 @@ class PodCheckpoint:
         self._run(partial(self._write, pod.metadata.uid, content))
 
     def remove(self, uid: str) -> None:
-        """The pod is gone."""
+        """Delete the files of a pod that is gone."""
         self._saved.pop(uid, None)
         self._run(partial(self._delete, uid))
 
@@ -58,11 +58,12 @@ class PodCheckpoint:
         return [pod for pod in pods if pod is not None and pod.metadata.uid]
 
     def save_sizes(self, uid: str, value: PodSizes) -> None:
-        """Without these, the next run would restart the containers that were resized."""
+        """Save the sizes of a pod. Without them, the next howbelet would restart the containers that were
+        resized."""
         self._run(partial(self._write_sizes, uid, value))
 
     def load_sizes(self) -> dict[str, PodSizes]:
-        """Of all pods that were resized, by uid. A damaged file is logged and ignored."""
+        """Return the sizes of all pods that were resized, by uid. A damaged file is logged and ignored."""
         found = {path.stem: self._sizes_file(path.stem).load() for path in self._folder.glob("*.sizes")}
         return {uid: value for uid, value in found.items() if value is not None}
 
@@ -88,7 +89,8 @@ class PodCheckpoint:
 
 
 class DesiredPods:
-    """Updated by the handler of an informer. Keeps its pods while the apiservers are unavailable."""
+    """The pods that this node must run. The handler of an informer updates them, and they are kept while the
+    apiservers are unavailable."""
 
     def __init__(
         self,
@@ -97,13 +99,13 @@ class DesiredPods:
         on_change: Callable[[str], None],
         has_known_status: Callable[[core_pb2.Pod], bool] = lambda _: False,
     ) -> None:
-        """`on_change` is called with the uid of every pod that was added, changed or deleted. It is not
-        called if only the status has changed and `has_known_status` returns True: this node has written that
-        status itself."""
+        """Create the object. `on_change` is called with the uid of every pod that was added, changed or
+        deleted. It is not called if only the status has changed and `has_known_status` returns True: this
+        node has written that status itself."""
         self._checkpoint = checkpoint
         self._on_change = on_change
         self._has_known_status = has_known_status
-        #: As the API has them, and with the resources that are granted.
+        #: The pods as the API has them, and the same with the resources that are granted.
         self._asked: dict[str, core_pb2.Pod] = {}
         self._pods: dict[str, core_pb2.Pod] = {}
         self._sizes = checkpoint.load_sizes()
@@ -113,7 +115,7 @@ class DesiredPods:
         self.complete = False
 
     def get(self, uid: str) -> core_pb2.Pod | None:
-        """Return the pod, with the resources that the node has granted; it must not be changed."""
+        """Return the pod, with the resources that the node has granted. The caller must not change it."""
         return self._pods.get(uid)
 
     def last_known(self, uid: str) -> core_pb2.Pod | None:
@@ -121,7 +123,7 @@ class DesiredPods:
         return self._pods.get(uid) or self._departed.get(uid)
 
     def forget(self, uid: str) -> None:
-        """Nothing is left on this node of a pod that the API has dropped."""
+        """Forget a pod that the API has dropped, once nothing of it is left on this node."""
         self._departed.pop(uid, None)
 
     def resize_request(self, uid: str) -> core_pb2.Pod | None:
@@ -141,7 +143,7 @@ class DesiredPods:
         self._on_change(uid)
 
     def note_resized(self, uid: str, run: ObservedContainer) -> None:
-        """The run has what is granted now. Its pod may be gone meanwhile."""
+        """Note that the run now has what is granted. Its pod may be gone meanwhile."""
         if uid in self._asked:
             self.set_sizes(uid, self._sizes[uid].after_resize(run))
 
@@ -157,7 +159,8 @@ class DesiredPods:
         return set(self._pods)
 
     def update(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> None:
-        """A handler for `Informer.add_handler`. A pod with the same name but another uid is another pod."""
+        """Apply a change of a pod, as a handler for `Informer.add_handler`. A pod with the same name but
+        another uid is another pod."""
         if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
             self._remove(old.metadata.uid)
         if new is not None:
@@ -167,8 +170,7 @@ class DesiredPods:
                 self._on_change(new.metadata.uid)
 
     def finish_list(self, listed: set[str]) -> None:
-        """The apiservers have listed exactly these pods (uids): remove all others, also from the
-        checkpoint."""
+        """Remove all pods but those whose uids the apiservers have `listed`, also from the checkpoint."""
         self.complete = True
         saved = {pod.metadata.uid: pod for pod in self._checkpoint.load()}
         self._departed.update((uid, saved[uid]) for uid in saved.keys() - listed)
@@ -176,7 +178,7 @@ class DesiredPods:
             self._remove(uid)
 
     def restore(self) -> int:
-        """Use the pods in the checkpoint while the apiservers are unavailable. Returns the number of pods."""
+        """Use the pods in the checkpoint while the apiservers are unavailable. Return the number of pods."""
         for pod in self._checkpoint.load():
             if pod.metadata.uid not in self._pods:
                 self._put(pod)

@@ -1,4 +1,5 @@
-"""What becomes of a pod when its machine shuts down: Kubernetes' graceful node shutdown. Pure.
+"""What becomes of a pod when its machine shuts down: Kubernetes' graceful node shutdown. The functions are
+pure.
 
 A pod that has run fails, so that its owner replaces it on another node. So does a new pod that was bound
 meanwhile, unless nobody would replace it elsewhere: then it waits for the node's return.
@@ -35,7 +36,7 @@ def remaining_grace(pod: core_pb2.Pod, sync_state: PodSyncState) -> float:
 
 
 def failure_reason(pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, now: float) -> str:
-    """Return the reason with which the pod fails because its machine shuts down; "" if it does not."""
+    """Return the reason with which the pod fails because its machine shuts down, or "" if it does not."""
     if sync_state.shutdown_at is None or observed.running or pods.is_terminal(pod):
         return ""
     if pod.metadata.HasField("deletion_timestamp"):
@@ -53,7 +54,7 @@ def failure_reason(pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSync
 
 
 def set_failure(status: core_pb2.PodStatus, reason: str) -> meta_pb2.Condition:
-    """Write the reason into the status. Returns the condition that tells Jobs that the pod did not fail by
+    """Write the reason into the status. Return the condition that tells Jobs that the pod did not fail by
     itself."""
     status.reason, status.message = reason, _MESSAGES[reason]
     return disruption(status.message)

@@ -1,4 +1,4 @@
-"""Whether a container's current run has started, and whether it is ready. Pure."""
+"""Whether a container's current run has started, and whether it is ready. The functions are pure."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ def health_of(run: ObservedContainer, sync_state: PodSyncState) -> ContainerHeal
 
 
 def is_past_post_start(run: ObservedContainer, sync_state: PodSyncState) -> bool:
-    """Return whether its postStart hook, if it has one, has succeeded."""
+    """Return whether the run's postStart hook, if it has one, has succeeded."""
     return sync_state.hooks.get((run.id, HookKind.POST_START), HookState.DONE) is HookState.DONE
 
 
 def has_started(container: core_pb2.Container, run: ObservedContainer, sync_state: PodSyncState) -> bool:
-    """Return whether it runs, and its postStart hook and startup probe have succeeded."""
+    """Return whether the container runs, and its postStart hook and startup probe have succeeded."""
     if run.state is not State.RUNNING or not is_past_post_start(run, sync_state):
         return False
     return (
@@ -31,7 +31,8 @@ def has_started(container: core_pb2.Container, run: ObservedContainer, sync_stat
 
 
 def is_ready(container: core_pb2.Container, run: ObservedContainer, sync_state: PodSyncState) -> bool:
-    """Return whether it has started, and its readiness probe and its image's health check succeed."""
+    """Return whether the container has started, and its readiness probe and its image's health check
+    succeed."""
     if not has_started(container, run, sync_state) or run.health in (STARTING, UNHEALTHY):
         return False
     return (
@@ -43,7 +44,7 @@ def is_ready(container: core_pb2.Container, run: ObservedContainer, sync_state: 
 def failed_check(
     pod: core_pb2.Pod, container: core_pb2.Container, run: ObservedContainer, sync_state: PodSyncState
 ) -> Check | None:
-    """Return the check because of which the container has to be stopped, if there is one."""
+    """Return the failed check for which the container has to be stopped, if there is one."""
     health = health_of(run, sync_state)
     if sync_state.hooks.get((run.id, HookKind.POST_START)) is HookState.FAILED:
         return Check.POST_START
@@ -59,7 +60,7 @@ def failed_check(
 def probe_grace(
     container: core_pb2.Container, run: ObservedContainer, sync_state: PodSyncState
 ) -> int | None:
-    """Return the terminationGracePeriodSeconds of the failed probe; None: use the pod's."""
+    """Return the terminationGracePeriodSeconds of the failed probe, or None if the pod's own applies."""
     health = health_of(run, sync_state)
     if health.startup is ProbeResult.FAILURE:
         failed = container.startup_probe

@@ -1,4 +1,4 @@
-"""Decides whether a node grants a resize, and which containers it restarts. Pure."""
+"""Decides whether a node grants a resize, and which containers it restarts. The functions are pure."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def obstacle(
 
 
 def grant(sizes: PodSizes, asked: core_pb2.Pod, granted: core_pb2.Pod, observed: ObservedPod) -> PodSizes:
-    """Return the sizes once the pod has what it asks for. `observed` is with `sizes` applied."""
+    """Return the sizes once the pod has what it asks for. `sizes` must have been applied to `observed`."""
     runs = {}
     for new, old in zip(resize.containers(asked), resize.containers(granted), strict=True):
         for run in observed.containers:
@@ -51,8 +51,8 @@ def grant(sizes: PodSizes, asked: core_pb2.Pod, granted: core_pb2.Pod, observed:
 def _is_replaced(
     pod: core_pb2.Pod, container: core_pb2.Container, run: ObservedContainer, has: ResourceRequirements
 ) -> bool:
-    """Return a container that has failed gets its new size without a back-off; one that is done stays
-    done."""
+    """Return whether a resize replaces the run with a new one. A container that has failed gets its new size
+    without a back-off; one that is done stays done."""
     if run.state is State.EXITED:
         return run.exit_code != 0
     wanted = container.resources

@@ -1,4 +1,4 @@
-"""Decides whether an ended container may run again, and whether a pod is finished. Pure.
+"""Decides whether an ended container may run again, and whether a pod is finished. The functions are pure.
 
 A container's own restart policy overrides its pod's, and rules on exit codes override both. For a regular
 init container, Always means OnFailure; a sidecar restarts until its pod is finished. An ephemeral container
@@ -24,7 +24,8 @@ DEADLINE_EXCEEDED = "DeadlineExceeded"
 
 
 def restart_policy(pod: core_pb2.Pod, container: core_pb2.Container) -> str:
-    """Always, OnFailure or Never, as the spec has it. With Always, it starts again after a stop."""
+    """Return the container's policy as the spec has it: Always, OnFailure or Never. With Always, the
+    container starts again after a stop."""
     if container_roles.is_ephemeral(pod, container.name):
         return "Never"
     policy = container.restart_policy or pod.spec.restart_policy or "Always"
@@ -93,7 +94,7 @@ def update_ending(pod: core_pb2.Pod, sync_state: PodSyncState, now: float) -> Po
 
 
 def has_failed_for_good(pod: core_pb2.Pod, container: core_pb2.Container, sync_state: PodSyncState) -> bool:
-    """Return whether its last run failed and it may not restart."""
+    """Return whether the container's last run failed and it may not restart."""
     last = sync_state.of(container.name).last
     return _has_ended_for_good(pod, container, sync_state) and last is not None and last.exit_code != 0
 
@@ -104,7 +105,8 @@ def _has_ended_for_good(pod: core_pb2.Pod, container: core_pb2.Container, sync_s
 
 
 def deadline(pod: core_pb2.Pod) -> float | None:
-    """Until when the pod may be active, in seconds since 1970; None: no limit, or it has not started."""
+    """Return until when the pod may be active, in seconds since 1970, or None if it has no limit or has not
+    started."""
     if not pod.spec.HasField("active_deadline_seconds") or not pod.status.HasField("start_time"):
         return None
     return seconds_of(pod.status.start_time) + pod.spec.active_deadline_seconds

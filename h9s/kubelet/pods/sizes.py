@@ -18,7 +18,8 @@ from h9s.kubelet.runtime.observed import ObservedContainer, ObservedPod
 
 
 class RunSize(NamedTuple):
-    """Of a run that was there at a resize: what it has now, and the hash of the spec that it stands for."""
+    """The size of a run that was there at a resize: what it has now, and the hash of the spec that it stands
+    for."""
 
     resources: ResourceRequirements
     spec_hash: str
@@ -26,8 +27,11 @@ class RunSize(NamedTuple):
 
 @dataclass(frozen=True)
 class PodSizes:
-    """`granted`: by container name. `runs`: by container id; other runs were created with what is granted.
-    `generation`: of the pod whose resize was granted last."""
+    """The resources that are granted to a pod, and those that its runs have.
+
+    `granted` is by container name, and `runs` by container id; other runs were created with what is granted.
+    `generation` is that of the pod whose resize was granted last.
+    """
 
     granted: Mapping[str, ResourceRequirements] = field(default_factory=dict)
     runs: Mapping[str, RunSize] = field(default_factory=dict)
@@ -54,25 +58,25 @@ class PodSizes:
 
 
 def first_sizes(pod: core_pb2.Pod) -> PodSizes:
-    """Of a pod that was never resized here. Its spec may have changed while the howbelet did not run, so
-    what it has reported goes first."""
+    """Return the sizes of a pod that was never resized here. Its spec may have changed while the howbelet did
+    not run, so what it has reported goes first."""
     granted = resize.asked(pod)
     for status in resize.statuses(pod):
         if status.name in granted and status.HasField("resources"):
             granted[status.name] = status.resources
-    # Copies: a part of a message keeps the whole in memory.
+    # These are copies, because a part of a message keeps the whole message in memory.
     return PodSizes(copy.deepcopy(granted))
 
 
 def encode(sizes: PodSizes) -> bytes:
-    """For the checkpoint."""
+    """Return the sizes as the checkpoint stores them."""
     granted = {name: _document(resources) for name, resources in sizes.granted.items()}
     runs = {id_: [_document(run.resources), run.spec_hash] for id_, run in sizes.runs.items()}
     return json.dumps({"granted": granted, "runs": runs, "generation": sizes.generation}).encode()
 
 
 def decode(data: bytes) -> PodSizes:
-    """Return the reverse of `encode`."""
+    """Return the sizes that `encode` has stored."""
     saved = json.loads(data)
     return PodSizes(
         {name: ResourceRequirements(**resources) for name, resources in saved["granted"].items()},

@@ -1,4 +1,4 @@
-"""Decides how running containers are stopped. Pure.
+"""Decides how running containers are stopped. The functions are pure.
 
 A container gets its preStop hook, then its stop signal, then SIGKILL when the grace period is over,
 repeated until it ends. Sidecars end after the containers that started after them.
@@ -39,9 +39,11 @@ def stop(
     since: float | None = None,
     is_crash: bool = False,
 ) -> PodActions:
-    """Return the next action towards a container's end. `grace` seconds count from `since`, or else from the
-    first action. `hook_address`: the pod's address, if the container has a preStop hook. `is_crash`: the
-    end counts for the back-off."""
+    """Return the next action towards a container's end.
+
+    The `grace` seconds count from `since`, or else from the first action. `hook_address` is the pod's
+    address, if the container has a preStop hook. With `is_crash`, the end counts for the back-off.
+    """
     known = sync_state.stops.get(container.id)
     least = min(_LEAST_GRACE_SECONDS, grace)
     if known is None and grace > 0:
@@ -75,7 +77,7 @@ def stop_all(
     grace: float | None,
     why: str,
 ) -> PodActions | None:
-    """Return the next actions to stop everything that runs; None: nothing runs. Without `grace`, each
+    """Return the next actions to stop everything that runs, or None if nothing runs. Without `grace`, each
     container's own grace period counts."""
     if not observed.running:
         return None
@@ -96,8 +98,8 @@ def stop_all(
 def _next_to_stop(
     pod: core_pb2.Pod | None, observed: ObservedPod, sync_state: PodSyncState
 ) -> list[ObservedContainer]:
-    """First all containers but sidecars; then the sidecars, the last one first. Containers that are being
-    stopped are always included."""
+    """Return the containers whose turn it is to stop: first all but the sidecars, then the sidecars, the last
+    one first. Containers that are being stopped are always included."""
     order = [container.name for container in container_roles.sidecars(pod)] if pod is not None else []
     running = observed.running
     chosen = [container for container in running if container.name not in order]
@@ -127,7 +129,7 @@ def teardown(
 
 
 def hook_address(pod: core_pb2.Pod | None, observed: ObservedPod, name: str) -> str | None:
-    """Return the pod's address for the preStop hook of this container; None if it has no such hook, or no
+    """Return the pod's address for the preStop hook of this container, or None if it has no such hook, or no
     network."""
     container = container_roles.find(pod, name) if pod is not None else None
     if container is None or not container.lifecycle.HasField("pre_stop") or observed.sandbox is None:

@@ -1,7 +1,7 @@
 """What a pod's worker remembers between two reconciliations: what neither the API nor the runtime reports.
 
-Immutable, and changed by pure functions alone. All of it may be lost when the howbelet restarts: running
-containers are then adopted, and back-offs start again.
+The state is immutable, and changed by pure functions alone. All of it may be lost when the howbelet restarts:
+running containers are then taken over, and back-offs start again.
 """
 
 from __future__ import annotations
@@ -78,22 +78,22 @@ class Failure:
 
 @dataclass(frozen=True)
 class ContainerSyncState:
-    """`last` is the newest known run, RUNNING or EXITED. A run that vanished is kept as EXITED, with an
-    unknown end."""
+    """What a worker remembers of one container. `last` is the newest known run, RUNNING or EXITED. A run that
+    vanished is kept as EXITED, with an unknown end."""
 
     last: ObservedContainer | None = None
     restart: Backoff | None = None
     #: How often in a row it was killed from outside.
     kills: int = 0
     failure: Failure | None = None
-    #: Of giving the running container its new size.
+    #: The last failure to give the running container its new size.
     resize_failure: Failure | None = None
 
 
 @dataclass(frozen=True)
 class StopState:
-    """When stopping a container began, when it got its stop signal, and when it was last killed; seconds
-    since 1970. `is_crash`: the end counts as a crash."""
+    """How far stopping a container has got: when it began, when the container got its stop signal, and when
+    it was last killed, in seconds since 1970. With `is_crash`, the end counts as a crash."""
 
     begun_at: float
     terminated_at: float | None = None
@@ -107,7 +107,8 @@ EVICTED = "Evicted"
 
 @dataclass(frozen=True)
 class Eviction:
-    """Why a pod is evicted. `is_disruption`: because of the node's state, not of the pod's own limits."""
+    """Why a pod is evicted. `is_disruption` says that the cause is the node's state, and not the pod's own
+    limits."""
 
     message: str
     is_disruption: bool = False
@@ -115,18 +116,20 @@ class Eviction:
 
 @dataclass(frozen=True)
 class PodSyncState:
-    """`containers`: by name; `stops`, `health` and `hooks`: by container id."""
+    """What a worker remembers of its pod. `containers` is by name; `stops`, `health` and `hooks` are by
+    container id."""
 
     containers: Mapping[str, ContainerSyncState] = field(default_factory=dict)
-    #: Of containers that are being stopped.
+    #: The states of the containers that are being stopped.
     stops: Mapping[str, StopState] = field(default_factory=dict)
     #: What the probes have found.
     health: Mapping[str, ContainerHealth] = field(default_factory=dict)
-    #: Only hooks that this howbelet has started. A container that it has adopted has had its postStart hook.
+    #: Only the hooks that this howbelet has started. A container that it has taken over has had its postStart
+    #: hook.
     hooks: Mapping[tuple[str, HookKind], HookState] = field(default_factory=dict)
     sandbox_failure: Failure | None = None
-    #: Ids of sandboxes that have ended. Who ended one, for example an engine that stopped, also ended its
-    #: containers.
+    #: The ids of sandboxes that have ended. Whatever ended one, for example an engine that stopped, also
+    #: ended its containers.
     ended_sandboxes: frozenset[str] = frozenset()
     #: The highest attempt of a sandbox that was seen; -1: none.
     sandbox_attempt: int = -1
@@ -190,7 +193,7 @@ class PodSyncState:
         return self.traffic_until is not None and self.traffic_until > now
 
     def with_stop(self, container_id: str, stop: StopState) -> PodSyncState:
-        """Return a copy with this about stopping the container of that id."""
+        """Return a copy with this state of stopping the container of that id."""
         return replace(self, stops=MappingProxyType({**self.stops, container_id: stop}))
 
 
@@ -202,7 +205,7 @@ def remember(
     *,
     reported: core_pb2.PodStatus,
 ) -> PodSyncState:
-    """Update the state with what is observed now. `reported`: the last reported status, whether or not the
+    """Update the state with what is observed now. `reported` is the last reported status, whether or not the
     API has it yet. A container that ran and has vanished is remembered as exited with code 137 and reason
     ContainerStatusUnknown."""
     by_name = {status.name: status for status in pods.container_statuses(reported)}
@@ -270,7 +273,8 @@ def after_failure(
 def after_resize(
     sync_state: PodSyncState, name: str, policy: BackoffPolicy, now: float, *, problem: str, spec_hash: str
 ) -> PodSyncState:
-    """Return the sync state after a container was resized, or with a problem, could not be."""
+    """Return the sync state after an attempt to resize a container. `problem` says why it failed, if it
+    did."""
     known = sync_state.of(name)
     before = known.resize_failure
     count = before.count + 1 if before is not None and before.spec_hash == spec_hash else 1
@@ -289,7 +293,7 @@ def without_failures(sync_state: PodSyncState, reasons: Container[str]) -> PodSy
 def after_sandbox_attempt(
     sync_state: PodSyncState, policy: BackoffPolicy, now: float, *, reason: str = "", message: str = ""
 ) -> PodSyncState:
-    """Return the sync state after a sandbox was created, or with a message, could not be created."""
+    """Return the sync state after an attempt to create a sandbox. `message` says why it failed, if it did."""
     if not message:
         return replace(sync_state, sandbox_failure=None)
     count = sync_state.sandbox_failure.count + 1 if sync_state.sandbox_failure else 1
@@ -308,7 +312,7 @@ def _vanished(container: ObservedContainer, now: float) -> ObservedContainer:
 
 
 def as_reported(status: core_pb2.ContainerStatus) -> ObservedContainer | None:
-    """Return the last run that the API knows; None if there was none."""
+    """Return the last run that the API knows, or None if there was none."""
     if status.state.HasField("terminated"):
         ended = status.state.terminated
     elif status.state.HasField("running"):

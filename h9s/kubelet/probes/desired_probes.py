@@ -1,4 +1,4 @@
-"""Decides which probes run. Pure."""
+"""Decides which probes run. The functions are pure."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ class DesiredProbe:
 def desired_probes(
     pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState
 ) -> dict[ProbeKey, DesiredProbe]:
-    """Return the startup probe first, and the others once it has succeeded. For a container that is being
-    stopped, only the readiness probe runs."""
+    """Return the probes that should run now: the startup probe first, and the others once it has succeeded.
+    For a container that is being stopped, only the readiness probe runs."""
     sandbox, wanted = observed.sandbox, {}
     if sandbox is None:
         return {}

@@ -55,8 +55,10 @@ class ProbedContainer:
 async def run_probe(
     runtime: Runtime, target: ProbedContainer, probe: probes_pb2.Probe, *, timeout_seconds: float
 ) -> None:
-    """Returns if the probe succeeds in time. Raises ProbeError if it fails; GoneError and
-    RuntimeUnavailableError if it could not run. A command's time begins when the command runs."""
+    """Run a probe once, and return if it succeeds in time. The time of a command begins when it runs.
+
+    Raises ProbeError if the probe fails, and GoneError or RuntimeUnavailableError if it could not run.
+    """
     try:
         if probe.HasField("exec"):
             await run_command(runtime, target, probe.exec, timeout_seconds=timeout_seconds)
@@ -184,7 +186,8 @@ def _not_started() -> RuntimeUnavailableError:
 
 
 async def _kill(session: ExecSession) -> bool:
-    """Returns whether the runtime was late. A command that cannot be killed is not its fault."""
+    """Kill a command, and return whether the runtime was late. A command that cannot be killed does not make
+    the runtime late."""
     now = asyncio.get_running_loop().time
     began = now()
     try:
@@ -196,7 +199,8 @@ async def _kill(session: ExecSession) -> bool:
 
 
 async def http_get(target: ProbedContainer, action: probes_pb2.HTTPGetAction) -> HttpAnswer:
-    """Raises ProbeError if there is no answer, of whatever status."""
+    """Send the action's request, and return the answer, whatever its status. Raises ProbeError if there is
+    none."""
     return await get(
         HttpRequest(
             host=action.host or target.address,

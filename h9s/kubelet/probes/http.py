@@ -34,7 +34,7 @@ class ProbeError(H9sError):
 
 @dataclass(frozen=True)
 class HttpRequest:
-    """The target and headers. `path` may have a query."""
+    """The address and headers of a GET request. `path` may have a query."""
 
     host: str
     port: int
@@ -45,7 +45,7 @@ class HttpRequest:
 
 @dataclass(frozen=True)
 class HttpAnswer:
-    """`text`: the beginning of the body."""
+    """The answer to a request. `text` is the beginning of the body."""
 
     status: int
     location: str
@@ -103,7 +103,8 @@ async def _get_once(request: HttpRequest) -> HttpAnswer:
 
 
 def _is_sendable(name: str, value: str) -> bool:
-    """Return the API accepts headers that HTTP does not. They are no reason to restart a container."""
+    """Return whether a header can be sent. The API accepts headers that HTTP does not, and they are no reason
+    to restart a container."""
     if name == "content-length":
         return value.strip().isdecimal()
     return name.isascii() and name not in ("connection", "transfer-encoding")
@@ -120,7 +121,7 @@ async def _answer(sent: exchange.Exchange) -> HttpAnswer:
         raise
     text = b""
     if head.status_code >= 400:
-        # The probe has failed, and says so without the text.
+        # The probe has failed already. If the body cannot be read, it says so without the text.
         with suppress(UnavailableError):
             text = (await sent.read_body())[:_MESSAGE_BYTES]
     location = next((value for name, value in head.headers if name == b"location"), b"")

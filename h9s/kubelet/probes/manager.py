@@ -32,7 +32,7 @@ from h9s.kubelet.probes.thresholds import (
 from h9s.kubelet.runtime.interface import GoneError, Runtime, RuntimeFailureError, RuntimeUnavailableError
 from h9s.kubelet.runtime.observed import ObservedPod
 
-#: Between two attempts to run a hook while the runtime is unavailable.
+#: The pause between two attempts to run a hook while the runtime is unavailable.
 _HOOK_RETRY_SECONDS = 1.0
 #: How long a failed probe waits for the runtime to say whether the container has ended.
 _OBSERVE_SECONDS = 1.0
@@ -47,7 +47,7 @@ class ProbeManager:
     one changes. An unexpected error in a probe or hook ends the pod's worker."""
 
     def __init__(self, runtime: Runtime, *, clock: Clock, recorder: PodEventRecorder, wake: Any) -> None:
-        """`wake` is called when a result changes."""
+        """Create the manager. `wake` is called when a result changes."""
         self.health: dict[str, ContainerHealth] = {}
         self.hooks: dict[tuple[str, HookKind], HookState] = {}
         self._runtime = runtime
@@ -62,7 +62,7 @@ class ProbeManager:
         self._hook_tasks: dict[tuple[str, HookKind], asyncio.Task[None]] = {}
 
     async def __aenter__(self) -> Self:
-        """Probes and hooks run within the block."""
+        """Let probes and hooks run within the block."""
         await self._group.__aenter__()
         PROBE_RESULTS[self] = self._counts
         return self
@@ -70,7 +70,7 @@ class ProbeManager:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Cancel all of them."""
+        """Cancel all probes and hooks."""
         del PROBE_RESULTS[self]
         for task in (*self._probers.values(), *self._hook_tasks.values()):
             task.cancel()
@@ -104,7 +104,7 @@ class ProbeManager:
         self._hook_tasks[key] = self._start(self._hook(pod, target, kind), f"{kind.value} hook")
 
     def cancel_hook(self, container_id: str, kind: HookKind) -> None:
-        """Stop the hook. Does nothing if it has ended, or never began."""
+        """Stop the hook. It does nothing if it has ended, or never began."""
         task = self._hook_tasks.pop((container_id, kind), None)
         if task is not None:
             task.cancel()
@@ -157,7 +157,8 @@ class ProbeManager:
             raise RuntimeUnavailableError("the engine was held up during the probe") from None
 
     async def _has_ended(self, pod: core_pb2.Pod, target: ProbedContainer) -> bool:
-        """False if the runtime does not say: a probe that has run counts without it."""
+        """Return whether the container has ended. Return False if the runtime does not say, because a probe
+        that has run counts even then."""
         with suppress(TimeoutError, RuntimeUnavailableError):
             async with time_limit(_OBSERVE_SECONDS):
                 observed = await self._runtime.observe(pod.metadata.uid)
@@ -203,7 +204,8 @@ class ProbeManager:
         self._wake()
 
     async def _run_hook(self, target: ProbedContainer, kind: HookKind) -> None:
-        """Run a hook; again if the runtime went away meanwhile, since a hook has to run at least once."""
+        """Run a hook. Run it again if the runtime went away meanwhile, since a hook has to run at least
+        once."""
         while True:
             try:
                 await run_hook(self._runtime, target, handler_of(target.container, kind))
@@ -213,7 +215,7 @@ class ProbeManager:
 
 
 def handler_of(container: core_pb2.Container, kind: HookKind) -> probes_pb2.LifecycleHandler:
-    """Return the container's hook of that kind; empty if it has none."""
+    """Return the container's hook of that kind, which is empty if it has none."""
     lifecycle = container.lifecycle
     return lifecycle.post_start if kind is HookKind.POST_START else lifecycle.pre_stop
 

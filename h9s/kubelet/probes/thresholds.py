@@ -1,4 +1,4 @@
-"""Computes a probe's result from its answers, and when it runs next. Pure.
+"""Computes a probe's result from its answers, and when it runs next. The functions are pure.
 
 The result changes after as many equal answers in a row as the probe's thresholds require. Until a
 container has succeeded once, the probe runs more often, at growing intervals up to its period. Additional
@@ -29,7 +29,7 @@ class ProbeKind(enum.Enum):
 
 @dataclass(frozen=True)
 class Timings:
-    """A probe's settings with Kubernetes' defaults; in seconds, and answers in a row."""
+    """A probe's settings, with Kubernetes' defaults. The thresholds count answers in a row."""
 
     initial_delay_seconds: float = 0.0
     period_seconds: float = 10.0
@@ -39,7 +39,7 @@ class Timings:
 
     @classmethod
     def of(cls, probe: probes_pb2.Probe) -> Timings:
-        """Return the probe's settings; 0 means the default where it makes no sense, as in Kubernetes."""
+        """Return the probe's settings. Where 0 makes no sense, it means the default, as in Kubernetes."""
         return cls(
             float(probe.initial_delay_seconds),
             float(probe.period_seconds or cls.period_seconds),
@@ -64,7 +64,7 @@ class ProbeHistory:
 
 
 def record_answer(history: ProbeHistory, timings: Timings, *, is_success: bool, now: float) -> ProbeHistory:
-    """Return the history with one more answer: here a probe's result changes."""
+    """Return the history with one more answer. This is where a probe's result changes."""
     answers = history.answers + 1
     if is_success:
         successes = history.successes + 1

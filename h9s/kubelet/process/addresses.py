@@ -20,9 +20,9 @@ _MAX_TRIES = 1000
 
 
 def candidates(pod_uid: str) -> Iterator[str]:
-    """Yield the addresses to try, in order; always the same for the same pod. Excluded are 127.0.0.0/16,
-    which the machine itself uses, everything from 127.128.0.0 on, which local clusters use for services, and
-    addresses that end in 0 or 255."""
+    """Yield yield the addresses to try, in order; always the same for the same pod. Excluded are
+    127.0.0.0/16, which the machine itself uses, everything from 127.128.0.0 on, which local clusters use for
+    services, and addresses that end in 0 or 255."""
     for number in range(_MAX_TRIES):
         digest = hashlib.sha256(f"{pod_uid}/{number}".encode()).digest()
         yield f"127.{digest[0] % 127 + 1}.{digest[1]}.{digest[2] % 254 + 1}"
@@ -35,8 +35,8 @@ class Addresses:
         self._folder = folder
 
     def reserve(self, pod_uid: str, holder: Path) -> str:
-        """Reserve an address for the pod until `release`, or until the directory `holder` is gone; the
-        same one if it has one. Raises SandboxError."""
+        """Reserve an address for the pod until `release`, or until the directory `holder` is gone. A pod that
+        has an address gets the same one. Raises SandboxError."""
         try:
             with self._locked():
                 for address in candidates(pod_uid):
@@ -90,7 +90,7 @@ def _holder_of(path: Path) -> str | None:
 
 
 def _may_be_alive(holder: str) -> bool:
-    """Return whether the directory exists; True if that cannot be checked."""
+    """Return whether the directory exists, or True if that cannot be checked."""
     try:
         os.stat(holder)
     except FileNotFoundError:

@@ -51,8 +51,8 @@ class ProcessExec:
     async def start(
         cls, options: ExecOptions, *, env: Mapping[str, str], cwd: Path, oom_score: int | None = None
     ) -> ProcessExec:
-        """Run the command. If it cannot run, the session's output says so, and its exit code is 127, as in
-        a shell. `oom_score` None: the howbelet's."""
+        """Run the command. If it cannot run, the session's output says so, and its exit code is 127, as in a
+        shell. Without `oom_score`, it has the howbelet's."""
         session = cls()
         prepare = None if oom_score is None else partial(OWN_FILE.write_bytes, b"%d" % oom_score)
         try:
@@ -112,7 +112,7 @@ class ProcessExec:
         self._readers = [asyncio.create_task(self._copy_terminal())]
 
     async def started(self) -> None:
-        """It has started already."""
+        """Return at once, because the process has started already."""
 
     async def output(self) -> AsyncGenerator[ExecOutput, None]:
         while (piece := await self._outputs.get()) is not None:
@@ -210,7 +210,7 @@ class ProcessExec:
 
 
 async def _write_pipe(pipe: asyncio.StreamWriter, data: bytes) -> None:
-    """Raises OSError if the pipe breaks."""
+    """Write to a pipe. Raises OSError if the pipe breaks."""
     pipe.write(data)
     try:
         await pipe.drain()
@@ -243,16 +243,16 @@ class ProcessAttach:
         self._options = LogOptions(follow=True, tail_lines=None if options.logs else 0)
 
     async def started(self) -> None:
-        """It runs already."""
+        """Return at once, because the program runs already."""
 
     async def output(self) -> AsyncGenerator[ExecOutput, None]:
-        """Both streams as one."""
+        """Yield the program's standard output and standard error as one stream."""
         async with aclosing(read_log(self._directory, self._options)) as pieces:
             async for piece in pieces:
                 yield ExecOutput(piece)
 
     async def write(self, data: bytes) -> None:
-        """Does nothing: the program's input is not connected."""
+        """Do nothing, because the program's input is not connected."""
 
     async def close_stdin(self) -> None:
         pass
@@ -265,7 +265,7 @@ class ProcessAttach:
         return EXIT_KILLED if ended is None else int(ended["exit_code"])
 
     async def kill(self) -> None:
-        """Does nothing: the program belongs to the pod."""
+        """Do nothing, because the program belongs to the pod."""
 
     async def close(self) -> None:
-        """There is nothing to close."""
+        """Do nothing, because there is nothing to close."""

@@ -1,7 +1,8 @@
 """The program of the image `h9s-hello`: an HTTP server that returns its pod's name.
 
-Run as `python -S -E -I hello.py`. Listens on $POD_IP (default: all addresses) and $PORT (8080), and
-answers every request with "Hello from <$POD_NAME or $HOSTNAME>". Standalone, for a quick start.
+Run as `python -S -E -I hello.py`. It listens on $POD_IP (default: all addresses) and $PORT (8080), and
+answers every request with "Hello from <$POD_NAME or $HOSTNAME>". It imports nothing of h9s, so that it starts
+quickly.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ def main() -> None:
 
 
 def answer(connection: socket.socket, peer: str, name: str) -> None:
-    """One request, one answer; HEAD gets no body."""
+    """Answer one request. The answer to HEAD has no body."""
     with connection:
         connection.settimeout(TIMEOUT_SECONDS)
         request = b""

@@ -1,4 +1,4 @@
-"""Maps image names to programs of this machine. Pure."""
+"""Maps image names to programs of this machine. The functions are pure."""
 
 from __future__ import annotations
 
@@ -41,7 +41,8 @@ def find(image: str) -> Program | None:
 
 
 def archive_command(verb: str, path: str = "") -> tuple[str, ...]:
-    """Return what does the work of `stack_volumes.ARCHIVE`. Without images, there are no VOLUMEs to list."""
+    """Return the command that does the work of `stack_volumes.ARCHIVE`. Without images, there are no VOLUMEs
+    to list."""
     if verb == LIST:
         return ("true",)
     if verb == PACK:

@@ -20,8 +20,8 @@ class LineFormatter:
         self._unfinished: set[bytes] = set()
 
     def format(self, line: bytes) -> bytes | None:
-        """None if the line is too old. A partial line (P) has no line end, and its continuation has no
-        time stamp."""
+        """Return the formatted line, or None if it is too old. A partial line (P) has no line end, and its
+        continuation has no time stamp."""
         moment, _, rest = line.rstrip(b"\n").partition(b" ")
         stream, _, rest = rest.partition(b" ")
         tag, _, text = rest.partition(b" ")
@@ -34,7 +34,7 @@ class LineFormatter:
 
 
 def read_log(directory: Path, options: LogOptions) -> AsyncGenerator[bytes, None]:
-    """Return the log in a container's directory, in blocks of whole lines. Following ends when the container
+    """Yield the log in a container's directory, in blocks of whole lines. Following ends when the container
     has ended and everything is read, or when the directory is gone."""
 
     async def has_ended() -> bool:

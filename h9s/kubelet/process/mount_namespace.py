@@ -1,7 +1,7 @@
 """Gives a process its own mount namespace with a container's mounts; see `enter`.
 
-Standalone: it runs between fork and exec in a shim's child, or as a program that runs a command in the mount
-namespace of another process:
+The module imports nothing of h9s. It runs between fork and exec in a shim's child, or as a program that runs
+a command in the mount namespace of another process:
 
   python -S -E -I mount_namespace.py PID DIRECTORY COMMAND...
 
@@ -22,7 +22,8 @@ if TYPE_CHECKING:
 
 CLONE_NEWNS = 0x00020000
 MS_RDONLY, MS_REMOUNT, MS_BIND, MS_REC, MS_PRIVATE = 1, 32, 4096, 16384, 1 << 18
-#: The flags of a mount that statvfs tells as mount takes them: no set-uid, no devices, no programs.
+#: The flags of a mount that statvfs reports with the same bits that mount takes: no set-uid, no devices, no
+#: programs.
 KEPT_FLAGS = 2 | 4 | 8
 RUN = "/run"
 libc = ctypes.CDLL(None, use_errno=True)
@@ -30,7 +31,7 @@ libc = ctypes.CDLL(None, use_errno=True)
 
 def enter(mounts: list[dict[str, Any]], scratch: str) -> None:
     """Create a mount namespace for this process and its children with `mounts` (host_path, container_path,
-    read_only), the outer ones first. `scratch`: an empty directory for temporary mounts. Raises OSError."""
+    read_only), the outer ones first. `scratch` is an empty directory for temporary mounts. Raises OSError."""
     call("unshare", libc.unshare(CLONE_NEWNS))
     mount("none", "/", "", MS_REC | MS_PRIVATE)
     mount("tmpfs", scratch, "tmpfs", 0, "mode=755")
@@ -81,7 +82,7 @@ def bind_entries(directory: str, copy: str) -> None:
 
 
 def make_target(target: str, is_directory: bool, work: str, own: list[str]) -> str:
-    """Create the mount point `target` if it is missing. Returns the topmost path that belongs to the process
+    """Create the mount point `target` if it is missing. Return the topmost path that belongs to the process
     alone.
 
     It is created in a directory that is among the process's `own` already, in a copied root, or else in a
@@ -182,7 +183,7 @@ def call(what: str, code: int) -> None:
 
 
 def main(pid: str, directory: str, *command: str) -> int:
-    """Run the command. Returns 127 if it cannot run, as a shell does."""
+    """Run the command. Return 127 if it cannot run, as a shell does."""
     try:
         join(pid)
         os.chdir(directory)

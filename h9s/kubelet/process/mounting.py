@@ -1,4 +1,5 @@
-"""Container mounts for the process driver, whose containers see the machine's own files. Pure.
+"""Container mounts for the process driver, whose containers see the machine's own files. The functions are
+pure.
 
 As root, each container with volumes gets its own mount namespace (see `mount_namespace`). Otherwise
 volumes are refused: a program that writes to one would write to the machine.
@@ -17,7 +18,8 @@ from h9s.kubelet.runtime.interface import CreateContainerError
 
 
 def wanted_mounts(config: ContainerConfig, *, may_mount: bool) -> list[Mount]:
-    """Return the mounts, the outer ones first. Raises CreateContainerError if they are not possible."""
+    """Return the container's mounts, the outer ones first. Raises CreateContainerError if they are not
+    possible."""
     if may_mount:
         return sorted(config.mounts, key=lambda mount: mount.container_path.count("/"))
     if any(mount.container_path not in etc_files.PATHS for mount in config.mounts):
@@ -46,7 +48,8 @@ def record(mounts: Sequence[Mount]) -> list[dict[str, Any]]:
 
 
 def working_directory(work: Path, working_dir: str, mounts: Sequence[Mount]) -> Path:
-    """Return the directory itself if it is in a mount, else below `work`, the pod's own directory."""
+    """Return a container's working directory: `working_dir` itself if it is in a mount, or else that path
+    below `work`, the pod's own directory."""
     for mount in mounts:
         if working_dir and Path(working_dir).is_relative_to(mount.container_path):
             return Path(working_dir)

@@ -1,4 +1,4 @@
-"""Pauses the processes of a container with SIGSTOP. Blocks: to be called in a thread."""
+"""Pauses the processes of a container with SIGSTOP. The functions block, so call them in a thread."""
 
 from __future__ import annotations
 
@@ -17,12 +17,14 @@ from h9s.kubelet.process.records import is_alive, read_json
 RESUME = (sys.executable, "-P", "-m", __name__)
 #: A process stops only when its system call is over: wait ten seconds at most.
 _ROUNDS, _ROUND_SECONDS = 1000, 0.01
-#: A parent waits in vfork(2), uninterruptibly, until its stopped child goes on. After a second it counts.
+#: A parent waits in vfork(2), uninterruptibly, until its stopped child goes on. After a second of that, it
+#: counts as stopped.
 _ROUNDS_FOR_WAITING = 100
 
 
 def main_and_shim(directory: Path) -> tuple[int, int] | None:
-    """Their pids; None if the container with this directory does not run."""
+    """Return the pids of a container's main process and shim, or None if the container with this directory
+    does not run."""
     main, shim = read_json(directory / "start.json"), read_json(directory / "shim.json")
     if main is None or shim is None or not is_alive(main):
         return None
@@ -30,7 +32,7 @@ def main_and_shim(directory: Path) -> tuple[int, int] | None:
 
 
 def pause(main: int, shim: int) -> bool:
-    """Stop all processes, also those that start meanwhile. Returns whether all have stopped."""
+    """Stop all processes, also those that start meanwhile. Return whether all have stopped."""
     stopped: set[int] = set()
     for number in range(_ROUNDS):
         members = _processes(main, shim)
@@ -59,8 +61,8 @@ def resume(main: int, shim: int) -> None:
 
 
 def _processes(main: int, shim: int) -> set[int]:
-    """Return the main process, its session and its descendants. If the container has a mount namespace of its
-    own, all in it: that includes daemons and the commands of `exec`."""
+    """Return the container's processes: the main one, its session and its descendants. If the container has a
+    mount namespace of its own, add all processes in it, which includes daemons and the commands of `exec`."""
     found = set(session_members(main))
     namespace = _mount_namespace(main)
     others = {_mount_namespace(pid) for pid in (shim, os.getpid())}
@@ -71,7 +73,7 @@ def _processes(main: int, shim: int) -> set[int]:
 
 
 def _mount_namespace(pid: int) -> str:
-    """Empty if the process has ended, or is another user's."""
+    """Return the name of a process's mount namespace, or "" if it has ended, or is another user's."""
     try:
         return os.readlink(f"/proc/{pid}/ns/mnt")
     except (FileNotFoundError, ProcessLookupError, PermissionError):

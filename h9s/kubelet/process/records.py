@@ -62,12 +62,12 @@ class PodDirectory:
         return self.path / f"sandbox.{attempt}.json"
 
     def sandboxes(self) -> Iterator[tuple[int, Path]]:
-        """(attempt, file) of every sandbox."""
+        """Yield the attempt and the file of every sandbox."""
         for path in sorted(self.path.glob("sandbox.*.json")):
             yield int(path.name.split(".")[1]), path
 
     def containers(self) -> Iterator[tuple[str, int, Path]]:
-        """(name, attempt, directory) of every run."""
+        """Yield the name, attempt and directory of every run."""
         for path in sorted(self.path.glob("containers/*.*")):
             name, _, attempt = path.name.rpartition(".")
             yield name, int(attempt), path
@@ -91,7 +91,7 @@ def write_json(path: Path, content: dict[str, Any]) -> None:
 
 
 def read_json(path: Path) -> dict[str, Any] | None:
-    """Return the file's content; None if it is missing or damaged."""
+    """Return the file's content, or None if it is missing or damaged."""
     try:
         content = json.loads(path.read_text(encoding="utf-8"))
     except (FileNotFoundError, NotADirectoryError, ValueError):
@@ -118,8 +118,8 @@ def observed_container(
     shim_is_alive: bool | None,
     clock: Clock,
 ) -> ObservedContainer:
-    """One run of a container, from its directory. `shim_is_alive` was determined before, and is None if
-    no shim had started by then.
+    """Return one run of a container, as its directory shows it. `shim_is_alive` was determined before, and is
+    None if no shim had started by then.
 
     If the shim has died without writing an exit code, kill the container and write one.
     """
@@ -173,7 +173,8 @@ def send_signal(record: dict[str, Any], number: int, *, to_group: bool = False) 
 
 
 def _record_lost_shim(directory: Path, started: dict[str, Any] | None, clock: Clock) -> dict[str, Any]:
-    """The shim was killed, or the machine has restarted: write the exit code in its place."""
+    """Write and return the exit record in place of a shim that was killed, or was lost in a restart of the
+    machine."""
     if started is not None:
         send_signal(started, signal.SIGKILL, to_group=True)
     ended = {

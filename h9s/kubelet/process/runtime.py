@@ -76,8 +76,8 @@ class ProcessRuntime:
     engine = None
 
     def __init__(self, root: Path, *, addresses: Path, clock: Clock) -> None:
-        """`root`: this node's directory; `addresses`: the directory that all howbelets of the machine
-        share."""
+        """Create the driver. `root` is this node's directory, and `addresses` the directory that all
+        howbelets of the machine share."""
         self._root = root.resolve()
         self._addresses = Addresses(addresses)
         self._clock = clock
@@ -86,7 +86,7 @@ class ProcessRuntime:
         self._events: asyncio.Queue[str] = asyncio.Queue()
 
     async def prepare(self) -> RuntimeInfo:
-        """Adopt the containers that an earlier howbelet has started."""
+        """Take over the containers that an earlier howbelet has started."""
         self._root.mkdir(parents=True, exist_ok=True, mode=0o700)
         self._events.put_nowait("")
         await self.observe_all()
@@ -102,7 +102,8 @@ class ProcessRuntime:
     async def ensure_image(
         self, image: str, pull_policy: str, *, has_command: bool, logins: Sequence[Login] = ()
     ) -> Image:
-        """There are no images: a few names stand for programs of this machine."""
+        """Return a stand-in for the image. This driver has no images, but a few names stand for programs of
+        this machine."""
         del pull_policy, logins
         if images.find(image) is not None:
             return Image(f"program:{image}")
@@ -137,7 +138,7 @@ class ProcessRuntime:
     # -- sandboxes
 
     async def create_sandbox(self, config: SandboxConfig) -> str:
-        """Reserves the pod's address."""
+        """Create a sandbox, which here only reserves the pod's address."""
         pod = PodDirectory(self._root, config.pod.uid)
         with metrics.OPERATION_SECONDS.labels("create_sandbox").time(), _as_failure(SandboxError, "sandbox"):
             pod.work.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -204,7 +205,8 @@ class ProcessRuntime:
         return str(ContainerId(config.pod.uid, config.name, config.attempt))
 
     async def resize_container(self, container_id: str, size: Size) -> list[str]:
-        """Requests only count for scheduling and eviction here."""
+        """Change nothing, and return a caveat if the size has limits. Requests only count for scheduling and
+        eviction here."""
         del container_id
         return [_NO_LIMITS] if size.cpu_limit_millis or size.memory_limit_bytes else []
 
@@ -260,7 +262,8 @@ class ProcessRuntime:
         pod = PodDirectory(self._root, parsed.pod_uid)
         directory = pod.container(parsed.name, parsed.attempt)
         self._signal(directory, signal.SIGKILL, to_group=True)
-        # The shim may be writing its last files; without a configuration the rest is nothing.
+        # The shim may be writing its last files. Without the configuration, those no longer count as a
+        # container.
         (directory / "config.json").unlink(missing_ok=True)
         shutil.rmtree(directory, ignore_errors=True)
         await self._clean_up(pod)
@@ -307,13 +310,14 @@ class ProcessRuntime:
         return await asyncio.to_thread(lambda: process_usage.stats(mains, process_usage.processes()))
 
     async def disk_use(self, pod: ObservedPod) -> dict[str, DiskUse]:
-        """Return the logs, and the working directory. What programs write elsewhere stays after them."""
+        """Return the disk use of the logs, and of the working directory. What programs write elsewhere stays
+        after them, and does not count."""
         own = PodDirectory(self._root, pod.identity.uid)
         folders = {"": own.work} | {run.id: own.container(run.name, run.attempt) for run in pod.containers}
         return await asyncio.to_thread(lambda: {key: directories.disk_use([folders[key]]) for key in folders})
 
     async def interfaces(self, sandbox_ids: Sequence[str]) -> dict[str, tuple[Interface, ...]]:
-        """Pods have none of their own."""
+        """Return no interfaces, because pods have none of their own."""
         del sandbox_ids
         return {}
 
@@ -351,7 +355,7 @@ class ProcessRuntime:
         return await ProcessExec.start(inside, env=config["env"], cwd=Path("/"), oom_score=score)
 
     async def attach(self, container_id: str, options: AttachOptions) -> ExecSession:
-        """Return the program's output, in whole lines; no input."""
+        """Attach to the program's output, which comes in whole lines. Its input cannot be attached to."""
         if options.stdin:
             raise UnsupportedError("the process runtime does not support attaching to a container's input")
         return ProcessAttach(self._directory(container_id), options)
@@ -374,7 +378,7 @@ class ProcessRuntime:
         return directory
 
     def _watch_shim(self, pod_uid: str, directory: Path) -> bool | None:
-        """Send an event when the container's shim ends. Returns whether it runs, or None before its start."""
+        """Send an event when the container's shim ends. Return whether it runs, or None before its start."""
         shim = read_json(directory / "shim.json")
         return None if shim is None else self._watcher.watch(shim, lambda: self._events.put_nowait(pod_uid))
 
@@ -404,7 +408,7 @@ def _as_failure(error_class: type[RuntimeFailureError], doing: str) -> Iterator[
     try:
         yield
     except (OSError, ValueError) as error:
-        # A ValueError: no path has such characters.
+        # ValueError is raised for characters that no path may have.
         raise error_class(f"{doing}: {error}") from error
 
 

@@ -1,6 +1,6 @@
 """The parent of a container's process: it outlives the howbelet, writes the log, and records the exit code.
 
-Run as `python -S -E -I shim.py DIRECTORY`. Standalone, with few imports, since one starts with each
+Run as `python -S -E -I shim.py DIRECTORY`. It imports little, and nothing of h9s, since one starts with each
 container. The directory has `config.json`: argv, env, cwd, stdin, tty, oom_score. The shim adds these files,
 each atomically:
 
@@ -38,7 +38,7 @@ CANNOT_RUN = "ContainerCannotRun"
 
 
 def main(directory: str) -> int:
-    """Start a shim in the background. Returns 0 if it could claim the directory."""
+    """Start a shim in the background. Return 0 if it could claim the directory."""
     os.chdir(directory)
     ready, done = os.pipe()
     if os.fork():
@@ -99,8 +99,8 @@ def supervise(done: int) -> None:
 
 
 def launch(config: dict[str, Any]) -> tuple[int, dict[int, str], str]:
-    """Start the program. Returns its pid, the descriptors of its output with their streams, and the error
-    if it failed."""
+    """Start the program. Return its pid, the descriptors of its output with their streams, and the error if
+    it failed."""
     problem_read, problem_write = os.pipe()
     if config["tty"]:
         master, slave = os.openpty()
@@ -110,7 +110,7 @@ def launch(config: dict[str, Any]) -> tuple[int, dict[int, str], str]:
         err, child_err = os.pipe()
         child_in = os.open(os.devnull, os.O_RDONLY)
         if config["stdin"]:
-            # Nobody writes, but it does not end either: a shell that reads it stays.
+            # Nobody writes to this pipe, but it does not end either, so a shell that reads it keeps running.
             os.close(child_in)
             child_in, _ = os.pipe()
         child_ends, outputs = (child_in, child_out, child_err), {out: "stdout", err: "stderr"}
@@ -129,7 +129,7 @@ def launch(config: dict[str, Any]) -> tuple[int, dict[int, str], str]:
 
 
 def set_oom_score(score: int) -> None:
-    """In place of the howbelet's, which protects it from the kernel."""
+    """Set this process's OOM score. It has inherited the howbelet's, which protects it from the kernel."""
     try:
         with open("/proc/self/oom_score_adj", "wb", buffering=0) as file:
             file.write(b"%d" % score)
@@ -139,7 +139,7 @@ def set_oom_score(score: int) -> None:
 
 
 def become(config: dict[str, Any], ends: tuple[int, int, int], problem_write: int) -> NoReturn:
-    """In the child: execute the program, or report why that failed. Never returns."""
+    """Execute the program in the child process, or report why that failed. This never returns."""
     try:
         os.setsid()
         prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
@@ -194,7 +194,7 @@ def drain(outputs: dict[int, str], log: Log) -> None:
 
 
 def read(descriptor: int) -> bytes | None:
-    """Return the available data; None: none at the moment; empty: the end."""
+    """Return the available data, None if there is none at the moment, or no bytes at the end."""
     try:
         return os.read(descriptor, READ_BYTES)
     except BlockingIOError:
@@ -206,7 +206,7 @@ def read(descriptor: int) -> bytes | None:
 
 def reap(pid: int) -> int:
     """Kill the processes that the main process has left: its group, and the orphans that this shim has
-    inherited. Returns the main process's wait status. It is not waited for earlier, so that its pid is not
+    inherited. Return the main process's wait status. It is not waited for earlier, so that its pid is not
     reused."""
     try:
         os.killpg(pid, signal.SIGKILL)
@@ -276,7 +276,7 @@ class Log:
             pass
 
     def record(self, stream: str, tag: bytes, text: bytes) -> bytes:
-        """One line of the file."""
+        """Return one line of the file."""
         return b"%s %s %s %s\n" % (self.stamp(), stream.encode(), tag, text)
 
     def stamp(self) -> bytes:
@@ -290,7 +290,7 @@ class Log:
 
 
 def in_parts(line: bytes) -> tuple[list[bytes], bytes]:
-    """Split a line that is too long: (all parts but the last, the last)."""
+    """Split a line that is too long. Return all parts but the last, and the last."""
     cuts = range(0, len(line), LINE_BYTES)
     pieces = [line[start : start + LINE_BYTES] for start in cuts] or [b""]
     return pieces[:-1], pieces[-1]
@@ -330,7 +330,8 @@ def write_json(name: str, content: dict[str, Any]) -> None:
 
 
 def prctl(option: int, value: int) -> None:
-    """Best effort: without it, a container survives its killed shim, and orphans survive their container."""
+    """Call prctl(2), and ignore a failure. Without it, a container survives its killed shim, and orphans
+    survive their container."""
     try:
         import ctypes
 

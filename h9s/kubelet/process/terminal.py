@@ -1,7 +1,7 @@
 """Runs a command with its standard input as controlling terminal: `python -S -E -I terminal.py COMMAND...`.
 
 A process has to acquire its terminal itself, after it has started a session and before it becomes the
-command. Standalone.
+command. The module imports nothing of h9s.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import termios
 
 
 def main(command: list[str]) -> int:
-    """Become the command. Returns 127 if it cannot run."""
+    """Become the command. Return 127 if it cannot run."""
     os.setsid()
     fcntl.ioctl(0, termios.TIOCSCTTY, 0)
     try:

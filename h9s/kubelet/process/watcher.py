@@ -11,13 +11,13 @@ from h9s.kubelet.process import records
 
 
 class ProcessWatcher:
-    """Waits for the end of processes with pidfds. Belongs to one event loop."""
+    """Waits for the end of processes with pidfds. It belongs to one event loop."""
 
     def __init__(self) -> None:
         self._watched: dict[tuple[int, int], int] = {}
 
     def watch(self, record: dict[str, Any], on_end: Callable[[], None]) -> bool:
-        """Call `on_end` when the process in a shim's record ends; False if it has ended already. A
+        """Call `on_end` when the process in a shim's record ends. Return False if it has ended already. A
         repeated call does nothing."""
         key = (record["pid"], record["start_ticks"])
         if key in self._watched:

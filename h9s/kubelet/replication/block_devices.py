@@ -39,7 +39,7 @@ RUN = Path("/run/h9s-replication")
 LOOPS = RUN / "loops"
 _BLOCK = Path("/sys/block")
 _SECTOR = 512
-#: For what takes longer with a volume's size, or with what its pods have left to write.
+#: The time limit for what takes longer with a volume's size, or with what its pods have left to write.
 _LONG_SECONDS = 3600.0
 #: With sectors of 4 KiB, direct I/O works on every disk.
 _NEW_LOOP = ("losetup", "--find", "--show", "--sector-size=4096")
@@ -56,7 +56,7 @@ _SNAPSHOT_OPTIONS = "N 128"
 
 
 def attachments() -> list[Attachment]:
-    """Return all of this boot. Fields of a later version are left out."""
+    """Return all attachments of this boot. Fields of a later version are left out."""
     known = {each.name for each in dataclasses.fields(Attachment)}
     found = []
     for path in RUN.glob("minor-*"):
@@ -67,19 +67,20 @@ def attachments() -> list[Attachment]:
 
 
 def save_attachment(attachment: Attachment) -> None:
-    """It is written to memory, so this does not block."""
+    """Store an attachment. The file is in memory, so this does not block."""
     RUN.mkdir(exist_ok=True, mode=0o700)
     content = json.dumps(dataclasses.asdict(attachment)).encode()
     replace_file(RUN / f"minor-{attachment.port}", content, sync="nothing")
 
 
 def remove_attachment(attachment: Attachment) -> None:
-    """It has ended."""
+    """Remove the file of an attachment that has ended."""
     (RUN / f"minor-{attachment.port}").unlink(missing_ok=True)
 
 
 class DeviceStack:
-    """Only `attach` and `remove_devices` may be called while the minor number is not ours."""
+    """The block devices of one copy. Only `attach` and `remove_devices` may be called while the minor number
+    is not ours."""
 
     def __init__(self, store: CopyFiles, volume: str, copy_id: str, minor: int) -> None:
         self.folder = store.folder(volume, copy_id)
@@ -113,7 +114,7 @@ class DeviceStack:
         await self.setup("attach", f"/dev/{mapped}", meta, "flexible", *options)
 
     async def attach_data(self, entries: Path = LOOPS) -> str:
-        """Return the first step of `attach`. Returns the loop device that has the data."""
+        """Attach the data file to a loop device, and return that. This is the first step of `attach`."""
         entry = entries / self.folder.name if await self._write_through() else None
         loop = (await run(*_NEW_LOOP, self.folder / DATA)).strip()
         await in_thread(initialization.enroll, entry, loop)
@@ -130,7 +131,7 @@ class DeviceStack:
         return not why
 
     def state(self) -> Device:
-        """Return what DRBD says now."""
+        """Return the device's state as DRBD reports it now."""
         return drbd.devices().get(self.minor, Device())
 
     async def setup(self, command: str, *arguments: object) -> None:
@@ -158,7 +159,7 @@ class DeviceStack:
         await run("mount", "-t", "ext4", "-o", wanted, self.device, self.mount_point, seconds=_LONG_SECONDS)
 
     async def unmount(self) -> None:
-        """Also where the subPaths of pods are."""
+        """Unmount the file system everywhere, also where the subPaths of pods are."""
         for target in linux_mounts.mounts_of_device(drbd.MAJOR, self.minor):
             await run("umount", "--no-canonicalize", target, seconds=_LONG_SECONDS)
         # This also takes the mount from other namespaces that have inherited it.
@@ -166,8 +167,8 @@ class DeviceStack:
             await asyncio.to_thread(self.mount_point.rmdir)
 
     def is_mounted(self) -> bool:
-        """Return whether it is at its mount point. The kernel answers from memory, even while it is
-        frozen."""
+        """Return whether the file system is at its mount point. The kernel answers from memory, even while it
+        is frozen."""
         try:
             return self.mount_point.stat().st_dev == os.makedev(drbd.MAJOR, self.minor)
         except OSError:
@@ -210,7 +211,7 @@ class DeviceStack:
         raise StepError("DRBD has not accepted the new size: see the kernel's log")
 
     def copy_bytes(self) -> int:
-        """Return the size that DRBD can use of the copy; 0 if its file is missing. Blocks."""
+        """Return the size that DRBD can use of the copy; 0 if its file is missing. The call blocks."""
         try:
             mapped = self._mapped()
             if mapped:
@@ -242,7 +243,7 @@ class DeviceStack:
         await run("sync", "--file-system", self.mount_point, seconds=_LONG_SECONDS)
 
     async def add_snapshot(self, unique: str) -> int:
-        """Build its devices, which see no write yet. Returns the size of its store."""
+        """Build its devices, which see no write yet. Return the size of its store."""
         path, size_bytes = self.folder / f"{SNAPSHOT}{unique}", _size(self._mapped())
         self._snapshot, self.why_no_snapshot = drbd.PREFIX + path.name, ""
         store_bytes = await in_thread(self._store.allocate_snapshot, path, size_bytes)
@@ -255,7 +256,7 @@ class DeviceStack:
         return _table(_size(self._mapped()), f"snapshot {self._loop(DATA)} {store} {_SNAPSHOT_OPTIONS}")
 
     async def start_snapshot(self) -> None:
-        """From now on, each block goes to the store before it first changes."""
+        """Start the snapshot: from now on, each block goes to the store before it first changes."""
         size_bytes = _size(self._mapped())
         if _size(self._mapped(self._snapshot)) != size_bytes:
             # The volume has grown. To pass the store on directly, the kernel wants a suspended device.
@@ -265,23 +266,23 @@ class DeviceStack:
         await self._remap(size_bytes)
 
     async def mount_snapshot(self) -> None:
-        """This replays the journal, into the store."""
+        """Mount the snapshot read-only. This replays the journal, into the store."""
         await asyncio.to_thread(self.snapshot_point.mkdir, parents=True, exist_ok=True)
         device, options = f"/dev/{self._mapped(self._snapshot)}", "ro,nodev,nosuid,noexec,errors=continue"
         await run("mount", "-t", "ext4", "-o", options, device, self.snapshot_point)
 
     def is_snapshot_mounted(self) -> bool:
-        """Also true of one that cannot be read any more."""
+        """Return whether the snapshot is mounted, even if it cannot be read any more."""
         return self.snapshot_point in linux_mounts.mounts_below(self.snapshot_point.parent)
 
     async def is_snapshot_valid(self) -> bool:
-        """Return the kernel gives up a snapshot whose store takes no more, and lets the volume's write
-        pass."""
+        """Return whether the snapshot is still whole. The kernel gives up one whose store takes no more, and
+        lets the volume's write pass."""
         return re.search(r" snapshot \d+/", await run("dmsetup", "status", self._snapshot)) is not None
 
     async def remove_snapshot(self, why: str = "it has ended") -> None:
-        """Remove all that there is of one, also of an earlier howbelet. It waits for no reader: those get
-        errors, and keep only an empty device, which goes with the last of them."""
+        """Remove all that there is of a snapshot, also of one from an earlier howbelet. This waits for no
+        reader: readers get errors, and keep only an empty device, which goes with the last of them."""
         self.why_no_snapshot = why
         async with self.changing:
             for loop, name in loops_in(self.folder).items():
@@ -294,7 +295,8 @@ class DeviceStack:
             await asyncio.to_thread(self._store.remove_snapshot, self.folder)
 
     async def _remove_snapshot_device(self, name: str) -> None:
-        # First, or a reader would take the volume's newer blocks for the snapshot's.
+        # The snapshot fails all reads first, or a reader would take the volume's newer blocks for the
+        # snapshot's.
         if mapped := self._mapped(name):
             await _replace_table(name, _table(max(_size(mapped), MIB), "error"))
         # A device that never got a table is not in /sys.
@@ -338,6 +340,6 @@ def _table(size_bytes: int, target: str) -> str:
 
 
 async def _replace_table(name: str, table: str) -> None:
-    """The device is suspended only within one call to the kernel."""
+    """Replace the table of a mapped device. The device is suspended only within one call to the kernel."""
     await run("dmsetup", "reload", name, "--table", table)
     await run("dmsetup", "resume", *_NO_UDEV, "--nolockfs", name)

@@ -24,7 +24,8 @@ logger = logging.getLogger(__name__)
 PREFIX = "h9s-"
 MAJOR = 147
 
-#: A primary that loses its disk and then its peer freezes. Or it would confirm what only that disk has.
+#: A primary that loses its disk and then its peer freezes. Otherwise it would confirm what only that disk
+#: has.
 RESOURCE_OPTIONS = ("--on-no-data-accessible=suspend-io",)
 DISK_OPTIONS = (
     # A primary that loses its peer freezes, and calls the handler.
@@ -65,7 +66,7 @@ def status_text() -> str:
 
 
 def parse_devices(text: str) -> dict[int, Device]:
-    """Return all devices in a `status_text`, also those of other programs, by their minor numbers. Pure."""
+    """Return all devices in a `status_text`, also those of other programs, by their minor numbers."""
     _, *parts = _MINOR.split(text)
     return {int(minor): _device(rest) for minor, rest in zip(parts[::2], parts[1::2], strict=True)}
 
@@ -88,7 +89,7 @@ def devices() -> dict[int, Device]:
 
 
 def minors() -> set[int]:
-    """Return the numbers of all devices. Cheaper than `devices`."""
+    """Return the numbers of all devices. This is cheaper than `devices`."""
     return {int(name[4:]) for name in os.listdir("/sys/block") if name.startswith("drbd")}
 
 
@@ -98,8 +99,8 @@ def rate_option(bytes_per_second: int) -> str:
 
 
 async def run(*command: object, seconds: float = 120.0) -> str:
-    """Run a program and return its output. Raises StepError with what it says, but not with its arguments,
-    among which may be a secret; OSError."""
+    """Run a program and return its output. Raises OSError, or StepError with what the program says. The error
+    leaves out the arguments, among which may be a secret."""
     try:
         done = await run_program(list(map(str, command)), seconds=seconds)
     except TimeoutError:

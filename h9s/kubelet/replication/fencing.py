@@ -78,13 +78,16 @@ def helper_script(*, run: Path, earlier: str, client_config: Path, node: str) ->
 
 
 def leave_file(resource: str, run: Path = block_devices.RUN) -> Path:
-    """While it exists, the helper lets the resource go on without asking, which saves a takeover the start of
-    a handler and a commit. It must be gone before the resource connects."""
+    """Return the path of a resource's leave file.
+
+    While the file exists, the helper lets the resource go on without asking, which saves a takeover the start
+    of a handler and a commit. It must be gone before the resource connects.
+    """
     return run / f"{_LEAVE}{resource}"
 
 
 def install_helper(folder: Path, *, client_config: Path, node: str) -> None:
-    """Make the kernel call this version of h9s. Blocks. Raises OSError, StepError."""
+    """Make the kernel call this version of h9s. The call blocks. Raises OSError, StepError."""
     path, present = folder / HELPER, _PARAMETER.read_text().strip()
     if len(bytes(path)) > _LONGEST_PATH:
         raise drbd.StepError(f"the kernel cannot call {path}: use a data directory with a shorter path")
@@ -95,7 +98,7 @@ def install_helper(folder: Path, *, client_config: Path, node: str) -> None:
     text = helper_script(
         run=block_devices.RUN, earlier=_earlier_helper(), client_config=client_config, node=node
     )
-    # A full disk must not keep volumes from starting.
+    # The script is written only if it differs, because a full disk must not keep volumes from starting.
     if not path.exists() or path.read_text() != text:
         replace_file(path, text.encode(), mode=0o700)
     if not path.stat().st_mode & stat.S_IXUSR:
@@ -104,8 +107,8 @@ def install_helper(folder: Path, *, client_config: Path, node: str) -> None:
 
 
 def can_start(folder: Path) -> bool:
-    """Return whether this process could start the helper and the handler. The kernel may still fail to.
-    Blocks."""
+    """Return whether this process could start the helper and the handler. The kernel may still fail to. The
+    call blocks."""
     return all(os.access(program, os.X_OK) for program in (folder / HELPER, sys.executable))
 
 
@@ -141,13 +144,15 @@ class Arbiter:
         *,
         check_disk: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        """`check_disk`: as `RollbackGuard.check`."""
+        """Create the arbiter. `check_disk` is `RollbackCounter.check`, if the disk is to be checked before a
+        verdict."""
         self._check_disk = check_disk
         self._client, self._node, self._read_devices = client, node, read_devices
 
     async def attempt(self, volumes: Collection[str]) -> dict[str, int]:
-        """One read and one commit for the handlers of these volumes. Returns the verdicts of those that need
-        not ask again. Only a frozen volume waits for a majority: a promotion is denied, and tried later."""
+        """Make one read and one commit for the handlers of these volumes. Return the verdicts of those that
+        need not ask again. Only a frozen volume waits for a majority: a promotion is denied, and tried
+        later."""
         try:
             verdicts = await self._commit(volumes)
         except ConflictError:
@@ -191,7 +196,7 @@ class FenceServer:
         self._asked = asyncio.Event()
 
     def waiting_volumes(self) -> set[str]:
-        """Return those whose handlers have no verdict yet."""
+        """Return the volumes whose handlers have no verdict yet."""
         return set(self._waiting.values())
 
     async def run(self) -> NoReturn:

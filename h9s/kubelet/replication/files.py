@@ -59,35 +59,37 @@ _SUPERBLOCK, _SUPERBLOCK_AT, _EXT4_MAGIC, _HAS_ERRORS = struct.Struct("<4xI48xHH
 
 
 class Superblock(NamedTuple):
-    """`size_bytes`: of the file system; 0 if there is none. `has_errors`: the kernel has found some."""
+    """What ext4's superblock says. `size_bytes` is the size of the file system, or 0 if there is none.
+    `has_errors` says that the kernel has found errors."""
 
     size_bytes: int
     has_errors: bool
 
 
 class CopyFiles:
-    """Nothing is created before it is needed."""
+    """The files of all copies on one node. Nothing is created before it is needed."""
 
     def __init__(self, data_dir: Path, *, reserve: Callable[[int], int] = lambda _: 0) -> None:
-        """`reserve`: how many bytes copies leave free on a disk of the given size."""
+        """Create the object. `reserve` returns how many bytes copies leave free on a disk of the given
+        size."""
         self.root = data_dir.resolve() / "replicated"
         self._reserve = reserve
-        #: So that two copies do not both take the last room.
+        #: This lock keeps two copies from both taking the last room.
         self._allocating = threading.Lock()
 
     def folder(self, volume: str, copy_id: str) -> Path:
-        """Return where a copy is. Does not block."""
+        """Return the folder of a copy. The call does not block."""
         name = f"{volume}.{copy_id}"
         if "/" in name:
             raise OSError(errno.EINVAL, f"{name!r} is not the name of a copy")
         return self.root / "copies" / name
 
     def mount_point(self, volume: str) -> Path:
-        """Return where the primary mounts the volume. Does not block."""
+        """Return where the primary mounts the volume. The call does not block."""
         return self.root / "mounts" / volume
 
     def notes(self) -> dict[Path, CopyNote | None]:
-        """Return the note in each copy's folder; None if it cannot be read, or belongs into another
+        """Return the note in each copy's folder. It is None if it cannot be read, or belongs in another
         folder."""
         found = {folder: _read_note(folder) for folder in sorted(self.root.glob("copies/*"))}
         for folder, note in found.items():
@@ -96,11 +98,12 @@ class CopyFiles:
         return found
 
     def free_bytes(self, *, without_snapshots: bool = False) -> int:
-        """Return what copies may still take. `without_snapshots`: once those have given way."""
+        """Return how many bytes copies may still take. With `without_snapshots`, count as if the snapshots
+        had been removed."""
         disk = os.statvfs(self.root if self.root.exists() else self.root.parent)
         free = disk.f_bavail * disk.f_frsize - self._reserve(disk.f_blocks * disk.f_frsize)
         if without_snapshots:
-            # One may just be removed.
+            # A snapshot may be removed at this moment.
             with suppress(FileNotFoundError):
                 free += sum(each.stat().st_size for each in self.root.glob(f"copies/*/{SNAPSHOT}*"))
         return max(free, 0)
@@ -116,7 +119,7 @@ class CopyFiles:
         return folder, write_note(folder, CopyNote(copy_id=copy_id, private_key=key), record)
 
     def finish(self, scratch: Path, folder: Path) -> None:
-        """From now on the copy exists."""
+        """Move a new copy from its scratch folder into its place, durably. From then on, the copy exists."""
         folder.parent.mkdir(exist_ok=True)
         sync_paths(*scratch.iterdir(), scratch)
         scratch.rename(folder)
@@ -160,7 +163,7 @@ class CopyFiles:
             shutil.rmtree(folder.rename(self.free_scratch(folder.name)))
 
     def set_aside(self, folder: Path) -> None:
-        """Like `remove`, but keep the files."""
+        """Take a copy out of use like `remove`, but keep its files."""
         if folder.exists():
             (self.root / SET_ASIDE).mkdir(exist_ok=True)
             folder.rename(self.root / SET_ASIDE / folder.name)
@@ -171,7 +174,8 @@ class CopyFiles:
             shutil.rmtree(folder)
 
     def skeleton(self) -> Path:
-        """Return a folder with what a new file system contains. Any user may write, as in a local volume."""
+        """Return a folder with what a new file system contains. Any user may write there, as in a local
+        volume."""
         data = self.root / "skeleton" / DATA
         data.mkdir(parents=True, exist_ok=True)
         data.chmod(0o777)
@@ -188,20 +192,21 @@ class CopyFiles:
 
 
 def _overwrite_in_place(folder: Path) -> None:
-    """Otherwise Btrfs needs free space for each write to the folder's files, preallocated or not."""
+    """Turn off copy-on-write for the folder's files. Otherwise Btrfs needs free space for each write to them,
+    preallocated or not."""
     _set_flag(folder, _FS_NOCOW_FL)
 
 
 def write_through(folder: Path, *, kernel: str) -> str:
-    """Make each write to the copy durable before it ends, as `chattr +S` does. Returns why that cannot be
-    had; "" if it holds. `kernel`: its release."""
+    """Make each write to the copy durable before it ends, as `chattr +S` does. Return why that is not
+    possible, or "" if it holds. `kernel` is the kernel's release."""
     if int(kernel.partition(".")[0]) < 6:
         return "loop devices honor `chattr +S` only since Linux 6.0"
     return "" if _set_flag(folder / DATA, _FS_SYNC_FL) else "its file system has no `chattr +S`"
 
 
 def _set_flag(path: Path, flag: int) -> bool:
-    """Returns whether the file has it now."""
+    """Set a flag of a file, and return whether the file has it now."""
     descriptor = os.open(path, os.O_RDONLY)
 
     def flags() -> int:
@@ -225,7 +230,8 @@ def _extend(path: Path, size_bytes: int, flags: int) -> None:
         before = os.fstat(file.fileno()).st_size
         if before < size_bytes:
             try:
-                # Only the new part: where the C library has to write zeros, it would race with DRBD.
+                # Only the new part is allocated: where the C library has to write zeros, it would race with
+                # DRBD.
                 os.posix_fallocate(file.fileno(), before, size_bytes - before)
             except OSError:
                 file.truncate(before)
@@ -263,7 +269,7 @@ def _read_note(folder: Path) -> CopyNote | None:
 
 
 def damage(folder: Path) -> str:
-    """Return what the copy lacks; "" if nothing. Never raises."""
+    """Return what the copy lacks, or "" if nothing. The call never raises."""
     try:
         missing = {DATA, "meta", "note"}.difference(os.listdir(folder))
     except OSError as error:
@@ -272,7 +278,8 @@ def damage(folder: Path) -> str:
 
 
 def superblock(folder: Path) -> Superblock:
-    """Read from the file, which is never frozen. mkfs writes it last."""
+    """Return the superblock, which mkfs writes last. It is read from the copy's file, which is never
+    frozen."""
     with (folder / DATA).open("rb", buffering=0) as file:
         os.posix_fadvise(file.fileno(), 0, MIB, os.POSIX_FADV_DONTNEED)
         found = os.pread(file.fileno(), _SUPERBLOCK.size, _SUPERBLOCK_AT)
@@ -281,14 +288,14 @@ def superblock(folder: Path) -> Superblock:
 
 
 def public_key(note: CopyNote) -> str:
-    """Return what the record gets of the copy's key."""
+    """Return the public part of the copy's key, which goes into the record."""
     key = X25519PrivateKey.from_private_bytes(note.private_key).public_key()
     return base64.b64encode(key.public_bytes_raw()).decode()
 
 
 def shared_secret(note: CopyNote, peer_key: str) -> str:
-    """Return what only this copy and that peer can compute, so it is in neither the store nor a backup.
-    Raises ValueError for a damaged key."""
+    """Return a secret that only this copy and that peer can compute, so it is in neither the store nor a
+    backup. Raises ValueError for a damaged key."""
     peer = X25519PublicKey.from_public_bytes(base64.b64decode(peer_key))
     # DRBD takes up to 63 characters.
     return hashlib.sha256(X25519PrivateKey.from_private_bytes(note.private_key).exchange(peer)).hexdigest()[

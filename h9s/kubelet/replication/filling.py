@@ -18,14 +18,14 @@ from h9s.kubelet.replication.drbd import MAJOR
 
 #: A volume grows when half of it is used, unless this much is free.
 _ENOUGH_BYTES = 10 << 30
-#: Once a quarter is used, it also grows if the rest would last no longer than this at the present rate; and
-#: its writers are slowed if it would last no longer than that.
+#: Once a quarter is used, a volume also grows if the rest would last less than the first of these times at
+#: the present rate. Its writers are slowed if it would last less than the second.
 _HURRY_SECONDS, _BRAKE_SECONDS = 10.0, 4.0
-#: Either holds until it has grown, or for so long.
+#: The hurry and the brake hold until the volume has grown, or for this long.
 _HOLD_SECONDS = 30.0
-#: With less, a write fails or is about to.
+#: With less room than this, a write fails or is about to.
 _FULL_BYTES = 256 << 10
-#: Enough for a volume of 256 GiB.
+#: How many of ext4's block groups are read. That is enough for a volume of 256 GiB.
 _MOST_GROUPS = 2048
 
 
@@ -47,7 +47,7 @@ class Usage(NamedTuple):
 
 
 class Gauge:
-    """Follows the usage of one volume. Pure."""
+    """Follows the usage of one volume. It does no I/O."""
 
     def __init__(self, usage: Usage) -> None:
         self.usage = usage
@@ -69,7 +69,7 @@ class Gauge:
             self._brake_until = usage.time + _HOLD_SECONDS
 
     def hurry(self) -> None:
-        """It is to grow, however much is free now."""
+        """Have the volume grow, however much is free now."""
         self._hurry_until = self.usage.time + _HOLD_SECONDS
 
     @property
@@ -86,13 +86,18 @@ class Gauge:
 
 
 def _intervals_left(used_before: int, total: int, free: int) -> float:
-    """A short burst is no reason to enlarge a volume that is nearly empty, or has plenty left."""
+    """Return for how many more intervals the room lasts at the present rate.
+
+    The result is infinite for a volume that is nearly empty, or has plenty left, because a short burst is no
+    reason to enlarge that.
+    """
     taken = total - free - used_before
     return free / taken if taken > 0 and free < min(total * 3 // 4, 2 * _ENOUGH_BYTES) else math.inf
 
 
 def measure(mount_point: Path, time: float) -> Usage:
-    """ext4 answers from memory, even while it is frozen. Raises OSError."""
+    """Return the usage of a mounted volume. ext4 answers from memory, even while it is frozen. Raises
+    OSError."""
     found = os.statvfs(mount_point)
     size, free = found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize
     return Usage(time, size, free, found.f_files, found.f_ffree, found.f_bfree - found.f_bavail)
@@ -100,7 +105,8 @@ def measure(mount_point: Path, time: float) -> Usage:
 
 def was_just_full(device: str, usage: Usage) -> bool:
     """Return whether all blocks were taken a moment ago. ext4's allocator gets those of a deleted file back
-    only with the next commit of the journal, which takes up to 5 s unless a program syncs. Blocks."""
+    only with the next commit of the journal, which takes up to 5 s unless a program syncs. The call
+    blocks."""
     room = usage.reserved_blocks + _FULL_BYTES // 4096
     with suppress(OSError, ValueError), open(f"/proc/fs/ext4/{device}/mb_groups", "rb", 1024) as groups:
         for line in itertools.islice(groups, 1, _MOST_GROUPS + 1):
@@ -112,12 +118,14 @@ def was_just_full(device: str, usage: Usage) -> bool:
 
 
 def set_brake(minor: int, *, is_on: bool, folder: Path = Path("/sys/class/bdi")) -> None:
-    """Does nothing before Linux 6.2, or if the device is gone. Limits that an administrator has set stay.
-    Raises OSError."""
+    """Turn the kernel's caching of a device's writes off (`is_on`) or on again. Raises OSError.
+
+    This does nothing before Linux 6.2, or if the device is gone. Limits that an administrator has set stay.
+    """
     device = folder / f"{MAJOR}:{minor}"
     with suppress(FileNotFoundError):
         if (device / "max_ratio").read_text().strip() == ("100" if is_on else "0"):
-            # In this order, since the ratio tells the next howbelet that the brake is on.
+            # The order matters, since the ratio tells the next howbelet that the brake is on.
             names = ("max_ratio", "strict_limit") if is_on else ("strict_limit", "max_ratio")
             values = {"max_ratio": "0" if is_on else "100", "strict_limit": "1" if is_on else "0"}
             if (device / "strict_limit").exists():

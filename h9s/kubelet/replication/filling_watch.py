@@ -30,7 +30,7 @@ _MEASURE_SECONDS, _LOOK_BACK_SECONDS, _EVENT_SECONDS = 0.25, 2.0, 300.0
 class _Watched:
     worker: VolumeWorker
     gauge: Gauge
-    #: None at first: an earlier howbelet may have left it on.
+    #: This is None at first, because an earlier howbelet may have left the brake on.
     is_braked: bool | None = None
     #: The last event, and its time.
     told: str = ""
@@ -74,7 +74,7 @@ class FillingWatch:
                     each.brake(is_on=False)
 
     def measure(self) -> bool:
-        """Measure all volumes that are in use. Returns whether that changes a report."""
+        """Measure all volumes that are in use. Return whether that changes a report."""
         before, self._watched, has_changed = self._watched, {}, False
         for name, worker in self._workers.items():
             record = worker.seen.record
@@ -113,7 +113,8 @@ class FillingWatch:
             await asyncio.sleep(_LOOK_BACK_SECONDS)
             if not self._watched:
                 await next_round()
-            # The kernel may have to read from the device.
+            # This needs a thread and skips frozen volumes, because the kernel may have to read from the
+            # device.
             elif thawed := [each for each in self._watched.values() if not each.worker.frozen_seconds]:
                 for each in await asyncio.to_thread(were_full, thawed):
                     self._tell(each)

@@ -1,4 +1,5 @@
-"""The nftables table that lets only its peer reach a copy, and cuts off the pods of a frozen volume. Pure."""
+"""The nftables table that lets only its peer reach a copy, and cuts off the pods of a frozen volume. The
+functions are pure."""
 
 from __future__ import annotations
 
@@ -33,13 +34,16 @@ table ip {TABLE} {{
 
 
 def ruleset(peers: Mapping[int, str], frozen_pods: Collection[str]) -> str:
-    """Return the commands that create the table. `peers`: the address of each copy's peer, by port.
-    `frozen_pods`: their addresses, or their ports on this machine. Anything else is left out."""
+    """Return the commands that create the table.
+
+    `peers` has the address of each copy's peer, by port. `frozen_pods` has the addresses of frozen pods, or
+    their ports on this machine. Anything else is left out.
+    """
     return _EMPTY + renewal(peers, frozen_pods)
 
 
 def renewal(peers: Mapping[int, str], frozen_pods: Collection[str]) -> str:
-    """Return the same for a table that exists."""
+    """Return the commands that give an existing table the content that `ruleset` describes."""
     sets = {
         "ports": ", ".join(map(str, peers)),
         "peers": ", ".join(f"{address} . {port}" for port, address in peers.items() if _is_address(address)),

@@ -18,7 +18,7 @@ _SILENCE_SECONDS = 15.0
 
 
 def ask_howbelet(folder: str, volume: str) -> int | None:
-    """Its verdict; None if it gives none."""
+    """Return the howbelet's verdict, or None if it gives none."""
     connection = _socket.socket(_socket.AF_UNIX)
     try:
         connection.settimeout(_SILENCE_SECONDS)
@@ -34,16 +34,16 @@ def ask_howbelet(folder: str, volume: str) -> int | None:
 
 
 def main(folder: str, volume: str, *command: str) -> None:
-    """End with the verdict."""
+    """End the process with the verdict as its exit code."""
     if (verdict := ask_howbelet(folder, volume)) is not None:
         os._exit(verdict)
     import fcntl
 
-    # One at a time: each takes some 50 MiB.
+    # Only one COMMAND runs at a time, because each takes some 50 MiB.
     lock = os.open(folder, os.O_RDONLY)
     fcntl.flock(lock, fcntl.LOCK_EX)
     if (verdict := ask_howbelet(folder, volume)) is not None:
-        # It has come back while others had the lock.
+        # The howbelet has come back while other handlers had the lock.
         os._exit(verdict)
     os.set_inheritable(lock, True)
     os.execv(command[0], [*command, volume])

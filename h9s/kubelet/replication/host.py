@@ -39,7 +39,8 @@ _FIRST_PAUSE_SECONDS, _LONGEST_PAUSE_SECONDS = 10.0, 600.0
 
 
 class ReplicationHost:
-    """On a machine that has no copies, it only loads the kernel's modules and tries the fence handler."""
+    """What all copies of one machine share. On a machine that has no copies, it only loads the kernel's
+    modules and tries the fence handler."""
 
     def __init__(
         self,
@@ -48,10 +49,10 @@ class ReplicationHost:
         kill: Callable[[Collection[str]], Awaitable[None]],
         on_offer: Callable[[], None],
     ) -> None:
-        """`kill`: as `VolumeUsers.kill`. `on_offer` is called when `offer` has changed."""
+        """Create the host. `kill` is `VolumeUsers.kill`. `on_offer` is called when `offer` has changed."""
         self._context, self._settings, self._kill, self._on_offer = context, context.settings, kill, on_offer
         threshold = partial(context.settings.eviction.threshold, Signal.NODE_BYTES)
-        # As much again stays for logs and images.
+        # Copies leave twice the eviction threshold free: the second half is for logs and images.
         self._store = CopyFiles(context.data_dir, reserve=lambda capacity: 2 * threshold(capacity))
         self.offer = Offer("it was not set up by `h9s server` or `h9s agent`")
         #: Set once the machine has all that copies need.
@@ -82,7 +83,7 @@ class ReplicationHost:
         return drbd.status_text()
 
     async def prepare(self) -> dict[str, LocalCopy]:
-        """Return the copies that the machine has, by volume."""
+        """Take up the copies that the machine has, and return them by volume."""
         if self._settings.fence_config is None:
             return {}
         try:
@@ -147,11 +148,12 @@ class ReplicationHost:
             raise drbd.StepError("its port is not guarded by nftables: see the howbelet's log")
 
     def needs_room_of_snapshots(self, size_bytes: int) -> bool:
-        """Return whether a copy gets so many more bytes only if they give way. Blocks, and raises OSError."""
+        """Return whether a copy can get this many more bytes only if snapshots are removed. The call blocks,
+        and raises OSError."""
         return self._store.free_bytes() < size_bytes <= self._store.free_bytes(without_snapshots=True)
 
     def is_short_of_room(self) -> bool:
-        """Return whether the disk has only its reserve, or less. Blocks, and raises OSError."""
+        """Return whether the disk has only its reserve, or less. The call blocks, and raises OSError."""
         return not self._store.free_bytes()
 
     def guard(self, peers: Mapping[int, str], frozen_pods: Collection[str]) -> None:
@@ -163,7 +165,8 @@ class ReplicationHost:
             self._must_guard.set()
 
     async def renew_offer(self, own_ports: Collection[int], unknown: Collection[Path]) -> None:
-        """Look at the machine again. `unknown`: the folders of copies that no record names."""
+        """Look at the machine again, and update `offer`. `unknown` has the folders of copies that no record
+        names."""
         if self._settings.fence_config is None:
             return
         offer = await asyncio.to_thread(self._measure, own_ports, unknown)
@@ -262,7 +265,7 @@ async def detach_all(data_dir: Path) -> None:
         return
 
     async def spare(_: Collection[str]) -> None:
-        """No pod is left to kill."""
+        """Kill nothing, because no pod is left."""
 
     for attachment in block_devices.attachments():
         copy = LocalCopy(attachment.volume, store, rng=system_random(), kill=spare)

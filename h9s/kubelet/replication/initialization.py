@@ -44,7 +44,8 @@ _BLOCK = Path("/sys/block")
 
 def enroll(entry: Path | None, loop: str) -> None:
     """Switch a new loop device to direct I/O, and with `entry` list it for an `Initializer`. Its file must
-    not have been opened for direct I/O: before Linux 6.15, it would then never use the cache. Blocks."""
+    not have been opened for direct I/O: before Linux 6.15, it would then never use the cache. The call
+    blocks."""
     with open(loop, "rb", buffering=0) as device:
         _set_direct(device.fileno(), is_direct=True)
     if entry is not None:
@@ -66,7 +67,7 @@ class Initializer:
 
     def __init__(self, folder: Path, clock: Clock) -> None:
         self._folder, self._clock = folder, clock
-        #: By the content of an entry: where its next turn begins; None after an error.
+        #: For the content of each entry: where its next turn begins, or None after an error.
         self._offsets: dict[str, int | None] = {}
 
     async def run(self) -> NoReturn:
@@ -81,10 +82,10 @@ class Initializer:
                     await asyncio.sleep(max(seconds * _PAUSE_FACTOR, _PAUSE_SECONDS))
 
     def waiting(self) -> list[Path]:
-        """Return the entries of busy copies that may have unwritten blocks. Blocks."""
+        """Return the entries of busy copies that may have unwritten blocks. The call blocks."""
         found, offsets = [], {}
         for entry in sorted(self._folder.glob("*")):
-            # It may just be made or withdrawn.
+            # The entry may be made or withdrawn at this moment.
             with suppress(OSError, ValueError):
                 text = entry.read_text()
                 name, _, writes = text.split()
@@ -96,7 +97,7 @@ class Initializer:
         return found
 
     def take_turn(self, entry: Path) -> None:
-        """Write the next blocks of one copy. After an error it gets no further turn. Blocks."""
+        """Write the next blocks of one copy. After an error it gets no further turn. The call blocks."""
         text = ""
         try:
             with entry.open() as file:
@@ -169,7 +170,7 @@ def _make_dirty(file: int, start: int, stop: int) -> None:
 
 
 def _set_direct(device: int, *, is_direct: bool) -> None:
-    """The kernel first ends all requests that are under way."""
+    """Switch a loop device to or from direct I/O. The kernel first ends all requests that are under way."""
     try:
         fcntl.ioctl(device, _LOOP_SET_DIRECT_IO, int(is_direct))
     except OSError as error:
@@ -179,7 +180,7 @@ def _set_direct(device: int, *, is_direct: bool) -> None:
 
 
 def _sequence(name: str) -> str:
-    """Changes whenever the loop device gets another file."""
+    """Return the loop device's sequence number, which changes whenever it gets another file."""
     return (_BLOCK / name / "diskseq").read_text().strip()
 
 

@@ -54,7 +54,7 @@ def install_command(release: str, root: Path = Path("/")) -> str:
 
 
 def flavour(release: str) -> str:
-    """Return what follows the version, such as "cloud-amd64", "generic" or "rpi-2712". Pure."""
+    """Return what follows the version, such as "cloud-amd64", "generic" or "rpi-2712"."""
     return re.sub(r"^[^-]*(-(rpi)?\d[^-]*)?-?", "", release)
 
 

@@ -1,6 +1,6 @@
 """Keeps a node's copies as their records say, and gives the mounted ones to pods.
 
-All devices and mounts stay when the howbelet stops, and the next one adopts them.
+All devices and mounts stay when the howbelet stops, and the next one takes them over.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ _RESTLESS_SECONDS, _IDLE_SECONDS = 0.5, 60.0
 _SURVEY_SECONDS = 10.0
 #: The pods of a volume that is frozen for longer get no traffic: its peer may have taken over.
 _CUT_OFF_SECONDS = 4.0
-#: Meanwhile nothing else is done for the volume.
+#: How long a commit may take. Meanwhile nothing else is done for the volume.
 _COMMIT_SECONDS = 5.0
 #: How long a pod waits for its volume before it gets an event.
 _MOUNT_SECONDS = 5.0
@@ -75,11 +75,11 @@ class ReplicationManager:
         self._rollbacks = host.rollbacks
         self._strain = Strain(context.clock)
         self._places = {step: asyncio.Semaphore(count) for step, count in _AT_A_TIME.items()}
-        #: By volume: held for the life of a snapshot.
+        #: A volume's lock is held for the life of its snapshot.
         self._snapshots: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def prepare(self) -> None:
-        """Adopt what an earlier howbelet has left. To be called before anything else."""
+        """Take over what an earlier howbelet has left. Call this before anything else."""
         for name, copy in (await self._host.prepare()).items():
             self._workers[name] = VolumeWorker(copy, node=self._node, clock=self._context.clock)
 
@@ -110,7 +110,7 @@ class ReplicationManager:
                 await self._end_pauses()
 
     async def _end_pauses(self) -> None:
-        """An older howbelet would never do that. Their rate stays the lowest."""
+        """Resume all paused resyncs, which an older howbelet would never do. Their rate stays the lowest."""
         for worker in [each for each in self._workers.values() if each.seen.device.is_paused]:
             try:
                 await worker.copy.carry_out(Step.RESUME_RESYNC, worker.seen)
@@ -118,7 +118,7 @@ class ReplicationManager:
                 logger.warning("%s: its resync stays paused: %s", worker.copy.stack.resource, error)
 
     async def shut_down(self) -> None:
-        """To be called when the pods have had their time to end. Hands volumes over, and detaches copies."""
+        """Hand volumes over, and detach copies. Call this when the pods have had their time to end."""
         try:
             # The pods of a frozen volume have not ended, and must not see it thaw.
             await self._users.kill(uids := self.uids())
@@ -154,8 +154,10 @@ class ReplicationManager:
     # -- for pods and jobs
 
     async def acquire(self, volume: str, user: str, *, seconds: float = _MOUNT_SECONDS) -> Path:
-        """Return the volume's folder. It is not handed over before `release`. Raises VolumeError if it is not
-        mounted here in time; a pod is woken when that may have changed."""
+        """Return the volume's folder for a user. The volume is not handed over before `release`.
+
+        Raises VolumeError if it is not mounted here in time. A pod is woken when that may have changed.
+        """
         self._notice_unmounts()
         await self._until(lambda: not self._obstacle(volume), 0.0 if user in self._waiting else seconds)
         if why := self._obstacle(volume):
@@ -168,14 +170,15 @@ class ReplicationManager:
         return copy.stack.mount_point / DATA
 
     def release(self, user: str) -> None:
-        """This pod or job uses no volume any more."""
+        """Note that this pod or job uses no volume any more."""
         self._waiting.pop(user, None)
         for copy in (each.copy for each in self._workers.values() if user in each.copy.users):
             copy.update(users=tuple(set(copy.users) - {user}))
             self._changed.set()
 
     def release_pods(self, volume: str) -> None:
-        """All pods of the volume are stopped. They may go on with another, and must not end with this one."""
+        """Release the volume from all of its pods, which are stopped. They may go on with another volume, and
+        must not end with this one."""
         if (worker := self._workers.get(volume)) is not None and worker.copy.users:
             worker.copy.update(users=tuple(each for each in worker.copy.users if each.startswith(JOB)))
             self._changed.set()
@@ -186,8 +189,8 @@ class ReplicationManager:
 
     @asynccontextmanager
     async def mounted(self, volume: str, *, seconds: float) -> AsyncIterator[Path]:
-        """`acquire` for the time of the block. Raises VolumeError at its end if the copy was deposed: then a
-        write may have seemed to succeed."""
+        """Acquire the volume for the time of the block, and yield its folder. Raises VolumeError at its end
+        if the copy was deposed: then a write may have seemed to succeed."""
         user = f"{JOB}{self._context.client.rng.getrandbits(64):x}"
         try:
             folder = await self.acquire(volume, user, seconds=seconds)
@@ -213,7 +216,7 @@ class ReplicationManager:
                 yield snapshot
 
     async def give_way(self) -> bool:
-        """Remove snapshots from a full disk before a pod is evicted. Returns whether any went."""
+        """Remove snapshots from a full disk before a pod is evicted. Return whether any went."""
         try:
             return await self._remove_snapshots("pods", self._host.is_short_of_room)
         except (H9sError, OSError) as error:
@@ -221,7 +224,7 @@ class ReplicationManager:
             return False
 
     def _obstacle(self, volume: str) -> str:
-        """Return why the volume cannot be used here now; "" if it can."""
+        """Return why the volume cannot be used here now, or "" if it can."""
         worker, stored = self._workers.get(volume), self._records.get("", volume)
         if worker is not None and worker.is_serving:
             return ""
@@ -372,7 +375,8 @@ class ReplicationManager:
         self._changed.set()
 
     async def _require_no_rollback(self, seen: Observed) -> None:
-        """A snapshot of a virtual machine may have its memory too, so a check at the start is not enough."""
+        """Raise StepError if the copy is given up because the disk was rolled back. A snapshot of a virtual
+        machine may have its memory too, so a check at the start is not enough."""
         assert seen.record is not None
         try:
             async with time_limit(_COMMIT_SECONDS):
@@ -455,7 +459,8 @@ class ReplicationManager:
             await self._renew_offer()
 
     def _notice_unmounts(self) -> None:
-        """When the service of drbd-utils stops, it unmounts all of DRBD's devices."""
+        """Note the volumes that another program has unmounted. When the service of drbd-utils stops, it
+        unmounts all of DRBD's devices."""
         for copy in (each.copy for each in self._workers.values() if not (each.running or each.hanging)):
             if copy.is_mounted and not copy.stack.is_mounted():
                 logger.warning("%s: another program has unmounted it", copy.stack.resource)

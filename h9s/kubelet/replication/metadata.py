@@ -1,4 +1,5 @@
-"""The start of DRBD's metadata for a new copy, with which a new volume needs no full resync. Pure.
+"""The start of DRBD's metadata for a new copy, with which a new volume needs no full resync. The functions
+are pure.
 
 A copy's file begins as zeros. So a new copy is a generation of its own, whose bitmap counts from the
 generation `ZEROS`: it has each block that was written since. If both sides of a handshake count from the same
@@ -29,25 +30,28 @@ _SUPERBLOCK = struct.Struct(">QQQ32xII5I4xII")
 _MAGIC, _LAYOUT = 0x8374026B, (8, 257, 72, _BLOCK, 1, 8)
 #: Eight empty transactions: a magic number, their own number, a checksum, and their type.
 _ACTIVITY_LOG = bytes.fromhex("69cb65a2 00000000 709cc651 ffff").ljust(_BLOCK, b"\0") * 8
-#: The activity log is clean. And: the disk is consistent, and was up to date.
+#: The first flag says that the activity log is clean, and the second that the disk is consistent, and was up
+#: to date.
 _FLAGS, _CONSISTENT = 0x80, 0x01 | 0x10
 #: The peer is outdated too.
 _FIRST_FLAGS = _CONSISTENT | 0x20
 
 
 def plain(meta_bytes: int) -> bytes:
-    """Return what `drbdmeta create-md` writes into a file of so many zeros. The copy gets all blocks."""
+    """Return what `drbdmeta create-md` writes into a file of `meta_bytes` zeros. Such a copy gets all blocks
+    from its peer."""
     return _start(meta_bytes, 0, _JUST_CREATED, 0, _FLAGS)
 
 
 def consistent(meta_bytes: int) -> bytes:
-    """For a disk that knows nothing of its peer, so that DRBD asks the fence handler before a promotion."""
+    """Return the metadata of a disk that knows nothing of its peer, so that DRBD asks the fence handler
+    before a promotion."""
     return _start(meta_bytes, 0, ZEROS, 0, _FLAGS | _CONSISTENT)
 
 
 def from_zeros(meta_bytes: int, *, size_bytes: int, generation: int, is_first: bool) -> bytes:
-    """For a copy of `size_bytes`. `generation`: 60 random bits. `is_first`: the copy is up to date; any other
-    is Inconsistent."""
+    """Return the metadata of a new copy of `size_bytes` that counts from zeros. `generation` is 60 random
+    bits. With `is_first`, the copy is up to date; any other is Inconsistent."""
     # Small numbers and the lowest bit have a meaning. Without a size, DRBD would set all bits of the bitmap.
     current = 1 << 63 | generation << 1
     flags = _FLAGS

@@ -14,7 +14,7 @@ from h9s.api.volumes.replication import CONNECTED, ESTABLISHED, UP_TO_DATE
 STAND_ALONE = "StandAlone"
 #: The connection of the side that sets the pace of a resync or a comparison.
 RESYNCING = ("SyncTarget", "PausedSyncT", "VerifyS")
-#: And of the other side.
+#: The connection of the other side.
 FEEDING = ("SyncSource", "PausedSyncS", "VerifyT")
 #: DRBD's states of a disk that it has dropped.
 NO_DISK = ("Failed", "Diskless")
@@ -68,7 +68,7 @@ class Attachment:
 
 
 class Files(NamedTuple):
-    """A copy on the node's disk. `note`: the last record that the node has acted on."""
+    """A copy on the node's disk. `note` is the last record that the node has acted on."""
 
     copy_id: str
     public_key: str
@@ -78,7 +78,7 @@ class Files(NamedTuple):
 
 @dataclass(frozen=True)
 class Observed:
-    """`device` must have been read after `stored`."""
+    """What a node knows about one volume at one moment. `device` must have been read after `stored`."""
 
     node: str
     #: The newest record that the apiservers have sent. It may be out of date.
@@ -120,7 +120,7 @@ class Observed:
 
     @property
     def copy_id(self) -> str:
-        """Of the copy that the node has; "" if it has none."""
+        """The id of the copy that the node has, or "" if it has none."""
         found = self.attachment or self.files
         return found.copy_id if found is not None else ""
 
@@ -168,10 +168,10 @@ class Commit(NamedTuple):
     """Records whose status is stored together, unless any has changed since it was read."""
 
     records: tuple[ReplicatedVolume, ...]
-    #: For the log; "": nothing.
+    #: What is logged after the commit, if anything.
     news: str = ""
 
 
 def endpoints_of(record: ReplicatedVolume) -> str:
-    """Changes when the connection needs other addresses or another secret."""
+    """Return a text that changes when the connection needs other addresses or another secret."""
     return " ".join(sorted(f"{each.id}@{each.address}" for each in record.status.copies))

@@ -26,7 +26,8 @@ logger = logging.getLogger(__name__)
 
 
 class _Counter(NamedTuple):
-    """`disk` is random, so that a new disk is not taken for an old state of the one before."""
+    """The counter of a disk. `disk` is random, so that a new disk is not taken for an old state of the one
+    before."""
 
     disk: str
     value: int

@@ -22,24 +22,26 @@ from h9s.syntax.quantity import format_bytes
 
 
 def device_obstacle(device: Device) -> str:
-    """Return why a primary's own disk may lack writes; "" if it has all. Pure."""
+    """Return why a primary's own disk may lack writes, or "" if it has all."""
     if device.disk != UP_TO_DATE:
         return f"this node's copy is not up to date ({device.disk})"
     return "it has lost its peer, which may have taken over" if device.is_frozen else ""
 
 
 class BlockSnapshot:
-    """Call `take` and then `open`, once each. Methods raise H9sError and OSError."""
+    """One snapshot of a replicated volume. Call `take` and then `open`, once each. The methods raise H9sError
+    and OSError."""
 
     def __init__(self, volume: str, stack: DeviceStack, obstacle: Callable[[], str]) -> None:
-        """`obstacle`: why the volume cannot be used on this node now."""
+        """Create the snapshot. `obstacle` returns why the volume cannot be used on this node now."""
         self._volume, self._stack, self._obstacle = volume, stack, obstacle
         self._store_bytes = 0
         self._is_taken = self._is_open = False
 
     @asynccontextmanager
     async def prepared(self, unique: str) -> AsyncIterator[None]:
-        """See `ReplicationManager.block_snapshot`. `unique`: a word that no earlier snapshot had."""
+        """Build the snapshot's devices for the time of the block; see `ReplicationManager.block_snapshot`.
+        `unique` is a word that no earlier snapshot had."""
         stack = self._stack
         if problem := await asyncio.to_thread(support.load_module, "dm_snapshot"):
             raise UnsupportedError(f"this node cannot take snapshots of block devices: {problem}")
@@ -59,7 +61,7 @@ class BlockSnapshot:
             await stack.remove_snapshot()
 
     async def flush(self) -> None:
-        """Leave less for `take` to write."""
+        """Sync the file system now, which leaves less for `take` to write."""
         self._require_current()
         await self._stack.flush()
 
@@ -73,7 +75,8 @@ class BlockSnapshot:
         self._is_taken = True
 
     async def open(self) -> Path:
-        """Return the folder that pods saw, read-only. All snapshots of a volume have the same path."""
+        """Mount the snapshot read-only, and return the folder that pods saw. All snapshots of a volume have
+        the same path."""
         assert self._is_taken
         async with self._stack.changing:
             self._require_present()

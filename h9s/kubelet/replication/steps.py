@@ -19,7 +19,7 @@ from h9s.kubelet.replication.drbd import StepError, run
 from h9s.kubelet.replication.files import CopyFiles
 from h9s.kubelet.replication.observed import Attachment, Files, Observed, Step, endpoints_of
 
-#: How a user begins that is no pod.
+#: How the name of a user begins that is not a pod.
 JOB = "job-"
 #: The steps that are one command of drbdsetup.
 _COMMANDS = {
@@ -43,7 +43,7 @@ class LocalCopy:
         rng: random.Random,
         kill: Callable[[Collection[str]], Awaitable[None]],
     ) -> None:
-        """`kill`: as `VolumeUsers.kill`."""
+        """Create the place. `kill` is `VolumeUsers.kill`."""
         self._volume, self._store, self._rng, self._kill = volume, store, rng, kill
         self._note = CopyNote()
         self._write_error = ""
@@ -57,11 +57,11 @@ class LocalCopy:
 
     @property
     def users(self) -> tuple[str, ...]:
-        """Those of the attachment."""
+        """The pods and jobs that were given the mount of the present attachment."""
         return self.attachment.users if self.attachment is not None else ()
 
     def adopt(self, note: CopyNote | None, attachment: Attachment | None = None) -> None:
-        """Take up a copy that exists. Blocks."""
+        """Take up a copy that exists. The call blocks."""
         if attachment is not None:
             self.stack = DeviceStack(self._store, self._volume, attachment.copy_id, attachment.port)
             self.attachment, self.is_mounted = attachment, self.stack.is_mounted()
@@ -73,7 +73,7 @@ class LocalCopy:
             self.files = Files(note.copy_id, files.public_key(note), note.record, self.stack.copy_bytes())
 
     def examine(self) -> tuple[str, bool]:
-        """Return what `damage` and `needs_repair` should be. Blocks."""
+        """Return what `damage` and `needs_repair` should be. The call blocks."""
         damage = (files.damage(self.stack.folder) or self._write_error) if self.files is not None else ""
         return damage, self.is_mounted and self.stack.has_errors()
 
@@ -85,7 +85,7 @@ class LocalCopy:
             self.attachment = changed
 
     async def carry_out(self, step: Step, seen: Observed) -> None:
-        """Raises H9sError, OSError."""
+        """Carry out one step on the copy. Raises H9sError and OSError."""
         record, stack = seen.record or ReplicatedVolume(), self.stack
         match step:
             case Step.CREATE:
@@ -135,7 +135,7 @@ class LocalCopy:
                 await stack.setup("verify", "--start=0")
                 self.update(compared=(record.status.epoch, record.status.comparison.time.seconds))
             case Step.STOP_COMPARISON:
-                # First, or its end would pass for a result.
+                # The comparison is forgotten first, or its end would pass for a result.
                 self.update(compared=())
                 await stack.setup("verify", "--stop=8")
             case Step.FORMAT:
@@ -156,7 +156,7 @@ class LocalCopy:
                 await stack.setup(*_COMMANDS[step])
 
     async def depose(self) -> None:
-        """`Step.DEPOSE`."""
+        """Kill the copy's pods, and make all of its I/O fail. This is `Step.DEPOSE`."""
         self.update(is_deposed=True)
         await self._kill([each for each in self.users if not each.startswith(JOB)])
         await self.stack.disconnect(self._attached.addresses)
@@ -164,13 +164,14 @@ class LocalCopy:
         await self.stack.setup("resume-io")
 
     async def detach(self) -> None:
-        """`Step.DETACH`. Fails while anything uses the volume."""
+        """Unmount, disconnect and detach the copy. This is `Step.DETACH`, and fails while anything uses the
+        volume."""
         await self.stack.unmount()
         self.is_mounted = self.needs_repair = False
         if self.stack.state().is_primary:
             await self.stack.setup("secondary")
         await self.stack.disconnect(self._attached.addresses)
-        # First, or a crash would leave what looks like a failed disk.
+        # The attachment goes first, or a crash would leave what looks like a failed disk.
         remove_attachment(self._attached)
         self.attachment = None
         await self.stack.remove_devices()
@@ -232,7 +233,7 @@ class LocalCopy:
         assert peer is not None
         try:
             secret = files.shared_secret(self._note, peer.public_key)
-            # DRBD would tell only the kernel's log.
+            # Try the address here, because DRBD would report a failure only in the kernel's log.
             with socket.socket() as trial:
                 trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 trial.bind((own.address, port))
@@ -242,7 +243,7 @@ class LocalCopy:
             raise StepError(f"{own.address}:{port}: {error.strerror}") from None
         addresses = tuple(f"ipv4:{each.address}:{port}" for each in (own, peer))
         self.update(endpoints=endpoints_of(record), addresses=addresses)
-        # Whoever has left it, it must not be there once the peer can become current.
+        # A leave file, whoever has left it, must not be there once the peer can become current.
         fencing.leave_file(self.stack.resource).unlink(missing_ok=True)
         options = list(drbd.NET_OPTIONS)
         if own.state != CURRENT:

@@ -1,6 +1,6 @@
 """Says how far a node's resyncs and comparisons have to slow down, for its pods and for Raft.
 
-DRBD itself yields only to the writes of the same volume. They never stop, or a busy machine would keep its
+DRBD itself yields only to the writes of the same volume. Resyncs never stop, or a busy machine would keep its
 volumes on one copy.
 """
 
@@ -21,14 +21,15 @@ _MEMORY_SECONDS = 15.0
 
 
 class Strain:
-    """`pressure`: the folder of the kernel's pressure stall information."""
+    """How strained the machine and the cluster are. `pressure` is the folder of the kernel's pressure stall
+    information."""
 
     def __init__(self, clock: Clock, pressure: Path = Path("/proc/pressure")) -> None:
         self._clock, self._pressure = clock, pressure
         self._late_until = clock.monotonic()
 
     def note_delay(self, seconds: float) -> None:
-        """A commit has taken so long, or the howbelet has woken up so much too late."""
+        """Note how long a commit has taken, or how much too late the howbelet has woken up."""
         if seconds > _LATE_SECONDS:
             self._late_until = self._clock.monotonic() + _MEMORY_SECONDS
 

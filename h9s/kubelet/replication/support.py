@@ -23,7 +23,8 @@ _PACKAGES = {
 
 
 def problem() -> str:
-    """Return why it cannot, with the remedy; "" if it can. Loads the kernel's modules. Blocks."""
+    """Load the kernel's modules. Return why the machine cannot keep copies, with the remedy, or "" if it can.
+    The call blocks."""
     if not linux_mounts.may_mount():
         return "h9s is not running as root"
     if missing := sorted({package for name, package in _PACKAGES.items() if not shutil.which(name)}):
@@ -44,7 +45,8 @@ def has_drbd() -> bool:
 
 
 def load_module(module: str) -> str:
-    """Return why the kernel cannot have it, with the remedy; "" if it has it now. Blocks."""
+    """Load a module of the kernel. Return why that fails, with the remedy, or "" if it is loaded now. The
+    call blocks."""
     try:
         if not Path("/sys/module", module).exists():
             run_to_end(["modprobe", module])
@@ -55,7 +57,8 @@ def load_module(module: str) -> str:
 
 
 def _is_beside_the_kernel() -> bool:
-    """DRBD opens its sockets and runs its handlers in the machine's first namespaces."""
+    """Return whether this process is in the machine's first namespaces, where DRBD opens its sockets and runs
+    its handlers."""
     try:
         return Path("/proc/2/comm").read_bytes() == b"kthreadd\n" and all(
             os.readlink(f"/proc/1/ns/{name}") == os.readlink(f"/proc/self/ns/{name}")

@@ -19,15 +19,16 @@ _OBSERVE_SECONDS = 1.0
 
 
 class VolumeUsers:
-    """Pods are named by their uids."""
+    """Acts on the pods that use replicated volumes. Pods are named by their uids."""
 
     def __init__(self, context: NodeContext, workers: Mapping[str, PodWorker]) -> None:
         self._runtime, self._desired, self._workers = context.runtime, context.desired, workers
-        #: Workers read this.
+        #: The workers of pods read these holds.
         self.holds: dict[ClaimKey, Hold] = {}
 
     def endpoints(self, uids: Collection[str]) -> list[str]:
-        """Return the addresses of these pods; for one in the host's network, the ports that it declares."""
+        """Return the addresses of these pods, and for one in the host's network the ports that it
+        declares."""
         found = []
         for uid in uids:
             if (pod := self._desired.get(uid)) is not None and pod.spec.host_network:
@@ -37,7 +38,8 @@ class VolumeUsers:
         return found
 
     def hold(self, claims: Collection[ClaimKey]) -> None:
-        """From now on, exactly the pods of these claims are not probed: no restart would help them."""
+        """Hold exactly these claims from now on. Their pods are not probed, because no restart would help
+        them."""
         if changed := self.holds.keys() ^ claims:
             self.holds.clear()
             self.holds.update(dict.fromkeys(claims, Hold.FROZEN))
@@ -46,13 +48,13 @@ class VolumeUsers:
                     worker.wake()
 
     def retry(self, uid: str) -> None:
-        """A volume that the pod waits for has changed."""
+        """Have a pod try again at once, because a volume that it waits for has changed."""
         if uid in self._workers:
             self._workers[uid].references_changed()
 
     async def kill(self, uids: Collection[str]) -> None:
-        """On return, no process of these pods runs another instruction. A thaw completes writes that only the
-        deposed copy has, and nobody may confirm them. Raises RuntimeFailureError."""
+        """Kill the pods. On return, no process of these pods runs another instruction. A thaw completes
+        writes that only the deposed copy has, and nobody may confirm them. Raises RuntimeFailureError."""
         for uid in uids:
             if (engine := self._runtime.engine) is not None:
                 # Docker signals only the first process, and waits for its end, which waits for the thaw.
@@ -63,7 +65,8 @@ class VolumeUsers:
                     await self._runtime.kill_container(run.id)
 
     async def _container_ids(self, uid: str) -> set[str]:
-        """As far as they are known: the engine may be away."""
+        """Return the ids of the pod's running containers, as far as they are known: the engine may be
+        away."""
         observed = (
             self._workers[uid].observed if uid in self._workers else ObservedPod(PodIdentity(uid, "", ""))
         )

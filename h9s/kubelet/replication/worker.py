@@ -31,7 +31,8 @@ _PACE_SECONDS = 2.0
 
 
 class VolumeWorker:
-    """One action runs at a time, and beside it one step that may hang."""
+    """The state of one volume on this node. One action runs at a time, and beside it one step that may
+    hang."""
 
     def __init__(self, copy: LocalCopy, *, node: str, clock: Clock) -> None:
         self.copy = copy
@@ -46,12 +47,12 @@ class VolumeWorker:
         self._not_before: dict[Step, float] = {}
         self._waiting_since = self._progress_at = self._frozen_since = clock.monotonic()
         self._connects = 0
-        #: For the report.
+        #: The size at which the volume needs to grow, or 0. It goes into the report.
         self.full_at_bytes = 0
 
     @property
     def problem(self) -> str:
-        """What keeps the copy from working; "" if nothing is known."""
+        """What keeps the copy from working, or "" if nothing is known."""
         if self.copy.needs_repair:
             return "its file system has errors: stop its pods, so that it can be repaired"
         return self._problem
@@ -94,7 +95,7 @@ class VolumeWorker:
         return copy.is_mounted and record.status.primary == self._node and not is_ending
 
     def keep_waiting(self) -> None:
-        """The volume's handler is alive, so DRBD need not call another."""
+        """Restart the wait, because the volume's handler is alive, and so DRBD need not call another."""
         self._waiting_since = self._clock.monotonic()
 
     def observe(
@@ -149,7 +150,8 @@ class VolumeWorker:
         now = self._clock.monotonic()
         self._not_before = {step: time for step, time in self._not_before.items() if time > now}
         action = decide.decide(self.seen, group)
-        # Or growth that keeps failing would interrupt the resync again and again.
+        # The failure is kept during the resync, or growth that keeps failing would interrupt it again and
+        # again.
         awaits_resync = self._failed is Step.GROW_VOLUME and self.seen.device.peer_disk == INCONSISTENT
         if action is None and not (awaits_resync and self._problem):
             self._forget_failure()
@@ -160,11 +162,11 @@ class VolumeWorker:
         return action or decide.report(self.seen, problem=self.problem, full_at_bytes=self.full_at_bytes)
 
     def begin(self, step: Step) -> None:
-        """The step runs until `step_done` or `step_failed`."""
+        """Note that the step runs, until `step_done` or `step_failed`."""
         self._set_running(step, step)
 
     def step_done(self, step: Step) -> None:
-        """The step has succeeded."""
+        """Note that the step has succeeded."""
         self._set_running(step, None)
         now = self._clock.monotonic()
         if step is self._failed:
@@ -177,7 +179,8 @@ class VolumeWorker:
             self._not_before[step] = now + _PACE_SECONDS
 
     def step_failed(self, step: Step, cause: str) -> None:
-        """It is tried again later. A first failure is not reported: DRBD may just have changed its state."""
+        """Note that the step has failed, so that it is tried again later. A first failure is not reported:
+        DRBD may just have changed its state."""
         self._set_running(step, None)
         if step is not self._failed:
             self._forget_failure()

@@ -28,13 +28,13 @@ class OwnGeneration(grpc.aio.ServerInterceptor):
         self._config = config
 
     async def intercept_service(self, continuation: Any, handler_call_details: Any) -> Any:
-        """Runs in the task of the call."""
+        """Note the node's generation for one call. This runs in the task of the call."""
         _GENERATION.set(generations.of_certificate(self._config().certificate))
         return await continuation(handler_call_details)
 
 
 def require_apiserver(context: Context, action: str = "access containers") -> None:
-    """Raises ForbiddenError unless the caller is an apiserver or an administrator of this node's cluster."""
+    """Raise ForbiddenError unless the caller is an apiserver or an administrator of this node's cluster."""
     certificate = _certificate(context)
     caller = Identity.of_certificate(certificate)
     if caller.role not in (ROLE_REPLICA, ROLE_ADMIN):

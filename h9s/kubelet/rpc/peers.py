@@ -20,7 +20,8 @@ from h9s.server_names import HOWBELET_NAME
 
 @asynccontextmanager
 async def peer_channel(node: core_pb2.Node, config: ClientConfig) -> AsyncIterator[grpc.aio.Channel]:
-    """A channel to the howbelet of `node`, for one transfer. `config`: the client's current one.
+    """Yield a channel to the howbelet of `node`, for one transfer. `config` is the client's current
+    configuration.
 
     A call that fails in the block raises the peer's own H9sError, or UnavailableError if the peer cannot be
     reached or is lost. Calls that still run at the end of the block are cancelled.

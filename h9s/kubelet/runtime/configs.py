@@ -12,8 +12,8 @@ from h9s.kubelet.runtime.observed import PodIdentity
 
 @dataclass(frozen=True)
 class Login:
-    """A login for `registry`: a host, optionally with a port and the beginning of a path; each part of the
-    host may be a pattern. `settings`: in the Docker Engine's format."""
+    """A login for a registry. `registry` is a host, optionally with a port and the beginning of a path; each
+    part of the host may be a pattern. `settings` are in the Docker Engine's format."""
 
     registry: str
     settings: tuple[tuple[str, str], ...]
@@ -34,8 +34,8 @@ class PortMapping:
 
 @dataclass(frozen=True)
 class Mount:
-    """A directory or file of the host, mounted into a container. Both paths are absolute; `host_path`
-    exists. `propagation`: private, rslave or rshared."""
+    """A directory or file of the host, mounted into a container. Both paths are absolute; `host_path` exists.
+    `propagation` is private, rslave or rshared."""
 
     host_path: str
     container_path: str
@@ -51,7 +51,7 @@ class Mount:
 
 @dataclass(frozen=True)
 class DeviceFile:
-    """A device that a container may read and write. `group`: the container joins it; 0: none."""
+    """A device that a container may read and write. The container joins its `group`, unless that is 0."""
 
     host_path: str
     container_path: str
@@ -60,7 +60,7 @@ class DeviceFile:
 
 @dataclass(frozen=True)
 class ContainerDevices:
-    """The devices of a container. `gpus`: the UUIDs of NVIDIA's GPUs."""
+    """The devices of a container. `gpus` are the UUIDs of NVIDIA's GPUs."""
 
     files: tuple[DeviceFile, ...] = ()
     gpus: tuple[str, ...] = ()
@@ -68,7 +68,8 @@ class ContainerDevices:
 
 @dataclass(frozen=True)
 class Security:
-    """The merged settings. Numbers are user and group ids; None: not specified."""
+    """The security settings of one container. Numbers are user and group ids, and None means not
+    specified."""
 
     user: int | None = None
     group: int | None = None
@@ -77,11 +78,11 @@ class Security:
     #: The container must not start as root, whatever its image says.
     non_root: bool = False
     supplemental_groups: tuple[int, ...] = ()
-    #: Further ones, with names from the image.
+    #: Further supplemental groups, with names from the image.
     named_groups: tuple[str, ...] = ()
     privileged: bool = False
     read_only_root: bool = False
-    #: Without `CAP_`; `ALL` stands for all.
+    #: Capabilities are named without `CAP_`, and `ALL` stands for all.
     added_capabilities: tuple[str, ...] = ()
     dropped_capabilities: tuple[str, ...] = ()
     no_new_privileges: bool = False
@@ -89,9 +90,9 @@ class Security:
     seccomp: str = "RuntimeDefault"
     #: RuntimeDefault, Unconfined, or the name of a profile that the node has loaded.
     apparmor: str = "RuntimeDefault"
-    #: user, role, type and level, by name; those that were given.
+    #: Those of user, role, type and level that were given, by name.
     selinux: tuple[tuple[str, str], ...] = ()
-    #: /proc without the parts that are hidden by default.
+    #: Whether /proc also shows the parts that are hidden by default.
     unmasked_proc: bool = False
 
 
@@ -112,7 +113,8 @@ class SandboxConfig:
 
 
 class Size(NamedTuple):
-    """What can change in a running container, or what a pod has as a whole. 0: no limit, no request."""
+    """The resources that can change in a running container, or that a pod has as a whole. 0 means no limit,
+    or no request."""
 
     cpu_request_millis: int = 0
     cpu_limit_millis: int = 0
@@ -129,7 +131,7 @@ class ContainerConfig:
     sandbox_id: str
     image: str
     image_id: str
-    #: Empty: the image's ENTRYPOINT, and its CMD where `args` is empty too.
+    #: If this is empty, the image's ENTRYPOINT runs, with its CMD if `args` is empty too.
     command: tuple[str, ...] = ()
     args: tuple[str, ...] = ()
     env: tuple[tuple[str, str], ...] = ()
@@ -137,7 +139,7 @@ class ContainerConfig:
     mounts: tuple[Mount, ...] = ()
     devices: ContainerDevices = ContainerDevices()
     extras: Extras = field(default_factory=Extras)
-    #: 0: no limit, nothing asked for.
+    #: 0 means no limit, or no request.
     cpu_limit_millis: int = 0
     cpu_request_millis: int = 0
     memory_limit_bytes: int = 0
@@ -147,9 +149,9 @@ class ContainerConfig:
     #: Guaranteed, Burstable or BestEffort.
     qos_class: str = "BestEffort"
     security: Security = field(default_factory=Security)
-    #: As the image has it; see `Image`.
+    #: The user that the image names; see `Image`.
     image_user: str = ""
-    #: See `Image`.
+    #: Whether the image is run by its id; see `Image`.
     by_id: bool = False
     host_pid: bool = False
     host_ipc: bool = False
@@ -158,7 +160,7 @@ class ContainerConfig:
     #: The running container whose PID namespace it joins, if any.
     target_id: str = ""
     stdin: bool = False
-    #: Standard input ends with the first who writes to it.
+    #: Whether standard input ends with the first client that writes to it.
     stdin_once: bool = False
     tty: bool = False
     spec_hash: str = ""
@@ -167,7 +169,7 @@ class ContainerConfig:
     stop_signal: str = ""
     #: With these settings, the image's health check runs: see `stacks.HEALTH_CHECK`.
     health_check: Mapping[str, int] | None = None
-    #: The pod's.
+    #: The pod's host name.
     hostname: str = ""
 
     @property

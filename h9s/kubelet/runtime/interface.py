@@ -27,13 +27,13 @@ from h9s.kubelet.runtime.configs import (
 from h9s.kubelet.runtime.observed import ObservedPod
 from h9s.kubelet.runtime.stats import ContainerStats
 
-#: By the names that the kernel gives them.
+#: Go's names of architectures, by the names that the kernel gives them.
 GO_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm"}
 
 
 class RuntimeFailureError(H9sError):
-    """The runtime could not execute an operation. `waiting_reason`: the reason in a waiting container's
-    status; `event_reason`: the reason of the pod's event."""
+    """The runtime could not execute an operation. `waiting_reason` is the reason in a waiting container's
+    status, and `event_reason` that of the pod's event."""
 
     reason = "RuntimeFailure"
     waiting_reason = "RuntimeFailure"
@@ -84,7 +84,7 @@ class ImagePullError(RuntimeFailureError):
 class RuntimeInfo:
     """What a node reports about the machine and the runtime."""
 
-    #: `docker://20.10.24`
+    #: The driver and its version, such as `docker://20.10.24`.
     version: str
     cpu_millis: int
     memory_bytes: int
@@ -103,9 +103,12 @@ class RuntimeInfo:
 
 @dataclass(frozen=True)
 class Image:
-    """A local image. `pulled`: it was just pulled. `warning`: what the user should know about it, "" if
-    nothing. `user`: the user of its programs, "" for root. `by_id`: its name may mean another image.
-    `volumes`: the paths of its VOLUMEs."""
+    """A local image.
+
+    `pulled` says that it was just pulled. `warning` is what the user should know about it, or "" if nothing.
+    `user` is the user of its programs, or "" for root. `by_id` says that it must be run by its id, because
+    its name may mean another image. `volumes` are the paths of its VOLUMEs.
+    """
 
     id: str
     user: str = ""
@@ -115,7 +118,8 @@ class Image:
     volumes: tuple[str, ...] = ()
     #: Its names in registries: `repository@sha256:...`.
     digests: tuple[str, ...] = ()
-    #: As with containerd's image store, where an image loses its digests with its tag.
+    #: Whether its id is also its digest, as with containerd's image store. There, an image loses its digests
+    #: with its tag.
     id_is_digest: bool = False
     #: A checksum of its layers and settings, which is the same in every engine.
     content: str = ""
@@ -127,7 +131,8 @@ class Image:
 
 @dataclass(frozen=True)
 class LogOptions:
-    """Selects a part of a container's log. `since`: seconds since 1970; `tail_lines` None: all."""
+    """Selects a part of a container's log. `since` is in seconds since 1970. Without `tail_lines`, all lines
+    are selected."""
 
     follow: bool = False
     timestamps: bool = False
@@ -153,14 +158,15 @@ class ExecOptions:
     tty: bool = False
     columns: int = 0
     rows: int = 0
-    #: `command` is the arguments of `stack_volumes.ARCHIVE`. Not a probe's or hook's choice: it acts as root.
+    #: Whether `command` is the arguments of `stack_volumes.ARCHIVE`. Probes and hooks cannot choose this,
+    #: because it acts as root.
     is_archive: bool = False
 
 
 @dataclass(frozen=True)
 class AttachOptions:
-    """How to attach to a container's own program. `logs`: first send the log; the program may have ended.
-    Columns and rows matter only with a terminal."""
+    """How to attach to a container's own program. With `logs`, the log is sent first, and the program may
+    have ended. Columns and rows matter only with a terminal."""
 
     stdin: bool = False
     logs: bool = False
@@ -177,7 +183,7 @@ class ExecOutput:
 
 
 class ExecSession(Protocol):
-    """A process started by `Runtime.exec`, or attached to by `Runtime.attach`. Must be closed."""
+    """A process started by `Runtime.exec`, or attached to by `Runtime.attach`. The session must be closed."""
 
     async def started(self) -> None:
         """Wait until the program runs or has ended, as far as the runtime knows: `Runtime.exec` may return
@@ -185,11 +191,11 @@ class ExecSession(Protocol):
         ...
 
     def output(self) -> AsyncGenerator[ExecOutput, None]:
-        """Return all output until the process ends; may be iterated once."""
+        """Yield all output until the process ends. It may be iterated only once."""
         ...
 
     async def write(self, data: bytes) -> None:
-        """Write to its standard input; returns when it can take more. Does nothing once it has ended."""
+        """Write to its standard input; returns when it can take more. It does nothing once it has ended."""
         ...
 
     async def close_stdin(self) -> None:
@@ -201,8 +207,8 @@ class ExecSession(Protocol):
         ...
 
     async def exit_code(self) -> int:
-        """Its exit code, after the end of `output`. Raises GoneError if its container ended before it
-        could start, and RuntimeUnavailableError if the runtime has lost the code."""
+        """Return the process's exit code, after the end of `output`. Raises GoneError if its container ended
+        before it could start, and RuntimeUnavailableError if the runtime has lost the code."""
         ...
 
     async def kill(self) -> None:
@@ -219,11 +225,11 @@ class ImageLoader(Protocol):
     """Changes the images of a runtime without a registry. Every method may raise RuntimeFailureError."""
 
     async def find(self, image: str) -> str | None:
-        """Return the id of the image with this name or id; None if there is none."""
+        """Return the id of the image with this name or id, or None if there is none."""
         ...
 
     async def load(self, archive: AsyncIterable[bytes]) -> str:
-        """Load an archive of `docker save` that has one image without a name. Returns its id."""
+        """Load an archive of `docker save` that has one image without a name. Return its id."""
         ...
 
     async def tag(self, image_id: str, name: str) -> None:
@@ -244,16 +250,16 @@ class Engine(Protocol):
     RuntimeFailureError."""
 
     async def ping(self, *, thorough: bool = False) -> None:
-        """Return when it answers, however many operations wait. `thorough`: with all that running a command
-        in a container needs, which costs more."""
+        """Return when the engine answers, however many operations wait. With `thorough`, also check all that
+        running a command in a container needs, which costs more."""
         ...
 
     async def ended(self, container_ids: Collection[str]) -> set[str] | None:
-        """Return those of these containers that have no process any more; None if that cannot be seen."""
+        """Return those of the containers that have no process any more, or None if that cannot be seen."""
         ...
 
     async def stop(self, pod_uid: str, container_ids: Collection[str], *, kill: bool) -> bool:
-        """Send these and all other containers of the pod their stop signal, once, or SIGKILL. Returns whether
+        """Send these and all other containers of the pod their stop signal, once, or SIGKILL. Return whether
         they had no process left, which proves something only if `ended` can see them."""
         ...
 
@@ -265,22 +271,22 @@ class Runtime(Protocol):
     pod, name and attempt, so a repetition finds the existing one and never creates a second one.
     """
 
-    #: `docker`, `process`: the scheme of container ids and of the version.
+    #: The driver's name, `docker` or `process`. It is the scheme of container ids and of the version.
     name: str
     #: Whether containers have a file system of their own, in which anything may be mounted anywhere.
     has_own_files: bool
     #: Whether pods have ports of their own, or share the machine's.
     has_own_network: bool
-    #: None if it has no images.
+    #: This is None if the runtime has no images.
     image_loader: ImageLoader | None
 
     @property
     def engine(self) -> Engine | None:
-        """None if it needs no daemon."""
+        """The daemon behind the runtime, or None if it needs none."""
         ...
 
     async def prepare(self) -> RuntimeInfo:
-        """Connect to the runtime and prepare it for the first pod. Returns its properties."""
+        """Connect to the runtime and prepare it for the first pod. Return its properties."""
         ...
 
     async def close(self) -> None:
@@ -293,8 +299,8 @@ class Runtime(Protocol):
         """Make the image available, by the pull policy (Always, IfNotPresent or Never). Raises
         ImagePullError.
 
-        `has_command`: the container has its own command; a driver without images needs only that.
-        `logins`: the logins to try, in order.
+        `has_command` says that the container has its own command, which is all that a driver without images
+        needs. `logins` are the logins to try, in order.
         """
         ...
 
@@ -303,16 +309,16 @@ class Runtime(Protocol):
         ...
 
     async def create_sandbox(self, config: SandboxConfig) -> str:
-        """Create and start a sandbox. Returns its id. Raises SandboxError, leaving nothing behind."""
+        """Create and start a sandbox. Return its id. Raises SandboxError, leaving nothing behind."""
         ...
 
     async def remove_sandbox(self, sandbox_id: str) -> None:
-        """Kill and remove a sandbox. Does nothing if it is gone."""
+        """Kill and remove a sandbox. It does nothing if it is gone."""
         ...
 
     async def create_container(self, config: ContainerConfig) -> str:
-        """Create a container without starting it. Returns its id. Raises CreateContainerError; GoneError
-        if its sandbox is gone."""
+        """Create a container without starting it. Return its id. Raises CreateContainerError; GoneError if
+        its sandbox is gone."""
         ...
 
     async def start_container(self, container_id: str) -> None:
@@ -320,33 +326,33 @@ class Runtime(Protocol):
         ...
 
     async def resize_container(self, container_id: str, size: Size) -> Sequence[str]:
-        """Change a running container; a limit is never taken away. Returns what it does not get, as
+        """Change a running container; a limit is never taken away. Return what it does not get, as
         `unsupported` does. Raises RuntimeFailureError."""
         ...
 
     async def terminate_container(self, container_id: str) -> None:
-        """Send SIGTERM, or the container's own stop signal. Does not wait."""
+        """Send SIGTERM, or the container's own stop signal. It does not wait."""
         ...
 
     async def kill_container(self, container_id: str) -> None:
-        """Send SIGKILL. Does not wait."""
+        """Send SIGKILL. It does not wait."""
         ...
 
     async def pause_container(self, container_id: str) -> None:
-        """Freeze all its processes, and wait for that. It is still observed as running. Does nothing if it
+        """Freeze all its processes, and wait for that. It is still observed as running. It does nothing if it
         is paused or has ended."""
         ...
 
     async def unpause_container(self, container_id: str) -> None:
-        """Let a paused container continue. Does nothing if it is not paused."""
+        """Let a paused container continue. It does nothing if it is not paused."""
         ...
 
     def unpause_command(self, container_ids: Sequence[str]) -> list[str]:
-        """Return a program that lets these containers continue without the howbelet."""
+        """Return the command line of a program that lets these containers continue without the howbelet."""
         ...
 
     async def remove_container(self, container_id: str) -> None:
-        """Remove a container with its log; kill it if it runs. Does nothing if it is gone."""
+        """Remove a container with its log; kill it if it runs. It does nothing if it is gone."""
         ...
 
     async def observe(self, pod_uid: str) -> ObservedPod:
@@ -362,12 +368,12 @@ class Runtime(Protocol):
         ...
 
     async def stats(self, container_ids: Sequence[str]) -> dict[str, ContainerStats]:
-        """As `sample`, with all that the driver can measure."""
+        """Return the same as `sample`, with all that the driver can measure."""
         ...
 
     async def disk_use(self, pod: ObservedPod) -> dict[str, DiskUse]:
-        """Return what goes from the disk with each of the pod's containers, by id; under "", what they
-        share."""
+        """Return the disk use that ends with each of the pod's containers, by id. What they share is under
+        ""."""
         ...
 
     async def interfaces(self, sandbox_ids: Sequence[str]) -> dict[str, tuple[Interface, ...]]:
@@ -375,17 +381,18 @@ class Runtime(Protocol):
         ...
 
     async def log_file(self, container_id: str) -> Path | None:
-        """Return the newest file of a started container's log, in CRI's or Docker's format; None if it has
+        """Return the newest file of a started container's log, in CRI's or Docker's format, or None if it has
         none, or is gone."""
         ...
 
     def events(self) -> AsyncGenerator[str, None]:
-        """The uid of a pod whenever one of its containers has changed; "" when events may have been missed
-        (at the start, and after every reconnection). Never ends, never raises."""
+        """Yield the uid of a pod whenever one of its containers has changed. Yield "" when events may have
+        been missed, which is at the start and after every reconnection. The generator never ends, and never
+        raises."""
         ...
 
     def logs(self, container_id: str, options: LogOptions) -> AsyncGenerator[bytes, None]:
-        """Return a container's log, both streams in order of arrival. Following ends with the container."""
+        """Yield a container's log, both streams in order of arrival. Following ends with the container."""
         ...
 
     async def exec(self, container_id: str, options: ExecOptions) -> ExecSession:
@@ -399,16 +406,17 @@ class Runtime(Protocol):
         ...
 
     async def connect(self, sandbox_id: str, port: int) -> socket.socket:
-        """Open a TCP connection to a port of a pod, if possible from inside its network, so that ports on
-        the pod's loopback address work too. Does not block. Raises OSError as connect(2) does, GoneError
-        if the sandbox does not run."""
+        """Open a TCP connection to a port of a pod, if possible from inside its network, so that ports on the
+        pod's loopback address work too. It does not block. Raises OSError as connect(2) does, GoneError if
+        the sandbox does not run."""
         ...
 
 
 async def end_of_log(
     runtime: Runtime, container_id: str, *, lines: int, max_bytes: int = 0, timestamps: bool = False
 ) -> bytes:
-    """Return the last lines of a container's log, or their last `max_bytes`; empty if it is gone."""
+    """Return the last lines of a container's log, or their last `max_bytes`. The result is empty if the
+    container is gone."""
     output = b""
     try:
         async with aclosing(

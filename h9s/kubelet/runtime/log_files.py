@@ -21,7 +21,7 @@ _POLL_SECONDS = 0.1
 _BLOCK = 64 * 1024
 
 
-#: Formats one line of a file; None: skip it. Lines come in their order.
+#: Formats one line of a file, or returns None to skip it. Lines come in their order.
 Formatter = Callable[[bytes], bytes | None]
 
 
@@ -34,8 +34,8 @@ async def read_log(
 ) -> AsyncGenerator[bytes, None]:
     """Yield a log, in blocks of whole lines.
 
-    `files`: the newest first; rotation renames each to the next. `has_ended`: whether nothing more will be
-    written, so that following ends.
+    `files` has the newest first; rotation renames each to the next. `has_ended` returns whether nothing more
+    will be written, so that following ends.
     """
     with _RotatedFile(files) as file:
         if options.tail_lines is None:
@@ -62,7 +62,7 @@ def _tail(lines: Iterator[bytes], formatter: Formatter, options: LogOptions) -> 
 
 
 def _next_block(pieces: Iterator[bytes]) -> bytes:
-    """Return the next block of lines; empty at the end."""
+    """Return the next block of lines, which is empty at the end."""
     block = bytearray()
     for piece in pieces:
         block += piece
@@ -82,7 +82,7 @@ class _RotatedFile:
     """Reads the oldest file first, and continues with the next newer one."""
 
     def __init__(self, files: Sequence[Path]) -> None:
-        """`files`: the newest first."""
+        """Create the reader. `files` has the newest first."""
         self._files = files
         self._file: BinaryIO | None = None
 
@@ -95,7 +95,7 @@ class _RotatedFile:
             self._file.close()
 
     def new_lines(self) -> Iterator[bytes]:
-        """Yield all whole lines that were not read yet."""
+        """Yield yield all whole lines that were not read yet."""
         while True:
             if self._file is None:
                 self._file = self._open_after(None)
@@ -113,7 +113,7 @@ class _RotatedFile:
             self._file = following
 
     def _open_after(self, read: BinaryIO | None) -> BinaryIO | None:
-        """Return the file that follows `read`; if `read` is deleted, the oldest one. None if there is
+        """Open the file that follows `read`, or the oldest one if `read` is deleted. Return None if there is
         none."""
         # Open the newest first: a file that is renamed meanwhile is found twice, never missed.
         found = [file for path in self._files if (file := _open(path)) is not None]
@@ -140,5 +140,5 @@ def _is_at(file: BinaryIO, path: Path) -> bool:
     try:
         return os.path.samestat(path.stat(), os.fstat(file.fileno()))
     except (FileNotFoundError, NotADirectoryError):
-        # Between two files, or the container is gone.
+        # The log is being rotated, or the container is gone.
         return True

@@ -88,7 +88,7 @@ class ObservedContainer:
     #: While RUNNING: what its image's health check says, if that runs; and why it is unhealthy.
     health: str = ""
     health_message: str = ""
-    #: Those that its image names: `80/tcp`.
+    #: The ports that its image names, such as `80/tcp`.
     exposed_ports: tuple[str, ...] = ()
 
 
@@ -106,7 +106,7 @@ class ObservedPod:
         return max(mine, key=lambda container: container.attempt, default=None)
 
     def newest_run(self, name: str) -> ObservedContainer | None:
-        """Return the same, but only of runs that were started."""
+        """Return the same as `newest`, but only of runs that were started."""
         mine = (run for run in self.containers if run.name == name and run.state is not State.CREATED)
         return max(mine, key=lambda run: run.attempt, default=None)
 

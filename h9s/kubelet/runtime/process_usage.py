@@ -32,7 +32,7 @@ def processes(proc: Path = _PROC) -> list[Process]:
     for entry in os.scandir(proc):
         if entry.name.isdecimal():
             try:
-                # Without a Path and a text file, which would take longer than the reading.
+                # This uses neither a Path nor a text file, which would take longer than the reading.
                 with io.FileIO(f"{entry.path}/stat") as file:
                     text = file.read(_MAX_STAT_BYTES).decode(errors="replace")
             except OSError:
@@ -57,8 +57,8 @@ def parse_stat(text: str) -> Process:
 
 
 def stats(mains: Mapping[str, int], table: Iterable[Process]) -> dict[str, ContainerStats]:
-    """Return the usage of each container, by the pid of its main process: includes its descendants and its
-    process group."""
+    """Return the usage of each container, given the pid of its main process. It includes that process's
+    descendants and its process group."""
     children: defaultdict[int, list[Process]] = defaultdict(list)
     groups: defaultdict[int, list[Process]] = defaultdict(list)
     by_pid: dict[int, Process] = {}

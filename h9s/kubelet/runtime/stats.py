@@ -24,7 +24,7 @@ class ContainerStats:
     working_set_bytes: int
     user_seconds: float | None = None
     system_seconds: float | None = None
-    #: These five only with a CPU limit. Quota and period are in microseconds.
+    #: These five are set only with a CPU limit. Quota and period are in microseconds.
     cpu_quota: int | None = None
     cpu_period: int | None = None
     periods: int | None = None

@@ -70,7 +70,8 @@ def surplus(files: Sequence[StoredFile], *, limit: int) -> list[StoredFile]:
 
 
 class SavedLogFolder:
-    """For one thread at a time. Methods block, and may raise OSError."""
+    """The folder with the saved logs of one node. It is for one thread at a time. Its methods block, and may
+    raise OSError."""
 
     def __init__(self, path: Path, *, limit: int = NODE_BYTES) -> None:
         self._path = path
@@ -93,13 +94,13 @@ class SavedLogFolder:
             self.prune(now=now)
 
     def headers(self, namespace: str) -> Iterator[SavedLogHeader]:
-        """Yield the headers of all logs of namespaces with this name, in no order."""
+        """Yield yield the headers of all logs of namespaces with this name, in no order."""
         for name in self._names():
             if name.partition(".")[0] == namespace and (found := self._read(name, with_text=False)):
                 yield found[0]
 
     def get(self, namespace: str, log_id: str) -> tuple[SavedLogHeader, bytes] | None:
-        """Return the header and the lines of one log; None if there is no such log."""
+        """Return the header and the lines of one log, or None if there is no such log."""
         for name in self._names():
             if (name.partition(".")[0], name.rpartition(".")[2]) == (namespace, log_id):
                 return self._read(name, with_text=True)

@@ -44,7 +44,8 @@ class LogSaver:
     def __init__(
         self, runtime: Runtime, folder: SavedLogFolder, *, node_name: str, clock: Clock, disk: Executor
     ) -> None:
-        """`disk` does all work on the folder, in order. So a read finds every log that was saved before."""
+        """Create the saver. `disk` does all work on the folder, in order. So a read finds every log that was
+        saved before."""
         self._runtime = runtime
         self._folder = folder
         self._node_name = node_name
@@ -119,7 +120,7 @@ class LogSaver:
     async def of_pod(
         self, pod: core_pb2.Pod, container: str, options: LogOptions, *, previous: bool
     ) -> bytes | None:
-        """Return the log of a container's last run, or of the one before; None if that is not saved.
+        """Return the log of a container's last run, or of the one before, or None if that is not saved.
 
         This is for a pod that still exists although its containers were removed, as after an eviction.
         """
@@ -137,7 +138,7 @@ class LogSaver:
         return await self._on_disk(search)
 
     async def give_way(self, spared: frozenset[str]) -> bool:
-        """Delete all logs except those of the pods with these UIDs, because the disk runs short. Returns
+        """Delete all logs except those of the pods with these UIDs, because the disk runs short. Return
         whether any was deleted."""
         try:
             count = await self._on_disk(partial(self._folder.clear, spared))

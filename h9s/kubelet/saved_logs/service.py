@@ -20,12 +20,12 @@ class SavedLogsServer(saved_logs_pb2_grpc.SavedLogsServicer):
     """Answers apiservers, which have checked the user's permission."""
 
     def __init__(self, saver: LogSaver, *, is_secure: bool) -> None:
-        """`is_secure`: the port has TLS, and callers need a client certificate."""
+        """Create the service. With `is_secure`, the port has TLS, and callers need a client certificate."""
         self._saver = saver
         self._is_secure = is_secure
 
     def add_to(self, server: grpc.aio.Server) -> None:
-        """Serve it there."""
+        """Add this service to the gRPC server."""
         saved_logs_pb2_grpc.add_SavedLogsServicer_to_server(self, server)
 
     async def FindSavedLogs(self, request: FindSavedLogsRequest, context: Context) -> FindSavedLogsResponse:

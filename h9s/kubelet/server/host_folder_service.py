@@ -18,8 +18,8 @@ from h9s.errors import H9sError
 from h9s.kubelet.kernel import linux_mounts
 from h9s.kubelet.rpc.calls import Context, abort, require_apiserver
 
-#: As the kernel names them. autofs stands for one that is not mounted yet. Other file systems of FUSE, such
-#: as mergerfs and NTFS, are local.
+#: The network file systems, as the kernel names them. autofs stands for one that is not mounted yet. Other
+#: file systems of FUSE, such as mergerfs and NTFS, are local.
 _ON_NETWORK = frozenset(
     {
         *("nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "gfs2", "ocfs2", "lustre", "beegfs", "gpfs"),
@@ -62,7 +62,8 @@ def _look_at_all(paths: list[str]) -> NodeFolders:
 
 
 def look_at(path: str, types: Mapping[str, str]) -> HostFolder:
-    """`types`: of the file systems, by their mount points. Empty folders in a folder are no content."""
+    """Return the state of a path. `types` has the types of the file systems, by their mount points. Empty
+    folders in a folder do not count as content."""
     try:
         # The first test touches no file, so a server that is away does not hold it up.
         if _is_on_network(path, types) or _is_on_network(os.path.realpath(path), types):
@@ -95,7 +96,7 @@ def _has_files(folder: str) -> bool:
                         return True
                     waiting.append(entry.path)
         except PermissionError:
-            # Without root: a container has made it its own, as databases do.
+            # A howbelet without root cannot read a folder that a container has made its own, as databases do.
             return True
         except FileNotFoundError:
             continue
@@ -103,7 +104,8 @@ def _has_files(folder: str) -> bool:
 
 
 def _kernel() -> str:
-    """Numbers of devices and inodes can be compared only on one kernel."""
+    """Return an id of the running kernel. Numbers of devices and inodes can be compared only on one
+    kernel."""
     with suppress(OSError):
         return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii")
     return socket.gethostname()

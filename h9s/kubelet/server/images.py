@@ -26,14 +26,14 @@ class ImagesServer(images_pb2_grpc.ImagesServicer, images_pb2_grpc.ImageArchives
     """The services Images and ImageArchives of one node."""
 
     def __init__(self, store: ArchiveStore, *, on_upload: Callable[[], None], is_secure: bool) -> None:
-        """`is_secure`: the port has TLS, and callers need a client certificate."""
+        """Create the services. With `is_secure`, the port has TLS, and callers need a client certificate."""
         self._store = store
         self._on_upload = on_upload
         self._is_secure = is_secure
         self._is_sending = False
 
     def add_to(self, server: grpc.aio.Server) -> None:
-        """Serve both services there."""
+        """Add both services to the gRPC server."""
         images_pb2_grpc.add_ImagesServicer_to_server(self, server)
         images_pb2_grpc.add_ImageArchivesServicer_to_server(self, server)
 
@@ -61,7 +61,7 @@ class ImagesServer(images_pb2_grpc.ImagesServicer, images_pb2_grpc.ImageArchives
             try:
                 images = await receive(self._store, first.start, chunks())
             finally:
-                # Also if the call is cancelled just when the archive is kept.
+                # The upload is also announced if the call is cancelled just when the archive is kept.
                 self._on_upload()
             await context.write(images_pb2.UploadImageResponse(images=images))
         except OSError as error:
@@ -72,7 +72,8 @@ class ImagesServer(images_pb2_grpc.ImagesServicer, images_pb2_grpc.ImageArchives
     async def FetchArchive(  # type: ignore[override]  # grpc.aio also takes coroutines that write
         self, request: images_pb2.FetchArchiveRequest, context: Context
     ) -> None:
-        """Send an archive to another node. One at a time: it has it sooner, and can then serve others."""
+        """Send an archive to another node. Only one node is served at a time, so that it has the archive
+        sooner, and can then serve others."""
         try:
             node = calling_node(context) if self._is_secure else context.peer()
             if not self._store.has(request.digest) or request.offset < 0:

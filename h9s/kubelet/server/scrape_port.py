@@ -10,7 +10,8 @@ from pathlib import Path
 from h9s.api.nodes.scrape_ports import KUBELET_PORT, spare_port
 from h9s.syntax.addresses import is_ip
 
-#: These fail without their port, and after a reboot they may start later than h9s.
+#: The services of other kubelets. They fail without their port, and after a reboot they may start later than
+#: h9s.
 _KUBELETS = ("k3s", "k3s-agent", "kubelet", "rke2-agent", "rke2-server")
 _ENABLED_UNITS = Path("/etc/systemd/system/multi-user.target.wants")
 

@@ -36,7 +36,7 @@ _CONNECTION_SECONDS = 60.0
 _CALL_SECONDS = 4.0
 #: The certificate is valid for a day.
 _RENEW_SECONDS, _RETRY_SECONDS = 6 * 3600.0, 10.0
-#: Between two connections, so that a flood of them leaves time for heartbeats.
+#: The pause between two connections, so that a flood of them leaves time for heartbeats.
 _PAUSE_SECONDS = 0.01
 
 
@@ -44,7 +44,7 @@ class ScrapeServer:
     """Answers one request on each connection."""
 
     def __init__(self, client: Client, gzipped: Callable[[str], Awaitable[bytes]]) -> None:
-        """`gzipped` returns the body for one of `PATHS`."""
+        """Create the server. `gzipped` returns the body for one of `PATHS`."""
         self._client = client
         self._gzipped = gzipped
         #: The context, the node's own certificate when it was made, and the time until which it is used.
@@ -69,8 +69,8 @@ class ScrapeServer:
                 await asyncio.sleep(_PAUSE_SECONDS)
 
     async def _context(self) -> ssl.SSLContext:
-        """Return the node's own certificate changes when the cluster's authority does, and this one
-        follows."""
+        """Return the TLS context, with a new certificate if one is due. The node's own certificate changes
+        when the cluster's authority does, and this one follows."""
         config, now = self._client.config, self._client.clock.wall()
         if self._tls is None or self._tls[1] != config.certificate or now >= self._tls[2]:
             key, request = make_csr("metrics")

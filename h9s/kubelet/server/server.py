@@ -75,7 +75,7 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         image_id: Callable[[str, str], Awaitable[str]] | None = None,
         saved_logs: LogSaver | None = None,
     ) -> None:
-        """`is_secure`: the port has TLS, and callers need a client certificate."""
+        """Create the service. With `is_secure`, the port has TLS, and callers need a client certificate."""
         self._desired = desired
         self._reports = reports
         self._claim_users = claim_users
@@ -130,8 +130,11 @@ class PodsServer(api_pb2_grpc.PodsServicer):
     async def _archive(
         self, start: api_pb2.ExecRequest.Start, requests: AsyncIterator[api_pb2.ExecRequest], context: Context
     ) -> None:
-        """It reads and writes as root. So it takes a pod that is marked for it, not just the right to exec.
-        The pods that use a claim are stopped while it is written."""
+        """List, pack or unpack the volumes of a container.
+
+        This reads and writes as root. So it needs a pod that is marked for it, and not just the right to
+        exec. The pods that use a claim are stopped while it is written.
+        """
         pod = self._pod(start.namespace, start.pod)
         is_stopped = pod.metadata.annotations.get(stack_volumes.TRANSFER) == stack_volumes.STOPPED
         runs = await self._runs(start.namespace, start.pod, start.container)
@@ -162,7 +165,8 @@ class PodsServer(api_pb2_grpc.PodsServicer):
     async def _replace(
         self, start: api_pb2.ExecRequest.Start, requests: AsyncIterator[api_pb2.ExecRequest], context: Context
     ) -> None:
-        """The pod shows that the caller may write to the whole claim, and keeps its volume on this node."""
+        """Replace the content of a claim with the caller's archive. The pod shows that the caller may write
+        to the whole claim, and keeps its volume on this node."""
         pod = self._pod(start.namespace, start.pod)
         claim = next(storage.claim_names(pod), "")
         runs = await self._runs(start.namespace, start.pod, start.container)
@@ -226,7 +230,7 @@ class PodsServer(api_pb2_grpc.PodsServicer):
     async def InspectNode(
         self, request: api_pb2.InspectNodeRequest, context: Context
     ) -> api_pb2.InspectNodeResponse:
-        """This process's metrics, the pods that it knows, and what collectors ask for."""
+        """Return this process's metrics, the pods that it knows, and what collectors ask for."""
         response = api_pb2.InspectNodeResponse()
         try:
             self._authorize(context)
@@ -284,7 +288,7 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         )
 
     async def _container_with_output(self, request: api_pb2.LogsRequest) -> ObservedContainer | None:
-        """None if all its runs were removed, as after an eviction."""
+        """Return the run whose log is requested, or None if all runs were removed, as after an eviction."""
         runs = await self._runs(request.namespace, request.pod, request.container)
         started = [run for run in runs if run.state is not State.CREATED]
         if not started:
@@ -314,7 +318,8 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         return sorted(runs, key=lambda run: run.attempt)
 
     def _pod(self, namespace: str, name: str) -> core_pb2.Pod:
-        """Raises as `_runs` does."""
+        """Return the pod with this name. Raises NotFoundError, or UnavailableError until the pods of this
+        node are known."""
         pod = self._desired.find(namespace, name)
         if pod is None and not self._desired.complete:
             raise UnavailableError("this node has just started and does not know its pods yet")
@@ -331,7 +336,7 @@ class MetricsServer(api_pb2_grpc.MetricsServicer):
     """The Metrics service of one node."""
 
     def __init__(self, meter: UsageMeter, history: UsageHistory, *, is_secure: bool) -> None:
-        """`is_secure`: as with `PodsServer`."""
+        """Create the service. `is_secure` is as in `PodsServer`."""
         self._meter = meter
         self._history = history
         self._is_secure = is_secure
@@ -358,7 +363,8 @@ class MetricsServer(api_pb2_grpc.MetricsServicer):
 
 
 def _is_of_others(pod: core_pb2.Pod, path: str) -> bool:
-    """Return whether one of its containers has more than an emptyDir or its image's VOLUME at this path."""
+    """Return whether one of the pod's containers has more than an emptyDir or its image's VOLUME at this
+    path."""
     own = {each.name for each in pod.spec.volumes if each.HasField("empty_dir")}
     mounts = (mount for each in pods.all_containers(pod) for mount in each.volume_mounts)
     return any(
@@ -422,7 +428,8 @@ async def serve(
     current = config()
 
     def changed() -> grpc.ServerCertificateConfiguration | None:
-        """Called for every connection; None: unchanged. gRPC would set up everything again for an answer."""
+        """Return new certificates for a connection, or None if they are unchanged: gRPC sets up everything
+        again for any other answer."""
         nonlocal current
         now = config()
         if now is current:

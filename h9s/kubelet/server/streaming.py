@@ -45,8 +45,8 @@ async def relay_exec(
 
 
 async def drain_requests(requests: AsyncIterator[api_pb2.ExecRequest]) -> None:
-    """Before an error: read what the caller still writes, for a moment. If a call ends while its caller
-    writes, gRPC reports a broken connection instead of the error."""
+    """Read what the caller still writes, for a moment, before an error is sent. If a call ends while its
+    caller writes, gRPC reports a broken connection instead of the error."""
     try:
         async with time_limit(_DRAIN_SECONDS):
             async for _ in requests:
@@ -56,8 +56,8 @@ async def drain_requests(requests: AsyncIterator[api_pb2.ExecRequest]) -> None:
 
 
 async def whole_input(requests: AsyncIterator[api_pb2.ExecRequest]) -> AsyncIterator[bytes]:
-    """Yield the caller's input. Raises RefusedError if the call ends before the caller has said that it is
-    all."""
+    """Yield yield the caller's input. Raises RefusedError if the call ends before the caller has said that it
+    is all."""
     async for request in requests:
         if request.stdin_eof:
             return
@@ -82,9 +82,9 @@ def _response(piece: ExecOutput) -> api_pb2.ExecResponse:
     return api_pb2.ExecResponse(stdout=piece.data)
 
 
-#: Of one message.
+#: The size of one message.
 _CHUNK_BYTES = 64 * 1024
-#: On, for 0 seconds: closing resets.
+#: Lingering is on, for 0 seconds, so that closing resets the connection.
 _NO_LINGER = struct.pack("ii", 1, 0)
 
 Send = Callable[[api_pb2.PortForwardResponse], Awaitable[None]]

@@ -1,4 +1,4 @@
-"""Computes when something that failed may be retried. Pure; the numbers are Kubernetes'."""
+"""Computes when something that failed may be retried. The functions are pure; the numbers are Kubernetes'."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class BackoffPolicy:
-    """In seconds. `reset_after`: a delay is reset that long after its last increase."""
+    """How the delay before a retry grows, in seconds. A delay is reset `reset_after` seconds after its last
+    increase."""
 
     initial: float = 10.0
     maximum: float = 300.0
@@ -15,7 +16,7 @@ class BackoffPolicy:
     reset_after: float = 600.0
 
     def delay(self, failures: int) -> float:
-        """Return the delay after that many failures in a row, from 1."""
+        """Return the delay after this many failures in a row, counted from 1."""
         # The exponent is bounded so that a pod that fails for months does not overflow a float.
         return min(self.initial * self.factor ** min(failures - 1, 64), self.maximum)
 
@@ -29,7 +30,7 @@ class Backoff:
 
 
 def retry_at(policy: BackoffPolicy, backoff: Backoff | None, failed_at: float) -> float | None:
-    """Return when something that ended at `failed_at` may start again; None: at once."""
+    """Return when something that ended at `failed_at` may start again, or None if it may at once."""
     if backoff is None or failed_at - backoff.since > policy.reset_after:
         return None
     return failed_at + backoff.delay

@@ -21,7 +21,7 @@ class Component(NamedTuple):
 
 
 def parse_components(texts: Iterable[str]) -> tuple[Component, ...]:
-    """From JOB[/NAME]=HOST:PORT. Raises UsageError."""
+    """Parse texts of the form JOB[/NAME]=HOST:PORT. Raises UsageError."""
     found: dict[tuple[str, str], Component] = {}
     for text in texts:
         match = _SPEC.fullmatch(text)

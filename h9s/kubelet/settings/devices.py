@@ -1,4 +1,4 @@
-"""Parses `--device NAME=PATH`. Pure."""
+"""Parses `--device NAME=PATH`. The functions are pure."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from h9s.syntax import names
 
 
 class DevicePattern(NamedTuple):
-    """Each device file that matches `pattern` is one unit of `resource`."""
+    """One `--device` option: each device file that matches `pattern` is one unit of `resource`."""
 
     resource: str
     pattern: str
 
 
 def parse_devices(texts: Iterable[str]) -> tuple[DevicePattern, ...]:
-    """Raises UsageError."""
+    """Return the patterns of the `--device` options, each once. Raises UsageError."""
     return tuple(dict.fromkeys(map(_parse, texts)))
 
 

@@ -1,4 +1,4 @@
-"""How much of a machine is kept from pods, and when a resource counts as short. Pure."""
+"""How much of a machine is kept from pods, and when a resource counts as short. The functions are pure."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from h9s.syntax.durations import parse_duration
 
 MI, GI = 1 << 20, 1 << 30
 DEFAULT_TRANSITION_PERIOD = "1m"
-#: pods: the kernel keeps all pods together out of the reserve.
+#: With "pods", the kernel keeps all pods together out of the reserve.
 ENFORCEMENTS = ("pods", "none")
 RESERVABLE = ("cpu", "memory", "ephemeral-storage", "pid")
 
@@ -58,14 +58,17 @@ _THRESHOLDS = {
     Signal.IMAGE_INODES: _INODES,
     Signal.PIDS: _PIDS,
 }
-#: People work with disks that are nearly full.
+#: The thresholds on somebody's own computer, since people work with disks that are nearly full.
 _GUEST_THRESHOLDS = dict.fromkeys((Signal.NODE_BYTES, Signal.IMAGE_BYTES), Amount(Fraction(1, 3), 512 * MI))
 
 
 @dataclass(frozen=True)
 class EvictionPolicy:
-    """`reserved` and `thresholds` have only what differs from the defaults. `transition_seconds`: how long a
-    condition outlasts the shortage. `is_server`: the control plane runs on the machine too."""
+    """When a node evicts pods, and what it keeps from them.
+
+    `reserved` and `thresholds` have only what differs from the defaults. `transition_seconds` is how long a
+    condition outlasts the shortage. `is_server` says that the control plane runs on the machine too.
+    """
 
     reserved: Mapping[str, Amount] = field(default_factory=dict)
     thresholds: Mapping[Signal, Amount] = field(default_factory=dict)
@@ -74,19 +77,19 @@ class EvictionPolicy:
     is_server: bool = False
 
     def threshold(self, signal: Signal, capacity: int) -> int:
-        """With less than this available, the resource is short."""
+        """Return the available amount below which the resource is short."""
         return self.thresholds.get(signal, _THRESHOLDS[signal]).of(capacity)
 
     def reserve(self, resource: str, capacity: int) -> int:
-        """Return what is kept for h9s and the system; cpu in thousandths."""
+        """Return how much is kept for h9s and the system. CPU is counted in thousandths."""
         if resource in self.reserved and not self.leaves_nothing(resource, capacity):
             return self.reserved[resource].of(capacity)
         match resource:
             case "cpu":
                 return min(200 if self.is_server else 100, capacity // 4)
             case "memory":
-                # It includes the programs' code: if that is pushed out of the cache, heartbeats stall.
-                # A larger machine runs more pods, and the engine has processes for each.
+                # The reserve includes the programs' code: if that is pushed out of the cache, heartbeats
+                # stall. A larger machine runs more pods, and the engine has processes for each.
                 more = min(max(capacity - GI, 0) // 20, 2 * GI) // MI * MI
                 return min((640 if self.is_server else 512) * MI + more, capacity * 3 // 5)
             case "pid":
@@ -116,8 +119,8 @@ def eviction_policy(
     is_server: bool = False,
     is_guest: bool = False,
 ) -> EvictionPolicy:
-    """Return the policy of the howbelet's options. `is_guest`: the node is on somebody's own computer. Raises
-    UsageError."""
+    """Return the policy that the howbelet's options ask for. `is_guest` says that the node is on somebody's
+    own computer. Raises UsageError."""
     if enforce_node_allocatable not in ("", *ENFORCEMENTS):
         raise UsageError(
             f"enforce node allocatable: there is no {enforce_node_allocatable!r}; there are pods, none"

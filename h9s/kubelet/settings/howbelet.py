@@ -16,9 +16,11 @@ from h9s.kubelet.settings.images import ImageGcPolicy
 
 @dataclass(frozen=True)
 class WorkerSettings:
-    """`restart` and `pull`: the back-off for crashes and for image pulls. `runtime_retry`: the back-off
-    for unexpected errors of the runtime. `retry_seconds`: how soon to look again if the runtime is
-    unavailable."""
+    """The settings of a node's pod workers.
+
+    `restart` and `pull` are the back-offs for crashes and for image pulls, and `runtime_retry` that for
+    unexpected errors of the runtime. `retry_seconds` is how soon to look again if the runtime is unavailable.
+    """
 
     host_ip: str
     restart: BackoffPolicy = field(default_factory=BackoffPolicy)
@@ -29,13 +31,15 @@ class WorkerSettings:
 
 @dataclass(frozen=True)
 class HowbeletSettings:
-    """The settings of one howbelet. `address` and `port`: where its own server listens, as published in its
-    Node object. `external_address`: one for clients outside the cluster; "": none.
+    """The settings of one howbelet.
 
-    `resync_seconds`: how often everything is compared, even without an event. `away_seconds`: how long to
-    wait for the apiservers at the start before using the state of the last run. `unhealthy_seconds`: how
+    `address` and `port` are where its own server listens, as published in its Node object. `external_address`
+    is an address for clients outside the cluster, or "".
+
+    `resync_seconds` is how often everything is compared, even without an event. `away_seconds` is how long to
+    wait for the apiservers at the start before using the state of the last run. `unhealthy_seconds` is how
     long the runtime may be unavailable before pods that have failed are replaced elsewhere.
-    `local_path_directory`: the absolute path for volumes of the built-in provisioner; "": none.
+    `local_path_directory` is the absolute path for volumes of the built-in provisioner, or "".
     """
 
     node_name: str
@@ -60,9 +64,9 @@ class HowbeletSettings:
     #: critical pods alone.
     shutdown_grace_seconds: float = 30.0
     shutdown_grace_critical_seconds: float = 10.0
-    #: Set at each start; other labels of the node stay.
+    #: These labels are set at each start. Other labels of the node stay.
     node_labels: Mapping[str, str] = field(default_factory=dict)
-    #: Only for a node that registers for the first time.
+    #: These taints are set only when a node registers for the first time.
     node_taints: tuple[placement_pb2.Taint, ...] = ()
     #: The machine's other components, whose metrics the node serves too.
     components: tuple[Component, ...] = ()

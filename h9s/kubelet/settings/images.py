@@ -7,15 +7,15 @@ from dataclasses import dataclass
 from h9s.errors import UsageError
 from h9s.syntax.durations import parse_duration
 
-#: all: every image of the engine; pulled: only those that this howbelet has brought there.
+#: "all" is every image of the engine, and "pulled" only those that this howbelet has brought there.
 SCOPES = ("all", "pulled")
 DEFAULT_HIGH_PERCENT, DEFAULT_LOW_PERCENT, DEFAULT_MINIMUM_AGE = 85, 80, "2m"
 
 
 @dataclass(frozen=True)
 class ImageGcPolicy:
-    """Images are removed from a disk that is `high_percent` full (100: never) until it is `low_percent`
-    full, but none that came less than `minimum_age_seconds` ago."""
+    """When unused images are removed: from a disk that is `high_percent` full (100 means never) until it is
+    `low_percent` full, but none that came less than `minimum_age_seconds` ago."""
 
     high_percent: int = DEFAULT_HIGH_PERCENT
     low_percent: int = DEFAULT_LOW_PERCENT
@@ -24,7 +24,7 @@ class ImageGcPolicy:
 
 
 def image_gc_policy(*, high: int, low: int, minimum_age: str, scope: str) -> ImageGcPolicy:
-    """Return the policy of the howbelet's options. Raises UsageError."""
+    """Return the policy that the howbelet's options ask for. Raises UsageError."""
     if not 0 <= low < high <= 100:
         raise UsageError(
             f"image GC thresholds: the low one ({low}) must be less than the high one ({high}), and both from"

@@ -32,8 +32,8 @@ async def all_metrics(node_name: str, own: str, components: Sequence[Component])
 
 
 def merged(texts: Mapping[tuple[str, str], str | None]) -> str:
-    """One text of several, whose samples get the labels `job` and `instance` from their keys. None: that
-    component did not answer."""
+    """Merge several texts into one. Their samples get the labels `job` and `instance` from their keys. A text
+    is None if that component did not answer."""
     up = Exposition()
     heads: dict[str, dict[str, str]] = {}
     samples: dict[str, list[str]] = {}
@@ -52,7 +52,8 @@ def merged(texts: Mapping[tuple[str, str], str | None]) -> str:
 
 
 async def object_states(components: Sequence[Component]) -> bytes:
-    """Return what the machine's controller manager has of them, gzipped. Raises RefusedError."""
+    """Return the metrics of object states that the machine's controller manager has, gzipped. Raises
+    RefusedError."""
     manager = next((each for each in components if each.job == _CONTROLLER_MANAGER), None)
     if manager is None:
         return gzip.compress(b"")
@@ -68,9 +69,9 @@ async def _metrics_of(component: Component) -> str | None:
 
 
 async def _get(component: Component, path: str, encoding: str, seconds: float) -> bytes:
-    """Return the body, in this content encoding. Raises RefusedError.
+    """Return the body of a component's answer, in this content encoding. Raises RefusedError.
 
-    Not in a thread: a component that hangs would take the threads that pods need for their start.
+    This uses no thread, because a component that hangs would take the threads that pods need for their start.
     """
     subject = f"the {component.job} at {component.address}"
     host, _, port = component.address.rpartition(":")

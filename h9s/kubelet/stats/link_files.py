@@ -23,7 +23,7 @@ _ID = re.compile(r"[0-9a-f]{64}")
 
 
 def links_of(log_dir: Path, pod: PodIdentity, container: ObservedContainer, log: Path) -> dict[str, str]:
-    """Return the targets of a container's two links, by their paths. Pure."""
+    """Return the targets of a container's two links, by their paths."""
     # Collectors accept only 64 hexadecimal digits, which the ids of the process runtime are not.
     digits = (
         container.id if _ID.fullmatch(container.id) else hashlib.sha256(container.id.encode()).hexdigest()
@@ -35,12 +35,13 @@ def links_of(log_dir: Path, pod: PodIdentity, container: ObservedContainer, log:
 
 
 def _fitted(before: str, pod_name: str, after: str) -> str:
-    """Return a file name. Only the pod's name is cut, so that the rest stays unique and can be parsed."""
+    """Join the parts to a file name that is not too long. Only the pod's name is cut, so that the rest stays
+    unique and can be parsed."""
     return before + pod_name[: _NAME_MAX - len(before) - len(after)].rstrip("-.") + after
 
 
 class LinkFiles:
-    """The links of one node. Blocks; for one thread at a time."""
+    """The links of one node. The methods block, and are for one thread at a time."""
 
     def __init__(self, data_dir: Path) -> None:
         self._record = json_checkpoint(data_dir / "log-links.json", dict[str, str], sync="nothing")
@@ -49,12 +50,12 @@ class LinkFiles:
 
     @property
     def has_links(self) -> bool:
-        """Whether any are recorded."""
+        """Whether any links are recorded."""
         return bool(self._recorded)
 
     def update(self, wanted: Mapping[str, str], *, mend: bool = False) -> None:
-        """Have these links and no others. `mend`: also check those that were made before. Raises the first
-        OSError, after it has done all that it can."""
+        """Make these links, and remove all others. With `mend`, also check those that were made before.
+        Raises the first OSError, after it has done all that it can."""
         problems = []
         recorded = dict(wanted)
         for link, target in self._recorded.items():
@@ -90,7 +91,7 @@ def remove_all_links(data_dir: Path, log_dir: Path | None) -> None:
 
 
 def _make(link: Path, target: str) -> None:
-    """Leaves whatever has this name already."""
+    """Make a link, unless something has this name already."""
     if not os.path.lexists(link):
         link.parent.mkdir(parents=True, exist_ok=True)
         link.symlink_to(target)

@@ -19,10 +19,11 @@ _INTERVAL_SECONDS = 0.1
 
 
 class LogLinks:
-    """Pods never wait for their links, and run without them if they cannot be made."""
+    """Keeps the links to the logs of one node. Pods never wait for their links, and run without them if they
+    cannot be made."""
 
     def __init__(self, runtime: Runtime, *, log_dir: Path | None, data_dir: Path) -> None:
-        """`log_dir`: absolute; None: no links."""
+        """Create the object. `log_dir` is an absolute path, or None for no links."""
         self._runtime = runtime
         self._log_dir = log_dir
         self._data_dir = data_dir
@@ -34,16 +35,19 @@ class LogLinks:
         self._must_mend = False
 
     def follow(self, pod: ObservedPod) -> None:
-        """A pod was just observed."""
+        """Note a pod that was just observed."""
         before = self._pods.get(pod.identity.uid)
         self._pods[pod.identity.uid] = pod
         if _started(pod) != (_started(before) if before else set()):
             self._changed.set()
 
     def resync(self, everything: Mapping[str, ObservedPod], followed: Collection[str]) -> None:
-        """`everything` that the runtime had a moment ago. For the uids in `followed`, `follow` tells newer
-        states. Nothing happens before the first call: a collector would read a log again whose link went
-        and came back."""
+        """Note `everything` that the runtime had a moment ago. For the uids in `followed`, `follow` tells
+        newer states.
+
+        No link changes before the first call, because a collector would read a log again whose link went and
+        came back.
+        """
         self._pods = {**everything, **{uid: pod for uid, pod in self._pods.items() if uid in followed}}
         self._is_complete = self._must_mend = True
         self._changed.set()

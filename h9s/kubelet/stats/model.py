@@ -1,4 +1,4 @@
-"""One measurement of a node and its pods. None always means: not known."""
+"""One measurement of a node and its pods. None always means that a figure is not known."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ class NodeStats:
     memory_capacity_bytes: int
     cpu_nanos: int
     working_set_bytes: int
-    #: The one of the default route.
+    #: The interface of the default route.
     interface: Interface | None = None
-    #: The one of the howbelet's data.
+    #: The file system of the howbelet's data.
     file_system: FileSystem | None = None
     pods: tuple[ObservedPod, ...] = ()
     #: By container id.

@@ -9,15 +9,19 @@ from h9s.kubelet.runtime.stats import ContainerStats
 
 
 class PodCpuCounters:
-    """A sum of the running containers would fall when one of them ends. Prometheus would take that for a
-    new counter, and all the time of the others for new use. So what was last seen of ended ones stays."""
+    """Counters of the CPU time of whole pods, which never fall.
+
+    A sum of the running containers would fall when one of them ends. Prometheus would take that for a new
+    counter, and all the time of the others for new use. So what was last seen of ended containers stays.
+    """
 
     def __init__(self) -> None:
         #: By pod uid: the time of removed containers, and that of the others by id.
         self._pods: dict[str, tuple[int, dict[str, int]]] = {}
 
     def update(self, pods: Iterable[ObservedPod], stats: Mapping[str, ContainerStats]) -> dict[str, int]:
-        """Nanoseconds by pod uid. `pods`: all that there are. `stats`: by container id."""
+        """Take a new measurement, and return the nanoseconds by pod uid. `pods` must be all that there are.
+        `stats` is by container id."""
         earlier, self._pods = self._pods, {}
         for pod in pods:
             removed, before = earlier.get(pod.identity.uid, (0, {}))

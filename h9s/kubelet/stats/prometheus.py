@@ -1,4 +1,4 @@
-"""A measurement as the metrics that a kubelet serves, with its names and labels. Pure."""
+"""A measurement as the metrics that a kubelet serves, with its names and labels. The functions are pure."""
 
 from __future__ import annotations
 
@@ -19,14 +19,15 @@ _OOM_EVENTS = ("container_oom_events_total", "How many of its processes were kil
 
 
 def measured(node: NodeStats, pod: ObservedPod) -> Iterator[tuple[ObservedContainer, ContainerStats]]:
-    """Yield the running containers of a pod whose usage is known; of each name only the newest."""
+    """Yield the running containers of a pod whose usage is known, and of each name only the newest."""
     for container in pod.running:
         if container.id in node.containers and container == pod.newest_run(container.name):
             yield container, node.containers[container.id]
 
 
 def cadvisor(node: NodeStats) -> str:
-    """/metrics/cadvisor. Pods have no cgroup of their own, so there are no sums for them."""
+    """Return the text of /metrics/cadvisor. Pods have no cgroup of their own, so there are no sums for
+    them."""
     out = Exposition()
     out.of().add("machine_cpu_cores", "The machine's logical CPUs.", node.cpu_cores)
     out.of().add("machine_memory_bytes", "The machine's memory.", node.memory_capacity_bytes)
@@ -113,7 +114,8 @@ def _add_interfaces(samples: Samples, interfaces: Iterable[Interface]) -> None:
 
 
 def resource(node: NodeStats) -> str:
-    """/metrics/resource. Its samples have time stamps, from which its readers compute rates."""
+    """Return the text of /metrics/resource. Its samples have time stamps, from which its readers compute
+    rates."""
     out = Exposition(at=node.at)
     _add_resources(out.of(), "node", node.cpu_nanos, node.working_set_bytes)
     for pod in node.pods:
@@ -135,7 +137,7 @@ def _add_resources(samples: Samples, level: str, cpu_nanos: int, working_set_byt
 
 
 def probes(pods: Iterable[Mapping[ProbeSeries, int]]) -> str:
-    """/metrics/probes."""
+    """Return the text of /metrics/probes."""
     out = Exposition()
     for counts in pods:
         for series, count in counts.items():
@@ -148,7 +150,7 @@ def probes(pods: Iterable[Mapping[ProbeSeries, int]]) -> str:
 def kubelet(
     node_name: str, pods: Sequence[ObservedPod], volumes: Mapping[str, Sequence[ClaimedVolume]]
 ) -> str:
-    """Return what dashboards need of a kubelet's own /metrics. `volumes`: by pod uid."""
+    """Return what dashboards need of a kubelet's own /metrics. `volumes` is by pod uid."""
     out = Exposition()
     running = [len(pod.running) for pod in pods if pod.running]
     out.of(node=node_name).add("kubelet_node_name", "Always 1.", 1)

@@ -35,7 +35,8 @@ class NodeReports:
         observed: Callable[[], Sequence[ObservedPod] | None],
         usage: UsageMeter,
     ) -> None:
-        """`observed`: the last observed state of each pod; None while that is not known."""
+        """Create the object. `observed` returns the last observed state of each pod, or None while that is
+        not known."""
         self._context = context
         self._info = info
         self._node_name = context.settings.node_name
@@ -53,7 +54,8 @@ class NodeReports:
         return await asyncio.to_thread(gzip.compress, await self._body(path), compresslevel=1)
 
     async def kubelet_metrics(self) -> str:
-        """Return what /metrics has beside the process's own metrics; nothing while the pods are not known."""
+        """Return what /metrics has beside the process's own metrics. That is nothing while the pods are not
+        known."""
         pods = self._observed()
         return "" if pods is None else prometheus.kubelet(self._node_name, pods, await self._claimed(pods))
 

@@ -1,4 +1,4 @@
-"""A measurement as Kubernetes' Summary API has it (/stats/summary). Pure."""
+"""A measurement as Kubernetes' Summary API has it (/stats/summary). The functions are pure."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _Document = dict[str, Any]
 
 
 def summary(node: NodeStats, rates: CpuRates, volumes: Mapping[str, Sequence[ClaimedVolume]]) -> _Document:
-    """Return the document. `volumes`: by pod uid."""
+    """Return the Summary document. `volumes` is by pod uid."""
     time = _time(node.at)
     whole = ContainerStats(
         node.cpu_nanos, node.working_set_bytes, memory_limit_bytes=node.memory_capacity_bytes
@@ -73,7 +73,7 @@ def _pod(node: NodeStats, pod: ObservedPod, rates: CpuRates, volumes: Sequence[C
 def _usage(
     time: str | None, cpu_nanos: int, parts: Sequence[ContainerStats], nano_cores: Iterable[int | None]
 ) -> _Document:
-    """CPU and memory of these together."""
+    """Return the CPU and memory usage of these containers together."""
     working_set = sum(part.working_set_bytes for part in parts)
     limit = _sum(part.memory_limit_bytes for part in parts)
     return {
@@ -124,7 +124,7 @@ def _file_system(time: str | None, found: FileSystem) -> _Document:
 
 
 def _sum(values: Iterable[int | None]) -> int | None:
-    """None unless all are known."""
+    """Return the sum, or None unless all values are known."""
     total = 0
     for value in values:
         if value is None:

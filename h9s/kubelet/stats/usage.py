@@ -25,7 +25,7 @@ MAX_AGE = 60.0
 
 
 class Measurement(NamedTuple):
-    """The CPU time that was used until then. `at`: monotonic seconds."""
+    """The CPU time that was used until the moment `at`, which is in monotonic seconds."""
 
     at: float
     node_cpu_nanos: int
@@ -33,8 +33,8 @@ class Measurement(NamedTuple):
 
 
 def choose_base(earlier: Iterable[Measurement], now: float) -> Measurement | None:
-    """Return the earlier measurement to compare with: the one nearest to the best window; None if none is old
-    enough and not too old."""
+    """Return the earlier measurement to compare with: the one nearest to the best window, or None if none is
+    old enough and not too old."""
     fit = [moment for moment in earlier if MIN_WINDOW <= now - moment.at <= MAX_AGE]
     return min(fit, key=lambda moment: abs(now - moment.at - BEST_WINDOW), default=None)
 
@@ -54,7 +54,7 @@ def nano_cores(before_nanos: int, after_nanos: int, seconds: float) -> int:
 
 
 def cpu_millis(before_nanos: int, after_nanos: int, seconds: float) -> int:
-    """Return the same in thousandths of a core."""
+    """Return the same as `nano_cores`, in thousandths of a core."""
     return round(nano_cores(before_nanos, after_nanos, seconds) / 1e6)
 
 
@@ -89,7 +89,7 @@ class UsageMeter:
         clock: Clock,
         machine: HostCounters | None = None,
     ) -> None:
-        """`observed`: the last observed state of each pod."""
+        """Create the meter. `observed` returns the last observed state of each pod."""
         self._runtime = runtime
         self._observed = observed
         self._node_name = node_name
@@ -103,7 +103,7 @@ class UsageMeter:
         return self._response(*await self._window(), namespace)
 
     async def cpu_rates(self) -> CpuRates:
-        """Return the usage of the node, and of its running containers."""
+        """Return the CPU usage of the node, and of its running containers."""
         base, latest = await self._window()
         running = [container for pod in self._observed() for container in pod.running]
         containers = {
@@ -167,8 +167,8 @@ class UsageMeter:
     def _compared(
         self, running: Iterable[ObservedContainer], base: Measurement, latest: Measurement
     ) -> Iterator[tuple[ObservedContainer, ContainerSample, ContainerSample, float]]:
-        """Yield the containers that were in both measurements, or have started since the first: each with its
-        two samples and the seconds between them."""
+        """Yield the containers that were in both measurements, or have started since the first. Each comes
+        with its two samples and the seconds between them."""
         wall = self._clock.wall()
         for container in running:
             after = latest.containers.get(container.id)

@@ -22,13 +22,15 @@ logger = logging.getLogger(__name__)
 INTERVAL, RETENTION = 15, 3600
 #: How long a request waits for the present usage. Without it, it gets the stored points.
 _PRESENT_SECONDS = 2.5
-#: Sooner after a point, the present usage is left out: over so few seconds it would look like a spike.
+#: The present usage is left out if the last point is younger than this: over so few seconds it would look
+#: like a spike.
 _PRESENT_WINDOW = 5.0
 _MAX_VALUE = 2**32 - 1
 
 
 class Reading(NamedTuple):
-    """The counters at one moment. `at`: monotonic seconds. `run`: whose counters they are."""
+    """The counters at the moment `at`, which is in monotonic seconds. `run` is the id of the container that
+    they belong to."""
 
     at: float
     cpu_nanos: int
@@ -61,7 +63,7 @@ class Series:
     def message(
         self, *, epoch: float, present: Reading | None = None, age: float | None = None
     ) -> api_pb2.UsageSeries:
-        """Return all points, and one for `present` as `add` would make it. `epoch`: the wall time at
+        """Return all points, and one for `present` as `add` would make it. `epoch` is the wall time at
         monotonic time 0, so that a step of the wall clock does not disorder the points."""
         points = list(zip(self._times, self._cpu, self._memory, strict=True))
         is_due = present is not None and (not points or present.at - points[-1][0] >= _PRESENT_WINDOW)
@@ -86,7 +88,8 @@ class Series:
 
 
 class UsageHistory:
-    """Measures every `INTERVAL` seconds. A pod's points go with the pod."""
+    """The recent usage of a node and its containers, measured every `INTERVAL` seconds. A pod's points are
+    dropped with the pod."""
 
     def __init__(
         self,
@@ -96,7 +99,7 @@ class UsageHistory:
         clock: Clock,
         machine: HostCounters | None = None,
     ) -> None:
-        """`observed`: the last observed state of each pod."""
+        """Create the history. `observed` returns the last observed state of each pod."""
         self._runtime = runtime
         self._observed = observed
         self._clock = clock
@@ -111,7 +114,7 @@ class UsageHistory:
             try:
                 await self._record()
             except Exception:
-                # Whatever the kernel or an engine answers, a plot is not worth the howbelet.
+                # Whatever the kernel or an engine answers, a missing point must not stop the howbelet.
                 logger.exception("cannot record the usage")
             await asyncio.sleep(INTERVAL)
 
@@ -161,8 +164,8 @@ class UsageHistory:
                 series.forget_before(oldest)
 
     def _age(self, run: ObservedContainer) -> float | None:
-        """Return how long a new container has run. None for one that ran before this howbelet: its average
-        since then says little about now."""
+        """Return how long a new container has run. Return None for one that ran before this howbelet, because
+        its average since then says little about now."""
         age = None if run.started_at is None else self._clock.wall() - run.started_at
         return age if age is not None and age <= 2 * INTERVAL else None
 
@@ -174,7 +177,8 @@ class UsageHistory:
             return None
 
     async def _read_containers(self, pods: Iterable[ObservedPod], seconds: float) -> dict[str, Reading]:
-        """By container id. Empty if the runtime fails or takes longer than `seconds`."""
+        """Return the counters of the running containers, by id. There are none if the runtime fails or takes
+        longer than `seconds`."""
         running = [run.id for pod in pods for run in pod.running]
         try:
             async with time_limit(seconds):

@@ -23,23 +23,24 @@ _TIMEOUT = 2.0
 
 
 def _run_of(pod: core_pb2.Pod) -> tuple[str, ...]:
-    """Return a restore or a move gives a claim another volume. The pod may stay, but its containers are
-    replaced."""
+    """Return what identifies the pod with its present containers. A restore or a move gives a claim another
+    volume: the pod may stay, but its containers are replaced."""
     return (pod.metadata.uid, *(each.container_id for each in container_statuses(pod.status)))
 
 
 class VolumeMeter:
-    """At most one measurement runs, so a file system that hangs takes one thread and fails no scrape."""
+    """Measures the volumes of claims. At most one measurement runs, so a file system that hangs takes one
+    thread and fails no scrape."""
 
     def __init__(self, client: Client, copies: CopyFiles | None = None) -> None:
         self._copies = copies
         self._client = client
-        #: By `_run_of` a pod, and claim; "" for other kinds of volumes.
+        #: The paths of volumes, by `_run_of` a pod and the claim. Other kinds of volumes have "".
         self._paths: dict[tuple[tuple[str, ...], str], str] = {}
         self._measuring: asyncio.Task[dict[str, list[ClaimedVolume]]] | None = None
 
     async def measure(self, pods: Sequence[core_pb2.Pod]) -> dict[str, list[ClaimedVolume]]:
-        """Return the volumes by pod uid; none if they cannot be measured in time."""
+        """Return the volumes by pod uid, or none if they cannot be measured in time."""
         if self._measuring is None or self._measuring.done():
             self._measuring = asyncio.create_task(self._measure(pods), name="volume stats")
         done, _ = await asyncio.wait([self._measuring], timeout=_TIMEOUT)

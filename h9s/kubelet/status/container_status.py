@@ -1,4 +1,4 @@
-"""Computes the status of one container, as Kubernetes does. Pure."""
+"""Computes the status of one container, as Kubernetes does. The functions are pure."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from h9s.kubelet.runtime.timestamps import timestamp
 
 @dataclass(frozen=True)
 class StatusSource:
-    """The input for the statuses of a pod's containers. `before`: the last reported statuses."""
+    """The input for the statuses of a pod's containers. `before` has the last reported statuses."""
 
     pod: core_pb2.Pod
     observed: ObservedPod
@@ -37,7 +37,7 @@ class StatusSource:
             status.resources.CopyFrom(
                 sizes.runs[last.id].resources if last and is_behind else container.resources
             )
-            # Also if it is empty: that tells the apiservers that this node can resize.
+            # The field is also set if it is empty, which tells the apiservers that this node can resize.
             status.resources.SetInParent()
         why = self.waiting.get(container.name)
         if last is None:
@@ -99,7 +99,8 @@ class StatusSource:
         return state
 
     def _last_words(self, run: ObservedContainer) -> str:
-        """Return the reported termination message of the run: it is read only once."""
+        """Return the termination message that was reported for the run, because its file is read only
+        once."""
         before = self.before.get(run.name)
         if before is None:
             return ""

@@ -1,4 +1,5 @@
-"""A pod's status while the runtime does not answer: the last one, corrected by the kernel and probes. Pure.
+"""A pod's status while the runtime does not answer: the last one, corrected by the kernel and probes. The
+functions are pure.
 
 No container is reported as terminated, and no phase changes, because only the runtime knows exit codes.
 """
@@ -41,7 +42,7 @@ def last_seen(pod: core_pb2.Pod, observed: ObservedPod) -> ObservedPod:
 
 
 def without(seen: ObservedPod, ended: Collection[str]) -> ObservedPod:
-    """Without the containers of these ids."""
+    """Return a copy of the pod without the containers of these ids."""
     return replace(seen, containers=tuple(run for run in seen.containers if run.id not in ended))
 
 

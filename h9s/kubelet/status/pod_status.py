@@ -1,4 +1,4 @@
-"""Computes a pod's status, as Kubernetes does. Pure."""
+"""Computes a pod's status, as Kubernetes does. The functions are pure."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from h9s.kubelet.runtime.observed import ObservedPod
 from h9s.kubelet.runtime.timestamps import timestamp
 from h9s.kubelet.status.container_status import StatusSource, has_run, has_succeeded
 
-#: Each is there only while it is true.
+#: Each of these conditions is in the status only while it is true.
 _OCCASIONAL_CONDITIONS = (resize.PENDING, resize.IN_PROGRESS, docker_view.IMAGE_CONDITION)
 #: The conditions that the howbelet sets; all others belong to other components.
 OWN_CONDITIONS = frozenset(
@@ -74,7 +74,7 @@ def pod_status(
         qos_class=previous.qos_class or pods.qos_class(pod),
     )
     if status.reason == pods.NODE_LOST:
-        # This is its node, which is back.
+        # The report comes from the lost node itself, so that is back.
         status.reason = status.message = ""
     if phase == pods.FAILED and not pods.is_terminal(pod) and is_past_deadline(pod, now):
         status.reason = DEADLINE_EXCEEDED
@@ -106,8 +106,9 @@ def _phase(
     working: _Statuses,
     now: float,
 ) -> str:
-    """Pending until every container has run once; final once nothing runs and nothing may restart; else
-    Running. The phase of a deleted pod becomes final too, so that a Job can count it."""
+    """Return the pod's phase. It is Pending until every container has run once, final once nothing runs and
+    nothing may restart, and Running in between. The phase of a deleted pod becomes final too, so that a Job
+    can count it."""
     if pods.is_terminal(pod):
         return pod.status.phase
     is_ending = pod.metadata.HasField("deletion_timestamp") or is_finished(pod, sync_state, now)
@@ -145,7 +146,7 @@ def _conditions(
 def readiness_conditions(
     pod: core_pb2.Pod, sync_state: PodSyncState, status: core_pb2.PodStatus
 ) -> Iterable[meta_pb2.Condition]:
-    """Ready and ContainersReady, as they follow from the containers of this status."""
+    """Return Ready and ContainersReady, as they follow from the containers of this status."""
     containers = _containers_ready(
         pod, status.phase, status.init_container_statuses, status.container_statuses
     )
@@ -203,7 +204,7 @@ def _initialized(
 def _containers_ready(
     pod: core_pb2.Pod, phase: str, preparing: _Statuses, working: _Statuses
 ) -> meta_pb2.Condition:
-    """Covers the main containers and the sidecars."""
+    """Return the condition ContainersReady, which covers the main containers and the sidecars."""
     if phase in (pods.SUCCEEDED, pods.FAILED):
         reason = "PodCompleted" if phase == pods.SUCCEEDED else "PodFailed"
         return meta_pb2.Condition(type="ContainersReady", status="False", reason=reason)
@@ -223,8 +224,11 @@ def _containers_ready(
 def _ready(
     pod: core_pb2.Pod, sync_state: PodSyncState, containers_ready: meta_pb2.Condition
 ) -> meta_pb2.Condition:
-    """True if the containers are ready and the conditions of all readiness gates, which others report, are
-    true. False as soon as the pod has to end with its machine, so that Services send it no traffic."""
+    """Return the condition Ready.
+
+    It is true if the containers are ready and the conditions of all readiness gates, which others report, are
+    true. It is false as soon as the pod has to end with its machine, so that Services send it no traffic.
+    """
     ready = meta_pb2.Condition()
     ready.CopyFrom(containers_ready)
     ready.type = "Ready"

@@ -36,8 +36,11 @@ _TOGETHER = 32
 
 @dataclass(frozen=True)
 class _Report:
-    """A pod's status, and the revision of the pod that it was computed from (0: unknown). `is_last`: a
-    deleted pod has ended completely; `status` is then its final status, if that was not sent yet."""
+    """A pod's status, and the revision of the pod that it was computed from (0 if unknown).
+
+    `is_last` says that a deleted pod has ended completely. `status` is then its final status, if that was not
+    sent yet.
+    """
 
     pod: PodIdentity
     status: core_pb2.PodStatus | None
@@ -51,7 +54,8 @@ class _Report:
 
 
 class _Write(NamedTuple):
-    """A status, for the pod at a revision. `is_merged`: it includes conditions that others have set."""
+    """A status, for the pod at a revision. `is_merged` says that it includes conditions that others have
+    set."""
 
     pod: PodIdentity
     status: core_pb2.PodStatus
@@ -84,7 +88,7 @@ class StatusManager:
         await self._all_sent.wait()
 
     def latest(self, pod: core_pb2.Pod) -> core_pb2.PodStatus:
-        """Return the latest known status of a pod: a pending one, else the one that the API has."""
+        """Return the latest known status of a pod: a pending one, or else the one that the API has."""
         uid = pod.metadata.uid
         for reports in (self._waiting, self._sending):
             report = reports.get(uid)
@@ -111,7 +115,7 @@ class StatusManager:
             self._put(_Report(identity(pod), status, int(pod.metadata.resource_version or 0)))
 
     def finish(self, pod: core_pb2.Pod) -> None:
-        """A deleted pod has ended completely: remove it from the API."""
+        """Remove a deleted pod from the API, now that it has ended completely."""
         uid = pod.metadata.uid
         untold = self._waiting.get(uid) or self._sending.get(uid)
         if untold is None:
@@ -121,7 +125,7 @@ class StatusManager:
             self._put(replace(untold, is_last=True))
 
     def forget(self, uid: str) -> None:
-        """The API does not have this pod any more."""
+        """Forget a pod that the API does not have any more."""
         self._waiting.pop(uid, None)
         self._acknowledged.pop(uid, None)
 
@@ -149,8 +153,8 @@ class StatusManager:
             self._count()
 
     async def _send_together(self, uids: Sequence[str]) -> None:
-        """Statuses that are reported at the same moment are one Commit. If it is refused for one of them,
-        they are sent one by one."""
+        """Send statuses that were reported at the same moment in one Commit. If it is refused for one of
+        them, they are sent one by one."""
         if len(uids) > 1:
             reports = [self._sending[uid] for uid in uids]
             try:
@@ -208,7 +212,8 @@ class StatusManager:
             self._acknowledged.pop(uid, None)
 
     async def _write(self, pod: PodIdentity, status: core_pb2.PodStatus, revision: int) -> None:
-        """If the pod has changed since `revision`, merge the conditions that others have set."""
+        """Write a pod's status. If the pod has changed since `revision`, merge the conditions that others
+        have set."""
         if revision:
             try:
                 await self._commit([_Write(pod, status, revision)])
@@ -245,8 +250,8 @@ class StatusManager:
                 )
 
     def _give_up(self, report: _Report, error: H9sError) -> None:
-        """The API will never accept it. Not an error if the pod is gone, or replaced by another one of its
-        name."""
+        """Log a report that the API will never accept. That is no error if the pod is gone, or replaced by
+        another one of its name."""
         if isinstance(error, NotFoundError | ConflictError):
             logger.info("pod %s is gone: its status is not written", report.pod)
         else:
@@ -262,8 +267,8 @@ class StatusManager:
 
 
 def with_others_conditions(ours: core_pb2.PodStatus, theirs: core_pb2.PodStatus) -> core_pb2.PodStatus:
-    """Our status, with the conditions in `theirs` that do not belong to the howbelet. Whoever disrupts a pod
-    says so in DisruptionTarget, and that may be the howbelet."""
+    """Return our status, with the conditions in `theirs` that do not belong to the howbelet. Whoever disrupts
+    a pod says so in DisruptionTarget, and that may be the howbelet."""
     merged = core_pb2.PodStatus()
     merged.CopyFrom(ours)
     del merged.conditions[:]

@@ -35,7 +35,8 @@ class TerminationMessages:
         self._read: dict[str, str] = {}
 
     def mounts(self, container: core_pb2.Container, attempt: int) -> tuple[Mount, ...]:
-        """Return the mount of the container's empty message file; none if the runtime cannot mount it."""
+        """Create the container's empty message file, and return its mount. There is none if the runtime
+        cannot mount it."""
         if not self._runtime.has_own_files:
             return ()
         try:
@@ -63,7 +64,7 @@ class TerminationMessages:
         return self._read
 
     def forget(self) -> None:
-        """Remove the files: nothing is left of the pod."""
+        """Remove the files of a pod of which nothing is left."""
         for file in self._folder.glob(f"{self._uid}.*"):
             file.unlink(missing_ok=True)
 
@@ -87,7 +88,7 @@ class TerminationMessages:
 
 
 def sweep(folder: Path, wanted: set[str]) -> None:
-    """Remove the files of all pods but these (uids)."""
+    """Remove the files of all pods except those with these uids."""
     for file in folder.glob("*.*.*"):
         if file.name.partition(".")[0] not in wanted:
             file.unlink(missing_ok=True)

@@ -38,7 +38,8 @@ def reserve(disk_bytes: int) -> int:
 
 
 def require_space(directory: Path, size_bytes: int = 0) -> None:
-    """Raises DiskFullError if only the reserve of the directory's disk is free, beside so many bytes."""
+    """Raise DiskFullError if writing `size_bytes` would leave less than the reserve free on the directory's
+    disk."""
     usage = shutil.disk_usage(directory)
     if usage.free - size_bytes < reserve(usage.total):
         raise _disk_full()
@@ -65,7 +66,8 @@ async def pack(directory: Path, archive: Path, label: str) -> None:
 
 
 async def check_paths(archive: Path) -> int:
-    """Return the number of entries. Raises RefusedError if the archive has a path too long to be unpacked."""
+    """Return the number of the archive's entries. Raises RefusedError if it has a path too long to be
+    unpacked."""
     index = archive.with_suffix(".index")
     await _run("tar", "--list", f"--file={archive}", f"--index-file={index}", beside=index)
     return await in_thread(_check_index, index)
@@ -83,7 +85,7 @@ def _check_index(index: Path) -> int:
 
 
 def measure(directory: Path) -> tuple[int, int]:
-    """Return the bytes and the number of the files in a directory that is in use. Blocks, and raises
+    """Return the bytes and the number of the files in a directory that is in use. The call blocks, and raises
     OSError."""
     size, count, waiting = 0, 0, [str(directory)]
     while waiting:
@@ -100,7 +102,7 @@ def measure(directory: Path) -> tuple[int, int]:
 
 async def unpack(archive: Path, directory: Path, keeps_reserve: bool = True) -> None:
     """Make `directory`, which does not exist, from the archive, and write it to disk. Raises H9sError.
-    `keeps_reserve`: false for a file system of its own, which may be filled."""
+    `keeps_reserve` is false for a file system of its own, which may be filled."""
     beside = directory if keeps_reserve else None
     await in_thread(directory.mkdir, 0o700)
     await _run(
@@ -112,8 +114,8 @@ async def unpack(archive: Path, directory: Path, keeps_reserve: bool = True) -> 
 
 
 async def unpack_stream(archive: AsyncIterator[bytes], directory: Path, keeps_reserve: bool) -> None:
-    """As `unpack`, for an archive of a user: it sets no extended attributes, and tar starts no program to
-    decompress its input. Also raises what `archive` does."""
+    """Unpack an archive of a user, as `unpack` does. This sets no extended attributes, and tar starts no
+    program to decompress its input. Also raises what `archive` does."""
     beside = directory if keeps_reserve else None
     await in_thread(directory.mkdir, 0o700)
     await _run(
@@ -126,7 +128,7 @@ async def unpack_stream(archive: AsyncIterator[bytes], directory: Path, keeps_re
 
 
 async def read(file: Path) -> AsyncGenerator[bytes, None]:
-    """Yield the file's content, read in a thread. Raises OSError."""
+    """Yield yield the file's content, read in a thread. Raises OSError."""
     with file.open("rb") as opened:
         while piece := await in_thread(opened.read, _PIECE_BYTES):
             yield piece
@@ -152,12 +154,12 @@ async def _run(*command: str, beside: Path | None, pieces: AsyncIterator[bytes] 
     check_space()
     if shutil.which(command[0]) is None:
         raise UnsupportedError(f"snapshots need GNU {command[0]}, which is not installed")
-    # Without the user's TAR_OPTIONS, and with English messages.
+    # tar runs without the user's TAR_OPTIONS, and with English messages.
     environment = {"PATH": os.environ.get("PATH", os.defpath), "LC_ALL": "C"}
     stdin = DEVNULL if pieces is None else PIPE
     async with running(*command, stdin=stdin, stdout=DEVNULL, stderr=PIPE, env=environment) as process:
         assert process.stderr is not None
-        # Only the first: a volume can cause a complaint for each of its files.
+        # Only the first complaint is read, because a volume can cause one for each of its files.
         complaint = asyncio.create_task(process.stderr.readuntil(b"\n"))
         feeding = asyncio.create_task(_feed(process.stdin, pieces))
         try:

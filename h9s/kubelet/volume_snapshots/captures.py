@@ -37,7 +37,7 @@ from h9s.syntax.quantity import format_bytes
 
 logger = logging.getLogger(__name__)
 
-#: Long enough for weekly backups.
+#: How long an unused staging copy is kept. That is long enough for weekly backups.
 _UNUSED_SECONDS = 8 * 24 * 3600
 _SWEEP_SECONDS = 10.0
 #: After a pass as short as this, another one would leave no less for the freeze.
@@ -49,14 +49,14 @@ _GIVE_WAY_SECONDS = 30.0
 
 
 class BlockSnapshot(Protocol):
-    """Of one replicated volume; prepared, but not taken yet."""
+    """A snapshot of one replicated volume that is prepared, but not taken yet."""
 
     async def flush(self) -> None:
-        """Leave less for `take` to write."""
+        """Sync the volume now, which leaves less for `take` to write."""
         ...
 
     async def take(self) -> None:
-        """The quick step, while the pods are frozen."""
+        """Take the snapshot. This is the quick step, while the pods are frozen."""
         ...
 
     async def open(self) -> Path:
@@ -68,13 +68,14 @@ class BlockSnapshots(Protocol):
     """The replicated volumes of this node."""
 
     def block_snapshot(self, name: str, /) -> AbstractAsyncContextManager[BlockSnapshot]:
-        """Raises H9sError, also at the end of the block if the snapshot has overflowed."""
+        """Prepare a snapshot of the volume for the time of the block. Raises H9sError, also at the end of the
+        block if the snapshot has overflowed."""
         ...
 
 
 @dataclass(frozen=True)
 class Capture:
-    """`folders`: by the names of the volumes. They must only be read."""
+    """What was taken at one instant. `folders` is by the names of the volumes, and they must only be read."""
 
     folders: dict[str, Path]
     frozen_seconds: float
@@ -89,7 +90,7 @@ class Copier:
     def begin(self, order: str) -> None:
         """Begin a pass."""
         assert self._process.stdin is not None
-        # Else `end` says that it is gone.
+        # If the process is gone, `end` reports that.
         if not self._process.stdin.is_closing():
             self._process.stdin.write(order.encode())
 
@@ -112,7 +113,7 @@ class Copier:
 
 
 class Captures:
-    """Of one node."""
+    """Takes the volumes of one node at one instant, and manages their staging copies."""
 
     def __init__(
         self,
@@ -123,10 +124,11 @@ class Captures:
         *,
         is_gone: Callable[[str], bool],
     ) -> None:
-        """`is_gone`: whether the node is known to have no local volume of this name."""
+        """Create the object. `is_gone` returns whether the node is known to have no local volume of a
+        name."""
         self._clock, self._policy = context.clock, context.settings.eviction
         self._store, self._users, self._replicated, self._is_gone = store, users, replicated, is_gone
-        #: By the name of a staging copy: held while it is used or removed.
+        #: The lock of a staging copy, by its name, is held while the copy is used or removed.
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         #: For each staging copy in use: what ends its capture, and what tells that it has ended.
         self._in_use: dict[asyncio.Timeout, asyncio.Event] = {}
@@ -142,13 +144,15 @@ class Captures:
         hooks: Callable[[], AbstractAsyncContextManager[object]] | None = None,
         for_archive: bool = False,
     ) -> AsyncIterator[Capture]:
-        """Within the block, the folders have what these volumes of one namespace had at one instant.
+        """Yield folders that have what these volumes of one namespace had at one instant.
 
-        `keep`: the next capture has the same paths, where unchanged files are untouched. `hooks` surrounds
-        the freeze. `for_archive`: the disk must have room for the content once more. Raises FreezeLimitError,
-        DiskFullError (also in the middle of the block, if pods need the room), other H9sErrors, OSError.
+        With `keep`, the next capture has the same paths, where unchanged files are untouched. `hooks`
+        surrounds the freeze. With `for_archive`, the disk must have room for the content once more.
+
+        Raises FreezeLimitError, DiskFullError (also in the middle of the block, if pods need the room), other
+        H9sErrors, and OSError.
         """
-        # In one order, so that no two captures wait for each other.
+        # Volumes are always taken in the same order, so that no two captures wait for each other.
         by_name = {each.metadata.name: each for each in sorted(volumes, key=lambda each: each.metadata.name)}
         claims = {(each.spec.claim_ref.namespace, each.spec.claim_ref.name) for each in volumes}
         folders: dict[str, Path] = {}
@@ -254,13 +258,13 @@ class Captures:
             await asyncio.sleep(_SWEEP_SECONDS)
 
     async def sweep(self) -> bool:
-        """Remove kept copies that are needless or in the way. Returns whether any went. Raises OSError."""
+        """Remove kept copies that are needless or in the way. Return whether any went. Raises OSError."""
         oldest = self._clock.wall() - _UNUSED_SECONDS
         return await self.drop_kept(lambda name, used: used < oldest or self._is_gone(name))
 
     async def drop_kept(self, is_needless: Callable[[str, float], bool] = lambda *_: True) -> bool:
         """Remove copies that are not in use: the needless ones, by their names and times of last use, and
-        others while the disk is short. Returns whether any went. Raises OSError."""
+        others while the disk is short. Return whether any went. Raises OSError."""
         has_dropped = False
         async with self._dropping:
             for used, home in await in_thread(self._store.staging_copies):
@@ -272,13 +276,13 @@ class Captures:
         return has_dropped
 
     async def give_way(self) -> bool:
-        """Free the disk before a pod is evicted, if need be by ending captures. Returns whether any copy
-        went. Raises OSError."""
+        """Free the disk before a pod is evicted, if need be by ending captures. Return whether any copy went.
+        Raises OSError."""
         was_dropping = self._dropping.locked()
         has_dropped = await self.sweep() or was_dropping
         if not self._in_use or not await in_thread(self._is_short):
             return has_dropped
-        # One at a time: a capture with several copies must be cancelled only once.
+        # Captures are ended one at a time, because one with several copies must be cancelled only once.
         for limit, ended in list(self._in_use.items()):
             if limit in self._in_use and not limit.expired():
                 limit.reschedule(0)
@@ -287,7 +291,7 @@ class Captures:
         return True
 
     async def require_room(self) -> None:
-        """Raises DiskFullError if the disk of the volumes is short even without the kept copies."""
+        """Raise DiskFullError if the disk of the volumes is short even without the kept copies."""
         if await in_thread(self._is_short):
             await self.sweep()
             if await in_thread(self._is_short):

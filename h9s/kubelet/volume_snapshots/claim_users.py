@@ -53,7 +53,8 @@ class FreezeLimitError(RefusedError):
 
 @dataclass
 class Freeze:
-    """`seconds`: from the first pause to the last thaw; known when that is done."""
+    """How long pods were frozen. `seconds` runs from the first pause to the last thaw, and is known when that
+    is done."""
 
     seconds: float = 0.0
 
@@ -63,18 +64,19 @@ class ClaimUsers:
 
     def __init__(self, context: NodeContext, workers: Callable[[], Collection[PodWorker]]) -> None:
         self._context = context
-        #: Workers read this.
+        #: The workers of pods read these holds.
         self.holds: dict[ClaimKey, Hold] = {}
-        #: Has the names of the paused containers.
+        #: This folder has a file for each paused container.
         self._notes = context.data_dir / "paused"
         self._workers = workers
-        #: One for a namespace: a pod with two claims must not be thawed for one while the other is read.
+        #: There is one lock for each namespace: a pod with two claims must not be thawed for one while the
+        #: other is read.
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._leftovers: set[str] = set()
         self._has_leftovers = asyncio.Event()
 
     async def recover(self) -> None:
-        """Thaw what an earlier howbelet has left frozen. To be called before pods are probed."""
+        """Thaw what an earlier howbelet has left frozen. Call this before pods are probed."""
         if self._notes.exists():
             await self._thaw([unquote(note.name) for note in self._notes.iterdir()])
 
@@ -88,8 +90,12 @@ class ClaimUsers:
 
     @asynccontextmanager
     async def frozen(self, claims: Collection[ClaimKey], *, seconds: float | None) -> AsyncIterator[Freeze]:
-        """Within the block, no container of the pods of these claims of one namespace runs. After `seconds`
-        they go on, and it ends with FreezeLimitError. Raises RuntimeFailureError, OSError."""
+        """Freeze the pods of these claims of one namespace, so that none of their containers runs within the
+        block.
+
+        After `seconds` they go on, and the block ends with FreezeLimitError. Raises RuntimeFailureError and
+        OSError.
+        """
         freeze, now = Freeze(), self._context.clock.monotonic
         async with self._held(claims, Hold.FROZEN) as namespace:
             ids = await self._running(claims)
@@ -128,7 +134,7 @@ class ClaimUsers:
 
     @asynccontextmanager
     async def _guarded(self, namespace: str, ids: list[str], seconds: float | None) -> AsyncIterator[float]:
-        """Start a guard for the containers. Gives a moment that is before the start of its timer."""
+        """Start a thaw guard for the containers. Yield a moment that is before the start of its timer."""
         locks = self._context.data_dir / "thaw-guards"
         for folder in (self._notes, locks):
             folder.mkdir(exist_ok=True)
@@ -143,7 +149,7 @@ class ClaimUsers:
             # A guard holds the lock for life, so that none of an earlier freeze can thaw this one.
             with theirs, (locks / namespace).open("wb") as lock:
                 await _acquire(lock)
-                # Not through asyncio, which kills its children when it ends.
+                # The guard is not started through asyncio, which kills its children when it ends.
                 guard = subprocess.Popen(  # noqa: ASYNC220
                     [sys.executable, "-IS", thaw_guard.__file__, json.dumps(order)],
                     stdin=theirs.fileno(),
@@ -151,7 +157,8 @@ class ClaimUsers:
                     start_new_session=True,
                 )
             threading.Thread(target=guard.wait, daemon=True).start()
-            # While it starts, a signal would end it, and it would take the processor from the frozen step.
+            # Wait until the guard is ready. While it starts, a signal would end it, and it would take the
+            # processor from the frozen step.
             if not await _says_ready(ours):
                 guard.kill()
                 raise RuntimeFailureError(_NO_GUARD)
@@ -161,8 +168,8 @@ class ClaimUsers:
 
     @asynccontextmanager
     async def stopped(self, claim: ClaimKey) -> AsyncIterator[None]:
-        """Within the block, the claim's pods have no container that runs, and no sandbox. Raises RefusedError
-        if that would end a pod for good, RuntimeFailureError."""
+        """Stop the claim's pods, so that they have no running container and no sandbox within the block.
+        Raises RefusedError if that would end a pod for good, RuntimeFailureError."""
         async with self._held([claim], Hold.STOPPED):
             for worker in self._users(claim):
                 await self._wait_until_stopped(worker.uid)
@@ -176,7 +183,7 @@ class ClaimUsers:
             await asyncio.sleep(_STOP_CHECK_SECONDS)
 
     def require_restartable(self, claim: ClaimKey) -> None:
-        """Raises RefusedError if a pod uses the claim that may not start again after a stop."""
+        """Raise RefusedError if a pod uses the claim that may not start again after a stop."""
         for worker in self._users(claim):
             pod = self._context.desired.get(worker.uid)
             if pod is None or pod.metadata.HasField("deletion_timestamp") or pods.is_terminal(pod):
@@ -189,7 +196,8 @@ class ClaimUsers:
                 )
 
     def require_no_transfer(self, claim: ClaimKey) -> None:
-        """Raises RefusedError if a pod moves files in or out. It is never stopped, so it could write."""
+        """Raise RefusedError if a pod moves files into or out of the claim. Such a pod is never stopped, so
+        it could write."""
         for pod in filter(None, (self._context.desired.get(worker.uid) for worker in self._workers())):
             is_user = pod.metadata.namespace == claim[0] and claim[1] in storage.claim_names(pod)
             if is_user and is_helper(pod) and not pods.is_terminal(pod):
@@ -200,8 +208,8 @@ class ClaimUsers:
 
     @asynccontextmanager
     async def _held(self, claims: Collection[ClaimKey], hold: Hold) -> AsyncIterator[str]:
-        """Within the block, all workers act on the hold: what they had begun before is done. Gives the
-        namespace."""
+        """Hold the claims for the time of the block, and yield their namespace. Within the block, all workers
+        act on the hold, and what they had begun before is done."""
         (namespace,) = {claim[0] for claim in claims}
         async with self._locks.setdefault(namespace, asyncio.Lock()):
             if hold is Hold.STOPPED:
@@ -229,7 +237,7 @@ class ClaimUsers:
             await self._context.runtime.pause_container(container_id)
 
     async def _thaw(self, ids: Collection[str]) -> None:
-        """Where this fails or is cancelled, `run` takes over."""
+        """Thaw the containers. Where this fails or is cancelled, `run` takes over."""
         waiting = set(ids)
         try:
             await asyncio.gather(*(self._unpause(each, waiting) for each in ids))
@@ -239,7 +247,7 @@ class ClaimUsers:
                 self._has_leftovers.set()
 
     async def _unpause(self, container_id: str, waiting: set[str]) -> None:
-        """Takes the container out of `waiting` if it succeeds."""
+        """Unpause a container, and take it out of `waiting` if that succeeds."""
         try:
             with suppress(GoneError):
                 await self._context.runtime.unpause_container(container_id)
@@ -263,7 +271,8 @@ async def _says_ready(guard: socket.socket) -> bool:
 
 
 def _remove_unused(locks: Path, *, keep: Collection[str]) -> None:
-    """Remove the lock files that no guard holds. `keep`: the namespaces whose file a freeze may have open."""
+    """Remove the lock files that no guard holds. `keep` has the namespaces whose file a freeze may have
+    open."""
     for path in locks.iterdir():
         if path.name not in keep:
             with suppress(BlockingIOError), path.open("wb") as lock:

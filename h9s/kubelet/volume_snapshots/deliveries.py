@@ -22,7 +22,7 @@ class _Slot:
 
 
 class Deliveries:
-    """Keys are the uids of ClaimRestores."""
+    """The restores that wait for the download of their data, by the uids of their ClaimRestores."""
 
     def __init__(self) -> None:
         self._slots: dict[str, _Slot] = {}

@@ -49,16 +49,17 @@ class ReplicatedMounts(Protocol):
     """The replicated volumes of this node. Their files may hang, so the event loop never touches them."""
 
     def mounted(self, name: str, /, *, seconds: float) -> AbstractAsyncContextManager[Path]:
-        """Return the folder that pods get, which stays on this node within the block. Raises H9sError."""
+        """Yield the folder that pods get, which stays on this node within the block. Raises H9sError."""
         ...
 
     def release_pods(self, name: str, /) -> None:
-        """No pod uses the volume any more. Does nothing for a local one."""
+        """Note that no pod uses the volume any more. This does nothing for a local volume."""
         ...
 
 
 def job_of(order: Order) -> tuple[str, str]:
-    """Tells jobs apart. It stays the same when a restore goes from Unpacking to Replacing."""
+    """Return the key that tells jobs apart. It stays the same when a restore goes from Unpacking to
+    Replacing."""
     phase = order.status.phase
     return order.metadata.uid, snapshots.UNPACKING if phase == snapshots.REPLACING else phase
 
@@ -75,7 +76,7 @@ class Jobs:
         replicated: ReplicatedMounts,
         captures: Captures,
     ) -> None:
-        """`objects`: where the node's pods read their volumes."""
+        """Create the object. `objects` is where the node's pods read their volumes."""
         self._objects = objects
         self._replicated = replicated
         self._captures = captures
@@ -156,7 +157,7 @@ class Jobs:
         return taken
 
     async def _pack(self, volume: volumes_pb2.PersistentVolume, archive: Path, label: str) -> float:
-        """Returns for how long the pods were frozen."""
+        """Pack a volume into an archive, and return for how many seconds its pods were frozen."""
         # The pods of a volume that moves are stopped, and a copy would only keep them waiting.
         if snapshots.CLOSED_BY not in volume.metadata.annotations:
             taking = self._captures.taken([volume], freeze_seconds=None, keep=False, for_archive=True)
@@ -203,7 +204,8 @@ class Jobs:
             await in_thread(self._store.add_volume, content, restore.status.volume_name)
             return snapshots.advanced(restore)
         directory = await self._directory(await self._volume(restore, restore.status.volume_name))
-        # Else an earlier howbelet has replaced the content, and pods may have written to it since.
+        # If the inodes are equal, an earlier howbelet has replaced the content, and pods may have written to
+        # it since.
         if _inode(directory) != restore.status.inode:
             claim = restore.metadata.namespace, restore.spec.claim_name
             self._users.require_restartable(claim)
@@ -242,7 +244,8 @@ class Jobs:
                 ) from None
 
     async def _measure(self, restore: ClaimRestore, _work: Path) -> ClaimRestore:
-        """A local volume may hold any amount, whatever its claim requests."""
+        """Measure how large a replicated volume must be for the files. A local volume may hold any amount,
+        whatever its claim requests."""
         self._users.require_restartable((restore.metadata.namespace, restore.spec.claim_name))
         async with self.opened(await self._volume(restore, restore.status.old_volume_name)) as directory:
             needed = replication.volume_bytes(storage.room_for(*await in_thread(archives.measure, directory)))
@@ -304,7 +307,8 @@ class Jobs:
         raise RefusedError("; ".join(problems))
 
     async def _announce_replacement(self, restore: ClaimRestore, content: Path) -> ClaimRestore:
-        """Raises unless the restore is still wanted: one that has failed must not replace anything."""
+        """Report that the content is about to be replaced. Raises an error unless the restore is still
+        wanted, because one that has failed must not replace anything."""
         replacing = snapshots.with_phase(restore, snapshots.REPLACING)
         replacing.status.inode = _inode(content)
         try:
@@ -315,7 +319,8 @@ class Jobs:
         return replacing
 
     async def _volume(self, order: Order, name: str) -> volumes_pb2.PersistentVolume:
-        """Return a volume that must belong to the order's claim."""
+        """Return the volume of this name. Raises RefusedError unless it still belongs to the claim of the
+        snapshot or restore."""
         volume = await self._client.get(volumes_pb2.PersistentVolume, name)
         owner = volume.spec.claim_ref
         if (
@@ -332,7 +337,7 @@ class Jobs:
 
     @asynccontextmanager
     async def opened(self, volume: volumes_pb2.PersistentVolume) -> AsyncIterator[Path]:
-        """The folder that the volume's pods use."""
+        """Yield the folder that the volume's pods use."""
         if replication.is_replicated(volume):
             async with self._replicated.mounted(volume.metadata.name, seconds=_MOUNT_SECONDS) as directory:
                 yield directory

@@ -76,7 +76,7 @@ class VolumeSnapshotManager:
             if task.done():
                 del self._tasks[key]
             elif not task.cancelling():
-                # Only once: a second time would interrupt the thaw.
+                # A task is cancelled only once, because a second time would interrupt the thaw.
                 task.cancel()
         for key in wanted.keys() - self._tasks.keys():
             self._tasks[key] = group.create_task(self._jobs.run(wanted[key]), name=f"snapshot job {key[0]}")
@@ -98,7 +98,8 @@ class VolumeSnapshotManager:
                 self._may_have_garbage.set()
 
     async def _remove_archives(self) -> None:
-        """Those without an object. If it may have gone with a restored backup, they are only set aside."""
+        """Remove the archives that have no object. If the object may have gone with a restored backup, the
+        archive is only set aside."""
         found, revision = self._store.archives(), self._snapshots.revision
         if not (found or self._tasks):
             return
@@ -117,14 +118,16 @@ class VolumeSnapshotManager:
             await asyncio.to_thread(self._store.note_revision, revision)
 
     async def _remove_work(self) -> None:
-        """What a crash has left. That of a job which has begun again goes when the job ends."""
+        """Remove the work directories that a crash has left. That of a job which has begun again goes when
+        the job ends."""
         busy = {uid for (uid, _), task in self._tasks.items() if not task.done()}
         for directory, uid in self._store.work_directories().items():
             if uid not in busy and uid not in self._jobs.pushes.busy:
                 await asyncio.to_thread(remove_tree, directory)
 
     async def _settle_volumes(self) -> None:
-        """A volume is created only in the Commit that ends its restore: if not by then, never."""
+        """Keep or remove the volumes of restores that have ended. A volume's object is created only in the
+        Commit that ends its restore, so one that is missing then never comes."""
         open_restores = (each for each in self._restores.items() if not snapshots.is_over(each))
         expected = set(map(snapshots.new_volume_name, open_restores))
         busy = {uid for (uid, _), task in self._tasks.items() if not task.done()}

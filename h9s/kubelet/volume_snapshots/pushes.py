@@ -26,12 +26,12 @@ from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
 
 logger = logging.getLogger(__name__)
 
-#: In the file system of a replicated volume, beside the folder that pods get.
+#: The work directory in the file system of a replicated volume, beside the folder that pods get.
 _INCOMING = ".h9s-push"
 
 
 class Pushes:
-    """Those of one node. `opened`: gives the folder that a volume's pods use."""
+    """The pushes to the volumes of one node. `opened` gives the folder that a volume's pods use."""
 
     def __init__(
         self,
@@ -45,8 +45,8 @@ class Pushes:
         self.busy: set[str] = set()
 
     async def replace(self, claim: ClaimKey, archive: AsyncIterator[bytes]) -> None:
-        """`archive` has the new content in the folder `TOP`, and must raise if it is cut short. Raises
-        H9sError, OSError."""
+        """Replace the content of a claim. `archive` has the new content in the folder `TOP`, and must raise
+        if it is cut short. Raises H9sError, OSError."""
         volume = await self._volume(claim)
         self._users.require_restartable(claim)
         async with self._opened(volume) as directory, self._work_directory(volume, directory) as work:
@@ -78,8 +78,8 @@ class Pushes:
 
     @asynccontextmanager
     async def _work_directory(self, volume: PersistentVolume, directory: Path) -> AsyncIterator[Path]:
-        """On the volume's file system, where no pod sees it. What a crash leaves of it goes when the howbelet
-        starts, or in a replicated volume with the next push."""
+        """Yield a directory on the volume's file system, where no pod sees it. What a crash leaves of it goes
+        when the howbelet starts, or in a replicated volume with the next push."""
         name = volume.metadata.name
         if name in self.busy:
             raise RefusedError("an earlier push is still finishing: try again")

@@ -41,7 +41,7 @@ from typing import NamedTuple
 from h9s.clock import Clock, SystemClock
 from h9s.files.durable import sync_paths
 
-#: The lines that order a pass. The answer is a line of JSON: an errno, 0 for success, and a message.
+#: The lines that ask for a pass. The answer is a line of JSON: an errno, 0 for success, and a message.
 RUNNING, FROZEN = "running\n", "frozen\n"
 #: The kernel takes no longer path, so it could be saved but not restored.
 LONGEST_PATH_BYTES = 4095
@@ -69,16 +69,16 @@ class Reserve(NamedTuple):
     inodes: int
 
     def is_left(self, folder: Path, more_bytes: int = 0) -> bool:
-        """Return whether it would still be free after writing so much."""
+        """Return whether the reserve would still be free after writing `more_bytes`."""
         disk = os.statvfs(folder)
         return disk.f_bavail * disk.f_frsize - more_bytes >= self.size_bytes and disk.f_favail >= self.inodes
 
 
 class Stager:
-    """Makes one pass. Raises OSError, sqlite3.Error."""
+    """One pass over a staging copy. Its methods raise OSError and sqlite3.Error."""
 
     def __init__(self, source: Path, home: Path, reserve: Reserve, clock: Clock, *, is_frozen: bool) -> None:
-        """`is_frozen`: nothing may change meanwhile, and time is short."""
+        """Prepare the pass. `is_frozen` says that nothing may change meanwhile, and that time is short."""
         self._source, self._home, self._reserve, self._clock = source, home, reserve, clock
         self._boot = Path("/proc/sys/kernel/random/boot_id").read_bytes()
         self._mark, self._content = home / "boot", home / "content"
@@ -104,7 +104,7 @@ class Stager:
         disk = os.statvfs(self._home)
         used = (disk.f_blocks - disk.f_bfree) * disk.f_frsize
         if not (self._content.exists() or self._reserve.is_left(self._home, times * used)):
-            # It fails for files that go meanwhile, and counts the others.
+            # du fails for files that go meanwhile, but still counts the others.
             counted = subprocess.run(["du", "-sk", f"{self._source}/"], capture_output=True, check=False)
             self._require(times * 1024 * int(counted.stdout.partition(b"\t")[0] or 0))
 
@@ -157,7 +157,8 @@ class Stager:
                 self._folder(inner, inner_copy, _joined(path, name) + b"/")
 
     def _link(self, seen: os.stat_result, copy: int, name: str, path: bytes) -> bool:
-        """Link to the name under which this pass has met the file first. False: it is this one."""
+        """Make a hard link to the name under which this pass has first met the file. Return False if that is
+        this name."""
         inode = f"{seen.st_dev}:{seen.st_ino}"
         first = self._index.execute("SELECT path FROM links WHERE inode = ?", (inode,)).fetchone()
         if first is None or stat.S_ISSOCK(seen.st_mode):
@@ -170,7 +171,7 @@ class Stager:
         return True
 
     def _entry(self, source: int, copy: int, name: str, path: bytes) -> _Stamp | None:
-        """Copy anything but a folder. Returns its stamp if that can be relied on."""
+        """Copy anything but a folder. Return its stamp if that can be relied on."""
         _joined(path, name)
         with _Opened(name, os.O_PATH | os.O_NOFOLLOW, source) as handle:
             seen, is_settled = self._settled(handle)
@@ -202,14 +203,15 @@ class Stager:
         return _stamp(seen) if is_settled else None
 
     def _settled(self, handle: int) -> tuple[os.stat_result, bool]:
-        """Return the status, and whether the file has been left alone for long enough."""
+        """Return the file's status, and whether it has been left alone for long enough."""
         now, seen = self._clock.wall(), os.fstat(handle)
         if self._is_frozen or seen.st_dev != self._device:
             return seen, False
         needed = _SETTLE_SECONDS if seen.st_ctime_ns % 10**9 else _COARSE_SETTLE_SECONDS
         left = seen.st_ctime + needed - now
         if 0 < left <= needed and seen.st_size > _LARGE_BYTES and seen.st_ctime < self._began:
-            # Such as the dump of a hook, which would else be read again while the pods are frozen.
+            # Wait for a large file, such as the dump of a hook, which would otherwise be read again while the
+            # pods are frozen.
             time.sleep(left)
             return seen, _stamp(os.fstat(handle)) == _stamp(seen)
         return seen, left <= 0
@@ -247,12 +249,13 @@ class Stager:
                 os.unlink(name, dir_fd=copy)
         except IsADirectoryError:
             _remove_tree(_at(copy, name), copy)
-            # "0" follows "/".
+            # The range has all paths below the folder, because "0" follows "/".
             bounds = [path + os.fsencode(name) + end for end in (b"/", b"0")]
             self._index.execute("DELETE FROM folders WHERE path >= ? AND path < ?", bounds)
 
     def _spend(self, size_bytes: int) -> None:
-        """To be called before anything is written or created."""
+        """Raise OSError if the disk has no room for these bytes; it is checked only now and then. Call this
+        before anything is written or created."""
         self._unchecked_bytes += size_bytes + 4096
         if self._unchecked_bytes > _PIECE_BYTES:
             self._unchecked_bytes = 0
@@ -284,7 +287,8 @@ def remove(home: Path) -> None:
 
 
 def _remove_tree(path: str, *descriptors: int) -> None:
-    """With programs, so that the caller needs no memory for it. Only root can empty a read-only folder."""
+    """Remove a tree with other programs, so that the caller needs no memory for it. Only root can empty a
+    read-only folder, so others change the modes first."""
 
     def run(*command: str) -> subprocess.CompletedProcess[bytes]:
         return subprocess.run([*command, "--", path], capture_output=True, pass_fds=descriptors, check=False)
@@ -343,7 +347,8 @@ def _clone(file: int, target: int) -> bool:
 
 
 def _working_write_back(scratch: int) -> Callable[[int], bool]:
-    """Tries out what makes the next write through mmap set a file's times. On tmpfs, nothing does."""
+    """Return a function that makes the next write through mmap set a file's times, found by trying. On tmpfs,
+    none does."""
 
     def pages(file: int) -> bool:
         return not _LIBC.sync_file_range(file, ctypes.c_int64(0), ctypes.c_int64(0), _WRITE_AND_WAIT)
@@ -369,7 +374,7 @@ def _no_write_back(_: int) -> bool:
 
 
 def _extended_attributes(file: int | str, *, is_open: bool = True) -> dict[str, bytes]:
-    """ACLs are among them."""
+    """Return the extended attributes of a file, which include its ACLs."""
     found = {}
     try:
         names = os.listxattr(file, follow_symlinks=is_open)
@@ -381,14 +386,15 @@ def _extended_attributes(file: int | str, *, is_open: bool = True) -> dict[str, 
         try:
             found[name] = os.getxattr(file, name, follow_symlinks=is_open)
         except OSError as error:
-            # Else a pod has just removed it.
+            # ENODATA means that a pod has just removed the attribute.
             if error.errno != errno.ENODATA:
                 raise
     return found
 
 
 def _copy_attributes(source: int | str, copy: int | str, seen: os.stat_result) -> None:
-    """Only those that differ. The owner comes first: a new one clears capabilities and setuid bits."""
+    """Copy the owner, mode, extended attributes and times, as far as they differ. The owner comes first,
+    because a new one clears capabilities and setuid bits."""
     is_open = isinstance(copy, int)
     there = os.stat(copy, follow_symlinks=is_open)
     has_other_owner = (there.st_uid, there.st_gid) != (seen.st_uid, seen.st_gid)
@@ -398,7 +404,7 @@ def _copy_attributes(source: int | str, copy: int | str, seen: os.stat_result) -
     if wanted != found:
         for name in found.keys() - wanted.keys():
             os.removexattr(copy, name, follow_symlinks=is_open)
-        # An ACL last, since it may take away the right to write the others.
+        # An ACL is set last, since it may take away the right to write the others.
         for name, value in sorted(wanted.items() - found.items(), reverse=True):
             os.setxattr(copy, name, value, follow_symlinks=is_open)
     if (has_other_owner or wanted != found or there.st_mode != seen.st_mode) and not stat.S_ISLNK(
@@ -415,8 +421,9 @@ def main(source: Path, home: Path, reserve: Reserve, archives: int) -> None:
     def answer(*, is_frozen: bool) -> None:
         result = errno.EIO, "the copy has failed: see the howbelet's log"
         try:
-            # Of this thread alone, for the disk too. Only root could raise it again. Somebody waits for an
-            # archive, which on a busy machine would take many times as long.
+            # This lowers the priority of this thread alone, also for the disk. Only root could raise it
+            # again. It stays if somebody waits for an archive, which on a busy machine would take many times
+            # as long.
             os.nice(0 if is_frozen or archives else _NICENESS)
             stager = Stager(source, home, reserve, SystemClock(), is_frozen=is_frozen)
             stager.require_room(archives)
@@ -436,7 +443,7 @@ def main(source: Path, home: Path, reserve: Reserve, archives: int) -> None:
     # Each level of folders takes two frames and two descriptors.
     sys.setrecursionlimit(2 * LONGEST_PATH_BYTES)
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    # That of a killed howbelet may still be in a system call.
+    # The process of a killed howbelet may still be in a system call on this copy.
     fcntl.flock(os.open(home, _DIRECTORY), fcntl.LOCK_EX)
     for line in sys.stdin:
         threading.Thread(target=answer, kwargs={"is_frozen": line == FROZEN}, daemon=True).start()

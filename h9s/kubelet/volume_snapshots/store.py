@@ -28,7 +28,8 @@ _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 
 class VolumeSnapshotStore:
-    """`root`: the directory of the node's volumes. Nothing is created before it is needed."""
+    """The files of snapshots on one node. `root` is the directory of the node's volumes. Nothing is created
+    before it is needed."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -57,7 +58,7 @@ class VolumeSnapshotStore:
         return moved
 
     def noted_revision(self) -> int | None:
-        """Return the last of `note_revision`; None if it is missing or damaged."""
+        """Return what `note_revision` has last stored, or None if that is missing or damaged."""
         try:
             return int((self._own / "revision").read_bytes())
         except (FileNotFoundError, ValueError):
@@ -69,8 +70,8 @@ class VolumeSnapshotStore:
             file.write(b"%d" % revision)
 
     def new_work_directory(self, uid: str) -> Path:
-        """Return an empty directory. A tar that has outlived its howbelet may still write to an earlier
-        one."""
+        """Create and return a new, empty directory. A tar that has outlived its howbelet may still write to
+        an earlier one."""
         return Path(tempfile.mkdtemp(prefix=f"{uid}.", dir=self._folder("work")))
 
     def make_scratch(self) -> Path:
@@ -78,7 +79,7 @@ class VolumeSnapshotStore:
         return self._folder(self.scratch.name)
 
     def work_directories(self) -> dict[Path, str]:
-        """Return all of them, each with its uid."""
+        """Return all work directories, each with its uid."""
         return {path: path.stem for path in self._list("work")}
 
     def staging_copy(self, name: str) -> Path:
@@ -88,7 +89,8 @@ class VolumeSnapshotStore:
         return home
 
     def staging_copies(self) -> list[tuple[float, Path]]:
-        """Their directories with the times of their last passes, the oldest first."""
+        """Return the directories of all staging copies with the times of their last passes, the oldest
+        first."""
         found = []
         for home in self._list("staging"):
             with suppress(FileNotFoundError):

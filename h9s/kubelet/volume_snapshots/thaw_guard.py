@@ -1,4 +1,5 @@
-"""Thaws containers in place of a howbelet that has died or hangs. Standalone: one starts with each freeze.
+"""Thaws containers in place of a howbelet that has died or hangs. It imports nothing of h9s, since one starts
+with each freeze.
 
 Its argument is JSON: the seconds after which it acts (or null), the notes of the paused containers, and the
 command that thaws them. Its input is a socket: it sends a byte when it is ready, and the answer starts its

@@ -52,20 +52,20 @@ class SnapshotsServer(snapshots_pb2_grpc.SnapshotsServicer):
     def __init__(
         self, client: Client, store: VolumeSnapshotStore, *, node_name: str, is_secure: bool
     ) -> None:
-        """`is_secure`: the port has TLS, so that callers are known."""
+        """Create the service. With `is_secure`, the port has TLS, so that callers are known."""
         self._client = client
         self._store = store
         self._node_name = node_name
         self._is_secure = is_secure
 
     def add_to(self, server: grpc.aio.Server) -> None:
-        """Serve on this server."""
+        """Add this service to the gRPC server."""
         snapshots_pb2_grpc.add_SnapshotsServicer_to_server(self, server)
 
     async def FetchSnapshot(  # type: ignore[override]  # grpc.aio also takes coroutines that write
         self, request: FetchSnapshotRequest, context: Context
     ) -> None:
-        """Stream an archive to a node that the API has ordered to get it."""
+        """Stream an archive to a node that the API has told to get it."""
         try:
             caller = calling_node(context) if self._is_secure else None
             snapshot = await self._client.get(ClaimSnapshot, request.name, request.namespace)

@@ -21,15 +21,18 @@ _DIRECTORY_MODE = 0o755
 
 
 def write_payload(volume: Path, payload: Payload, *, group: int | None = None) -> bool:
-    """Make the directory show exactly these files. Returns whether that changed anything. `group`: its
-    members may read all files, whatever their modes. The parent directory exists. Raises OSError."""
+    """Make the directory show exactly these files, and return whether that changed anything.
+
+    The members of `group` may read all files, whatever their modes. The parent directory must exist. Raises
+    OSError.
+    """
     volume.mkdir(exist_ok=True, mode=_DIRECTORY_MODE)
     _own_directory(volume, group)
     wanted = {path: _for_group(file, group) for path, file in payload.items()}
     current = _current(volume)
     entries = {path.partition("/")[0] for path in wanted}
     if current is not None and _holds(current, wanted, group):
-        # They are missing if the last update was interrupted.
+        # The links are missing if the last update was interrupted.
         _link_entries(volume, entries)
         return False
     fresh = volume / _next_name(current)

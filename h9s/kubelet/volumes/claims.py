@@ -27,8 +27,11 @@ _CLAIMED_MODE = 0o777
 
 @dataclass(frozen=True)
 class ClaimedPath:
-    """`may_change_owner`: whether the pod's fsGroup applies. `export`: what has to be mounted, in place of a
-    path. `is_provisioned`: the howbelet has made the directory."""
+    """Where the volume of a claim is.
+
+    `may_change_owner` says whether the pod's fsGroup applies. `export` is what has to be mounted, in place of
+    a path. `is_provisioned` says that the howbelet has made the directory.
+    """
 
     path: str
     may_change_owner: bool
@@ -38,7 +41,8 @@ class ClaimedPath:
 
 
 class ReplicatedVolumes(Protocol):
-    """Implemented by `h9s.kubelet.replication.manager.ReplicationManager`."""
+    """The replicated volumes of this node. `h9s.kubelet.replication.manager.ReplicationManager` implements
+    it."""
 
     async def acquire(self, volume: str, user: str) -> Path: ...
 
@@ -60,8 +64,8 @@ async def claimed_path(
     volume: volumes_pb2.Volume,
     replicated: ReplicatedVolumes | None = None,
 ) -> ClaimedPath:
-    """Return the path of the claim's volume; created if need be. Raises VolumeError if the claim is not
-    bound, or its volume cannot be used on this node."""
+    """Return the path of the claim's volume, which is created if need be. Raises VolumeError if the claim is
+    not bound, or its volume cannot be used on this node."""
     name = claim_name(pod, volume)
     claim = await _read(objects, volumes_pb2.PersistentVolumeClaim, pod.metadata.namespace, name, pod)
     if volume.HasField("ephemeral") and not is_controlled_by(claim, pod):
@@ -94,8 +98,8 @@ async def claimed_path(
 
 
 async def require_open_folders(objects: ObjectReader, pod: core_pb2.Pod) -> None:
-    """Raises VolumeError if a host folder of the pod is being adopted, or has been. What the pod wrote there
-    would be lost."""
+    """Raise VolumeError if a host folder of the pod is being moved into a volume, or has been. What the pod
+    wrote there would be lost."""
     for claim, found in await _ties(objects, pod):
         if (
             host_folders.is_adopted(claim)

@@ -22,7 +22,7 @@ _STEP = 8 << 20
 
 
 class EmptyDirs:
-    """Those of one node, in <folder>/<pod uid>/volumes/<name>."""
+    """The emptyDir volumes of one node, in <folder>/<pod uid>/volumes/<name>."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -30,7 +30,7 @@ class EmptyDirs:
         self.room: int | None = None
 
     def tmpfs_size(self, pod: core_pb2.Pod, volume: volumes_pb2.Volume, *, used: int = 0) -> int:
-        """Return the size that the volume should have; 0: the kernel's default. Raises InvalidError."""
+        """Return the size that the volume should have, or 0 for the kernel's default. Raises InvalidError."""
         limits = [
             each.resources.limits.get("memory") for each in (*pod.spec.init_containers, *pod.spec.containers)
         ]
@@ -71,7 +71,8 @@ class EmptyDirs:
         return sum(each.used_bytes for each in found if each is not None)
 
     def disk_use(self, pod: core_pb2.Pod) -> dict[str, DiskUse]:
-        """Of the others, by name. Blocks."""
+        """Return the disk use of the pod's emptyDir volumes that are not in memory, by name. The call
+        blocks."""
         return {
             name: directories.disk_use([path]) for name, path, is_tmpfs in self._volumes(pod) if not is_tmpfs
         }
@@ -83,5 +84,5 @@ class EmptyDirs:
                 yield volume.name, path, volume.empty_dir.medium == "Memory" and os.path.ismount(path)
 
     def path(self, pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> Path:
-        """Return where one of them is."""
+        """Return the folder of one of the pod's emptyDir volumes."""
         return self._folder / pod.metadata.uid / "volumes" / volume.name

@@ -17,8 +17,9 @@ _FILE_BITS, _DIRECTORY_BITS = 0o660, 0o770 | _SET_GID
 
 
 def set_group_ownership(volume: Path, group: int, *, policy: str = "Always") -> None:
-    """Give everything in the volume to the group, with write permission; new files inherit the group.
-    `policy` OnRootMismatch: only if the volume's root does not have the group yet. Raises OSError."""
+    """Give everything in the volume to the group, with write permission; new files inherit the group. With
+    the `policy` OnRootMismatch, do that only if the volume's root does not have the group yet. Raises
+    OSError."""
     root = os.path.realpath(volume)
     known = os.stat(root)
     is_done = known.st_gid == group and known.st_mode & _DIRECTORY_BITS == _DIRECTORY_BITS

@@ -40,5 +40,5 @@ def _make(path: str, kind: str, mode: int) -> None:
         Path(path).touch(mode=0o644)
     elif kind in ("", "DirectoryOrCreate"):
         os.makedirs(path, exist_ok=True)
-        # Whatever this process's umask is.
+        # The mode must not depend on this process's umask.
         os.chmod(path, mode)

@@ -23,7 +23,7 @@ from h9s.kubelet.kernel.remove_tree import remove_tree
 
 logger = logging.getLogger(__name__)
 
-#: As the provisioners of Kubernetes make them: whoever the container runs as can write.
+#: The mode that the provisioners of Kubernetes give, so that whoever the container runs as can write.
 _MODE = 0o777
 _RETRY_SECONDS = 5.0
 
@@ -50,8 +50,8 @@ def ensure(volume: volumes_pb2.PersistentVolume) -> None:
 
 
 def directory_to_read(volume: volumes_pb2.PersistentVolume, root: Path) -> Path:
-    """Return the directory of a local volume, or a stack's host folder. Blocks; raises InvalidError,
-    OSError."""
+    """Return the directory of a local volume, or a stack's host folder. The call blocks, and raises
+    InvalidError and OSError."""
     if not host_folders.is_folder(volume):
         directory = directory_of(volume, root)
         ensure(volume)

@@ -41,7 +41,8 @@ _FRESH_SECONDS = 10.0
 
 @dataclass(frozen=True)
 class Export:
-    """What is mounted. `source`: `server:/path` for NFS, `//server/share` for SMB."""
+    """An NFS export or SMB share to mount. `source` is `server:/path` for NFS, and `//server/share` for
+    SMB."""
 
     source: str
     read_only: bool = False
@@ -66,7 +67,7 @@ class Source(NamedTuple):
 
 
 def mount_command(export: Export, target: Path) -> list[str]:
-    """Return the command line that mounts an export. Pure."""
+    """Return the command line that mounts an export."""
     given = [option.strip() for text in export.options for option in text.split(",")]
     # With bg, mount reports success without having mounted anything.
     options = [option for option in given if option not in ("", "bg")]
@@ -79,8 +80,7 @@ def mount_command(export: Export, target: Path) -> list[str]:
 
 
 def explain(errors: str, *, has_program: bool) -> str:
-    """Return why `mount` has failed, from its messages. `has_program`: whether mount.nfs is installed.
-    Pure."""
+    """Return why `mount` has failed, from its messages. `has_program` says whether mount.nfs is installed."""
     said = " ".join(errors.split())
     causes = []
     if _NO_FILE_SYSTEM.search(said):
@@ -105,13 +105,14 @@ class NfsMounts:
         timeout_seconds: float = 2.0,
         limit_seconds: float = 60.0,
     ) -> None:
-        """Callers wait for `timeout_seconds`; if a pod's mounts take longer, `on_change` is called with its
-        uid when they end. A child process is killed after `limit_seconds`."""
+        """Create the object. Callers wait for `timeout_seconds`; if a pod's mounts take longer, `on_change`
+        is called with its uid when they end. A child process is killed after `limit_seconds`."""
         self._folder = folder.resolve()
         self._on_change = on_change
         self._timeout = timeout_seconds
         self._limit = limit_seconds
-        #: By uid, container and what it uses; until the container has got the result.
+        #: The attempts, by uid, container and what it uses. Each is kept until the container has got its
+        #: result.
         self._attempts: dict[tuple[str, str, tuple[Use, ...]], asyncio.Task[dict[int, Source]]] = {}
         self._removals: dict[str, asyncio.Task[None]] = {}
         #: The containers of a pod share its mounts.
@@ -146,8 +147,8 @@ class NfsMounts:
         self, uid: str, container: str, exports: Mapping[str, Export], uses: tuple[Use, ...]
     ) -> dict[int, Source]:
         """Mount the pod's `exports`, by volume, and check that the servers of this container answer: a
-        runtime would hang too. Returns the source of each use, by its number. Raises VolumeError, also if
-        the work still goes on."""
+        runtime would hang too. Return the source of each use, by its number. Raises VolumeError, also if the
+        work still goes on."""
         key = uid, container, uses
         attempt = self._attempts.get(key)
         if attempt is None:
@@ -164,7 +165,7 @@ class NfsMounts:
         return attempt.result()
 
     async def remove(self, uid: str) -> bool:
-        """Unmount the pod's volumes. Returns whether that is done; if not, `uids` still lists the pod."""
+        """Unmount the pod's volumes. Return whether that is done; if not, `uids` still lists the pod."""
         attempts = [self._attempts.pop(key) for key in list(self._attempts) if key[0] == uid]
         if not attempts and not (self._folder / uid).exists():
             return True

@@ -19,12 +19,13 @@ from h9s.kubelet.volumes import smb_mount
 
 
 def check(volume: Path, sub_path: str, target: Path) -> bool:
-    """Return whether the container gets a directory. Raises OSError, ContainerConfigError."""
+    """Ask the volume's server, bind-mount the subPath if there is one, and return whether the container gets
+    a directory. Raises OSError and ContainerConfigError."""
     # The kernel answers stat(2) from its cache, but never this.
     os.statvfs(volume)
     if not sub_path:
         return True
-    # Imported late: it takes longer than all the rest.
+    # This is imported late, because it takes longer than all the rest.
     from h9s.kubelet.volumes import sub_paths
 
     sub_paths.unpin(target)
@@ -39,7 +40,8 @@ def check(volume: Path, sub_path: str, target: Path) -> bool:
 
 
 def remove(folder: Path) -> None:
-    """Raises OSError. Never descends into a mount point, so it cannot delete a file of a server."""
+    """Unmount everything in a folder, and remove it. This never descends into a mount point, so it cannot
+    delete a file of a server. Raises OSError."""
     for mounted in linux_mounts.mounts_below(folder):
         linux_mounts.unmount(mounted)
     for entry in folder.iterdir():
@@ -51,7 +53,7 @@ def remove(folder: Path) -> None:
 
 
 def main(action: str, *words: str) -> int:
-    """Returns the exit code."""
+    """Carry out an action, and return the exit code."""
     try:
         if action == "remove":
             remove(Path(words[0]))

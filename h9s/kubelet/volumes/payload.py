@@ -1,4 +1,4 @@
-"""Computes the files of configMap, secret, downwardAPI and projected volumes. Pure."""
+"""Computes the files of configMap, secret, downwardAPI and projected volumes. The functions are pure."""
 
 from __future__ import annotations
 
@@ -18,14 +18,15 @@ _DEFAULT_MODE, _PRIVATE_MODE = 0o644, 0o600
 
 @dataclass(frozen=True)
 class File:
-    """`mode`: the permission bits. `user`: the owner; None: the howbelet's user."""
+    """One file of a volume. `mode` has the permission bits. `user` is the owner, or None for the howbelet's
+    user."""
 
     content: bytes
     mode: int = _DEFAULT_MODE
     user: int | None = None
 
 
-#: By path below the volume; no path leads through another.
+#: The files of a volume, by their paths below it. No path leads through another.
 Payload: TypeAlias = Mapping[str, File]
 
 _KeySource: TypeAlias = (
@@ -60,7 +61,7 @@ class _Owner:
         content: bytes,
         entry: volumes_pb2.KeyToPath | volumes_pb2.DownwardAPIVolumeFile | None = None,
     ) -> File:
-        """Return a file with the mode and owner of its entry, else the defaults."""
+        """Return a file with the mode and owner of its entry, or else with the defaults."""
         if entry is None:
             return File(content, self.mode, self.user)
         mode = entry.mode if entry.HasField("mode") else self.mode
@@ -97,9 +98,11 @@ def payload(
     *,
     may_chown: bool = True,
 ) -> Payload:
-    """Return all files of the volume, but tokens that `referenced` lacks. Raises VolumeError if something
-    else is missing that is not optional. `may_chown`: whether tokens can be given to the pod's user or
-    group."""
+    """Return all files of the volume, except tokens that `referenced` lacks. `may_chown` says whether tokens
+    can be given to the pod's user or group.
+
+    Raises VolumeError if something else is missing that is not optional.
+    """
     try:
         if volume.HasField("config_map"):
             source = volume.config_map
@@ -132,7 +135,7 @@ def _spec_of(token: volumes_pb2.ServiceAccountTokenProjection) -> TokenSpec:
 def _token_file(
     content: bytes, token: volumes_pb2.ServiceAccountTokenProjection, pod: core_pb2.Pod, owner: _Owner
 ) -> File:
-    """Only for the pod's user or fsGroup, if it has one."""
+    """Return the file of a token. Only the pod's user or fsGroup may read it, if the pod has one."""
     named = token.user if token.HasField("user") else owner.user
     user = _common_user(pod) if named is None else named
     is_private = user is not None or pod.spec.security_context.HasField("fs_group")
@@ -140,7 +143,7 @@ def _token_file(
 
 
 def _common_user(pod: core_pb2.Pod) -> int | None:
-    """Return the runAsUser of all containers; None unless they have the same."""
+    """Return the runAsUser of the pod's containers, or None unless all have the same."""
     context = pod.spec.security_context
     default = context.run_as_user if context.HasField("run_as_user") else None
     contexts = (each.security_context for each in (*pod.spec.init_containers, *pod.spec.containers))

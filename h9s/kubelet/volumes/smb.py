@@ -1,4 +1,4 @@
-"""What a node mounts for a pod's SMB volume. Pure."""
+"""What a node mounts for a pod's SMB volume. The functions are pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from h9s.kubelet.volumes.nfs import Export
 
 
 def smb_export(volume: volumes_pb2.Volume, secrets: Mapping[str, config_pb2.Secret]) -> Export:
-    """Raises VolumeError if the volume's Secret is missing or cannot be used."""
+    """Return the share and the login of an SMB volume. Raises VolumeError if the volume's Secret is missing
+    or cannot be used."""
     share, login = smb.share_of(volume), {"username": b""}
     if share.secret:
         if share.secret not in secrets:

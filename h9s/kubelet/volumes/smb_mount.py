@@ -52,7 +52,7 @@ class Request(NamedTuple):
 
 
 def request_for(source: str, options: Iterable[str]) -> Request:
-    """Sort out the options of a share. Of two that contradict each other, the later counts. Pure."""
+    """Sort out the options of a share. Of two that contradict each other, the later counts."""
     server, flags, rest = source.split("/")[2].strip("[]"), 0, []
     for option in options:
         if names := next((each for each in _FLAGS if option in each), None):
@@ -68,7 +68,7 @@ def request_for(source: str, options: Iterable[str]) -> Request:
 
 
 def mount(source: str, target: str, *options: str, login: str) -> None:
-    """`login`: the options with the user and the password. Raises H9sError."""
+    """Mount a share. `login` has the options with the user and the password. Raises H9sError."""
     server, flags, rest = request_for(source, options)
     try:
         # The kernel resolves no names. IPv4 comes first in this order.

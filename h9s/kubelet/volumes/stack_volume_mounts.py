@@ -29,7 +29,8 @@ def without_volume(container: core_pb2.Container, image_volumes: Sequence[str]) 
 def with_image_volumes(
     pod: core_pb2.Pod, container: core_pb2.Container, image_volumes: Sequence[str]
 ) -> tuple[core_pb2.Pod, core_pb2.Container]:
-    """Both with mounts for the image's VOLUMEs, if the pod keeps them. Raises NeedsClaimError."""
+    """Return the pod and the container with mounts for the image's VOLUMEs, if the pod keeps them. Raises
+    NeedsClaimError."""
     claim = pod.metadata.annotations.get(stack_volumes.IMAGE_VOLUMES)
     paths = without_volume(container, image_volumes)
     # A container for debugging is no part of the service, and must not get its pod replaced.
@@ -53,7 +54,8 @@ def with_image_volumes(
 
 
 def lenders(pod: core_pb2.Pod, container: str) -> Iterator[tuple[str, str, bool]]:
-    """Whose unnamed volumes the container gets: the pod's volume, the other container, and if read-only."""
+    """Yield whose unnamed volumes the container gets: the pod's volume, the other container, and whether it
+    is read-only."""
     text = stack_labels.container_annotation(pod.metadata.annotations, stack_volumes.VOLUMES_FROM, container)
     for line in text.splitlines():
         claim, _, other = line.removesuffix(":ro").partition("/")
@@ -64,8 +66,8 @@ def lenders(pod: core_pb2.Pod, container: str) -> Iterator[tuple[str, str, bool]
 def with_lent_volumes(
     pod: core_pb2.Pod, container: core_pb2.Container, places: Mapping[str, Path]
 ) -> core_pb2.Container:
-    """Return the container with mounts for what its `lenders` have. `places`: of the pod's volumes on this
-    machine. Raises VolumeError."""
+    """Return the container with mounts for what its `lenders` have. `places` has the paths of the pod's
+    volumes on this machine. Raises VolumeError."""
     container = copy.deepcopy(container)
     own = stack_volumes.volume_of_claim(
         pod.spec, pod.metadata.annotations.get(stack_volumes.IMAGE_VOLUMES, "")

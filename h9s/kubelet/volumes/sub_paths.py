@@ -19,9 +19,12 @@ from h9s.kubelet.runtime.configs import Mount
 
 
 def open_sub_path(volume: Path, sub_path: str, *, create: bool) -> int | None:
-    """Return a descriptor (O_PATH) of the file at `sub_path`; links are followed only within the volume. The
-    caller closes it. `create`: create missing directories; else None means that nothing is there. Raises
-    ContainerConfigError, OSError."""
+    """Return a descriptor (O_PATH) of the file at `sub_path`, which the caller closes. Links are followed
+    only within the volume.
+
+    With `create`, missing directories are created. Otherwise None is returned if nothing is there. Raises
+    ContainerConfigError and OSError.
+    """
     if sub_path.startswith("/") or ".." in sub_path.split("/"):
         raise ContainerConfigError(f"subPath {sub_path!r} points outside its volume")
     root = Path(os.path.realpath(volume))
@@ -39,8 +42,8 @@ def open_sub_path(volume: Path, sub_path: str, *, create: bool) -> int | None:
 
 
 def _step(parent: int, name: str, mode: int | None) -> int:
-    """Open `name` in `parent`, which is closed; `name` must not be a link. `mode`: create a missing
-    directory with it."""
+    """Open `name` in `parent`, and close `parent`. `name` must not be a link. With `mode`, a missing
+    directory is created."""
     try:
         try:
             child = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent)
@@ -95,8 +98,8 @@ class MountPoint:
 def missing_below(
     outer: Mount, mounts: Iterable[Mount], *, termination_log: str = ""
 ) -> Iterable[MountPoint]:
-    """Yield the mount points that are needed directly below `outer`. Runtimes cannot create them in volumes
-    that are mounted read-only."""
+    """Yield yield the mount points that are needed directly below `outer`. Runtimes cannot create them in
+    volumes that are mounted read-only."""
     inner = {
         str(PurePosixPath(path)): False for path in (*_FILES_OF_RUNTIMES, termination_log or _TERMINATION_LOG)
     }

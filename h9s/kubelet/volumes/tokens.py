@@ -45,14 +45,14 @@ class TokenReader(Protocol):
         ...
 
     def release(self, uid: str) -> None:
-        """This pod needs no token any more."""
+        """Stop renewing the tokens of a pod that needs them no more."""
         ...
 
 
 @dataclass
 class _Token:
-    """`value`: b"" if there is none yet; then `error` says why. The next request is due `wait_seconds` after
-    `asked_at`, or when the cluster's authorities are no longer `ca`."""
+    """One token of a pod. `value` is empty if there is none yet, and then `error` says why. The next request
+    is due `wait_seconds` after `asked_at`, or when the cluster's authorities are no longer `ca`."""
 
     pod: core_pb2.Pod
     spec: TokenSpec
@@ -64,10 +64,11 @@ class _Token:
 
 
 class ServiceAccountTokens:
-    """Implements `TokenReader`. Renews nothing before `run`."""
+    """The `TokenReader` that asks the apiservers. It renews nothing before `run`."""
 
     def __init__(self, client: Client, *, on_change: Callable[[str], None]) -> None:
-        """`on_change` is called with the uid of a pod that has a new token, or gets other authorities."""
+        """Create the object. `on_change` is called with the uid of a pod that has a new token, or gets other
+        authorities."""
         self._client = client
         self._on_change = on_change
         self._tokens: dict[str, dict[TokenSpec, _Token]] = {}
@@ -102,7 +103,7 @@ class ServiceAccountTokens:
                 known_ca = ca
                 for uid in self._tokens:
                     self._on_change(uid)
-            # By the wall clock, which goes on while the machine sleeps, and may be set back.
+            # This goes by the wall clock, which goes on while the machine sleeps, and may be set back.
             due = [
                 token
                 for of_pod in self._tokens.values()
@@ -150,7 +151,8 @@ class ServiceAccountTokens:
 
 
 def _has_expired(token: bytes, now: float) -> bool:
-    """By what the JWT says of itself. One that cannot be read is replaced by the next renewal."""
+    """Return whether a token has expired, by what the JWT says of itself. One that cannot be read is replaced
+    by the next renewal."""
     try:
         claims = json.loads(base64.urlsafe_b64decode(token.split(b".")[1] + b"=="))
         return bool(claims["exp"] <= now)

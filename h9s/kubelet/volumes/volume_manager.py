@@ -49,9 +49,12 @@ _PROPAGATION = {"HostToContainer": "rslave", "Bidirectional": "rshared"}
 
 @dataclass(frozen=True)
 class VolumePath:
-    """Where a volume is on this host. `read_only`: for all containers. `is_ours`: only the howbelet writes
-    it. `is_of_pod`: it was created for the pod, and is removed with it. `export`: what
-    `mount_nfs` mounts there. `is_provisioned`: the howbelet has made it for a claim."""
+    """Where a volume is on this host.
+
+    `read_only` holds for all containers. `is_ours` says that only the howbelet writes it, and `is_of_pod`
+    that it was created for the pod, and is removed with it. `export` is what `mount_nfs` mounts there.
+    `is_provisioned` says that the howbelet has made it for a claim.
+    """
 
     path: Path
     read_only: bool = False
@@ -72,7 +75,8 @@ class VolumeManager:
         nfs: NfsMounts | None = None,
         replicated: ReplicatedVolumes | None = None,
     ) -> None:
-        """`may_mount`: whether this process may mount file systems; if not, Secrets are kept on disk."""
+        """Create the manager. `may_mount` says whether this process may mount file systems. If not, Secrets
+        are kept on disk."""
         self._folder = folder / "volumes"
         self._memory = folder / "memory"
         self.may_mount = may_mount
@@ -99,7 +103,7 @@ class VolumeManager:
     async def mount_volumes(
         self, pod: core_pb2.Pod, objects: ObjectReader, referenced: Referenced, allocatable: Allocatable
     ) -> dict[str, VolumePath]:
-        """Create or mount every volume that a container of the pod uses, with its current content. Returns
+        """Create or mount every volume that a container of the pod uses, with its current content. Return
         their paths by name. Raises VolumeError."""
         await require_open_folders(objects, pod)
         volume_paths = {}
@@ -127,7 +131,7 @@ class VolumeManager:
         referenced: Referenced,
         allocatable: Allocatable,
     ) -> list[VolumeError]:
-        """Update those of the volumes that show API objects. Returns the errors; a volume with an error stays
+        """Update those of the volumes that show API objects. Return the errors; a volume with an error stays
         unchanged."""
         problems = []
         for volume in filter(payload.shows_objects, volumes):
@@ -146,8 +150,8 @@ class VolumeManager:
         volume_paths: Mapping[str, VolumePath],
         env: Mapping[str, str],
     ) -> Mapping[int, Source]:
-        """Mount the pod's NFS and SMB volumes. Returns the sources of the container's mounts of them, by
-        position. May overlap with other calls. Raises VolumeError, ContainerConfigError."""
+        """Mount the pod's NFS and SMB volumes. Return the sources of the container's mounts of them, by
+        position. This call may overlap with other calls. Raises VolumeError, ContainerConfigError."""
         exports = {name: place.export for name, place in volume_paths.items() if place.export is not None}
         uses = tuple(
             Use(number, wanted.name, sub_path_of(wanted, env))
@@ -164,14 +168,14 @@ class VolumeManager:
         env: Mapping[str, str],
         nfs_sources: Mapping[int, Source] = MappingProxyType({}),
     ) -> tuple[Mount, ...]:
-        """Return the container's mounts. `nfs_sources`: from `mount_nfs`. Raises ContainerConfigError for an
-        invalid subPath."""
+        """Return the container's mounts. `nfs_sources` comes from `mount_nfs`. Raises ContainerConfigError
+        for an invalid subPath."""
         if not container.volume_mounts:
             return ()
         return await asyncio.to_thread(self._mounts, pod, container, volume_paths, env, nfs_sources)
 
     async def remove(self, uid: str) -> bool:
-        """Remove everything of that pod. Returns whether that succeeded; if not, `uids` still lists the
+        """Remove everything of that pod. Return whether that succeeded; if not, `uids` still lists the
         pod."""
         self._given = {key for key in self._given if key[0] != uid}
         self._written.pop(uid, None)
@@ -207,7 +211,7 @@ class VolumeManager:
         return path
 
     def stored_token(self, uid: str, volume: str, path: str) -> bytes:
-        """Return the token that a volume has now; b"" if there is none."""
+        """Return the token that a volume has now, or b"" if there is none."""
         folder = self._memory / uid if self.may_mount else self._folder / uid / "volumes"
         try:
             return (folder / volume / path).read_bytes()
@@ -271,7 +275,7 @@ class VolumeManager:
             linux_mounts.mount_tmpfs(path, size_bytes=self.empty_dirs.tmpfs_size(pod, volume))
             is_new = True
         if is_new:
-            # Whatever this process's umask is.
+            # The mode must not depend on this process's umask.
             path.chmod(source.mode if source.HasField("mode") else _EMPTY_DIR_MODE)
             _apply_fs_group(pod, path)
         return path
@@ -418,8 +422,8 @@ def used_volumes(pod: core_pb2.Pod) -> list[volumes_pb2.Volume]:
 
 
 def sub_path_of(mount: volumes_pb2.VolumeMount, env: Mapping[str, str]) -> str:
-    """Return the mount's subPath, "" for the whole volume. Raises ContainerConfigError if subPathExpr refers
-    to a variable that the container does not have."""
+    """Return the mount's subPath, or "" for the whole volume. Raises ContainerConfigError if subPathExpr
+    refers to a variable that the container does not have."""
     if not mount.sub_path_expr:
         return mount.sub_path
     missing = [name for name in names_in(mount.sub_path_expr) if name not in env]
@@ -431,7 +435,7 @@ def sub_path_of(mount: volumes_pb2.VolumeMount, env: Mapping[str, str]) -> str:
 
 
 def warnings(pod: core_pb2.Pod, *, may_mount: bool) -> tuple[PodWarning, ...]:
-    """Return the unsupported settings of the pod's volumes."""
+    """Return warnings about the unsupported settings of the pod's volumes."""
     return tuple(
         PodWarning(
             "NotEnforced", f"volume {volume.name!r} is on disk: the howbelet needs root to mount a tmpfs"
