@@ -46,9 +46,9 @@ def container_stats(
             uncounted[container_id] = process_id
     # A Raspberry Pi comes without the memory controller, and eviction has to know there too which pod uses
     # the most.
-    return (
-        found | process_usage.stats(uncounted, process_usage.processes(reader.proc)) if uncounted else found
-    )
+    if uncounted:
+        found |= process_usage.stats(uncounted, process_usage.processes(reader.proc))
+    return found
 
 
 def sandbox_interfaces(

@@ -56,6 +56,8 @@ _NOT_RUNNING = ("is not running", "can only kill running", "can only create exec
 
 
 class _Connection(NamedTuple):
+    """One connection to the engine, with the state of its HTTP exchange."""
+
     http: Exchange
     writer: asyncio.StreamWriter
 
@@ -96,7 +98,7 @@ class Response:
                     yield json.loads(line)
 
     async def frames(self) -> AsyncGenerator[ExecOutput, None]:
-        """Yield yield the frames of a body in which the engine multiplexes stdout and stderr: each has a
+        """Yield the frames of a body in which the engine multiplexes stdout and stderr: each has a
         header of eight bytes."""
         async for together in self.frame_blocks():
             for frame in together:

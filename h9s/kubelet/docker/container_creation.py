@@ -62,7 +62,7 @@ class ContainerCreator:
         return created
 
     def caveats(self, config: ContainerConfig) -> Iterator[str]:
-        """Yield yield what a container that was just created lacks on this engine, as texts for people."""
+        """Yield what a container that was just created lacks on this engine, as texts for people."""
         if self._drops_log_lines:
             yield (
                 "its log loses lines when it writes faster than Docker stores them: remove "

@@ -36,6 +36,8 @@ _CONTRADICTIONS: dict[_Action, tuple[str, ...]] = {
 
 
 class _Change(NamedTuple):
+    """The latest pause or unpause of a container that the engine has carried out."""
+
     action: _Action
     #: From this time on, the engine's refusals are believed again.
     settled_at: float

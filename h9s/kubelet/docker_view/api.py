@@ -54,6 +54,8 @@ class CallError(Exception):
 
 
 class _Event(NamedTuple):
+    """An event of the view, with its serial number and its time."""
+
     number: int
     at: float
     entry: Entry

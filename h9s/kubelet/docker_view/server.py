@@ -42,6 +42,8 @@ async def serve(listener: socket.socket, api: DockerApi) -> NoReturn:
 
 
 class _Connection:
+    """Serves the HTTP requests of one client of the socket."""
+
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
         self._http = h11.Connection(h11.SERVER)

@@ -98,7 +98,7 @@ def verify_layers(path: Path, images: Iterable[ArchivedImage]) -> Generator[None
 
 
 def engine_archive(path: Path, image: ArchivedImage) -> Generator[bytes, None, None]:
-    """Yield yield the chunks of an archive that `docker load` takes, with only this image and no name."""
+    """Yield the chunks of an archive that `docker load` takes, with only this image and no name."""
     names = {layer: f"{index}.tar" for index, layer in enumerate(image.layers)}
     names[image.config] = f"{image.id.partition(':')[2]}.json"
     entry = {"Config": names[image.config], "Layers": [names[layer] for layer in image.layers]}
@@ -187,7 +187,7 @@ class _Contents:
             raise InvalidError(_NO_IMAGES)
 
     def _described(self, descriptor: Any, names: list[str], *, depth: int) -> Iterator[ArchivedImage]:
-        """Yield yield the images of an OCI manifest or index."""
+        """Yield the images of an OCI manifest or index."""
         self._manifests += 1
         if depth > _MAX_DEPTH or self._manifests > _MAX_IMAGES:
             raise damaged("its indexes are nested too deeply, or have too many manifests")

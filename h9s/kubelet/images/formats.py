@@ -47,7 +47,7 @@ def compression_of(head: bytes) -> str:
 
 
 def decompressed(path: Path, module_name: str) -> Generator[bytes, None, None]:
-    """Yield yield the content of a compressed file, in chunks. The call blocks. Raises InvalidError."""
+    """Yield the content of a compressed file, in chunks. The call blocks. Raises InvalidError."""
     try:
         module = importlib.import_module(module_name)
     except ImportError as error:

@@ -265,7 +265,8 @@ class LoadedImages:
             if not is_unknown_kind(error):
                 raise
             return False
-        return any(it.id == image_id for pin in pins for each in pin.spec.images for it in each.platforms)
+        images = [image for pin in pins for image in pin.spec.images]
+        return any(platform.id == image_id for image in images for platform in image.platforms)
 
     def _own_id(self, image: LoadedImage) -> str:
         return next((each.id for each in image.spec.platforms if each.platform == self.platform), "")

@@ -41,10 +41,9 @@ def digest_of(image: Image, name: str) -> str:
     """Return the digest under which the registry in `name` has the image, or "" if it is not from there."""
     repository, _, given = usual_name(name).partition("@")
     prefix = f"{repository if given else repository.rpartition(':')[0]}@"
+    names = [usual_name(each) for each in image.digests]
     candidates = [given]
-    for each in map(usual_name, image.digests):
-        if each.startswith(prefix):
-            candidates.append(each.removeprefix(prefix))
+    candidates += [each.removeprefix(prefix) for each in names if each.startswith(prefix)]
     if image.id_is_digest:
         candidates.append(image.id)
     return next((each for each in candidates if each.startswith("sha256:")), "")

@@ -43,6 +43,13 @@ class _Entry:
     failures: int = 0
     retry_at: float = float("-inf")
 
+    @property
+    def state(self) -> str:
+        """The state of the image, as the StandbyImageSet's status reports it."""
+        if self.image_id:
+            return image_pins.PRESENT
+        return image_pins.FAILED if self.problem else image_pins.PULLING
+
 
 class StandbyImages:
     """The images that one node keeps ready for a failover. Pull secrets are read for one pull, and not
@@ -166,7 +173,8 @@ class StandbyImages:
         for name in wanted.pull_secrets:
             secret, _ = await self._client.look_up(Secret, name, wanted.namespace)
             try:
-                logins += logins_of(secret) if secret else []
+                if secret is not None:
+                    logins += logins_of(secret)
             except InvalidError as error:
                 # The pod itself would do without the secret too, and its events say so.
                 logger.info("%s is pulled without a secret: %s", wanted.image.image, error.message)

@@ -106,7 +106,7 @@ class ArchiveStore:
 
     @asynccontextmanager
     async def receiving(self, expected_bytes: int = 0) -> AsyncIterator[PartialArchive]:
-        """A new file, which is deleted after the block unless it was given to `keep`. Raises
+        """Yield a new file, which is deleted after the block unless it was given to `keep`. Raises
         DiskFullError."""
         self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         self.require_room(expected_bytes)
@@ -145,7 +145,7 @@ class ArchiveStore:
         return discarded, is_waiting
 
     def chunks(self, digest: str, offset: int = 0) -> Generator[bytes, None, None]:
-        """Yield yield the content of an archive from `offset` on."""
+        """Yield the content of an archive from `offset` on."""
         with self.path(digest).open("rb") as file:
             file.seek(offset)
             while chunk := file.read(CHUNK_BYTES):

@@ -26,9 +26,11 @@ async def receive(
     async with AsyncExitStack() as files:
         archive, head = await files.enter_async_context(store.receiving(start.size_bytes)), b""
         async for chunk in chunks:
-            if len(head) < HEAD_BYTES and len(head := head + chunk[:HEAD_BYTES]) >= HEAD_BYTES:
-                # This refuses a wrong file before all of it has come.
-                compression_of(head)
+            if len(head) < HEAD_BYTES:
+                head += chunk[:HEAD_BYTES]
+                if len(head) >= HEAD_BYTES:
+                    # This refuses a wrong file before all of it has come.
+                    compression_of(head)
             await archive.write(chunk)
         if compression := compression_of(head):
             compressed, archive = archive, await files.enter_async_context(store.receiving())
@@ -60,7 +62,8 @@ def specs_of(
                 f"the image {image.id[7:19]} has no name: save it by its name (docker save shop:1.4), or"
                 " give it one with --name"
             )
-        for each in (name,) if name else image.names:
+        names = (name,) if name else image.names
+        for each in names:
             if problem := loaded_images.name_problem(each):
                 raise InvalidError(problem)
             ids.setdefault(short_name(each), {}).setdefault(image.platform, image.id)

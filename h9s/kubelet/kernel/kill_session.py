@@ -18,6 +18,8 @@ _ROUNDS, _ROUND_SECONDS = 500, 0.01
 
 
 class _Process(NamedTuple):
+    """The ids of a process's parent and of its session."""
+
     parent: int
     session: int
 
@@ -39,7 +41,8 @@ def kill_session(leader: int, *, is_meant: Callable[[int], bool]) -> bool:
         # First kill the leader's descendants, so that it can still reap them: a container's main process
         # often does not.
         others = [pid for pid in members if pid != leader]
-        for pid in others if others and not number else members:
+        victims = others if others and number == 0 else members
+        for pid in victims:
             try:
                 os.kill(pid, signal.SIGKILL)
             except ProcessLookupError:

@@ -31,7 +31,10 @@ def unavailable_reason(engine_address: str) -> str:
 
 def transport_features() -> list[str]:
     """Return the features by which the node declares the transports that it can use."""
-    return [NODE_FEATURES[VXLAN], *([] if wireguard.unavailable_reason() else [NODE_FEATURES[WIREGUARD]])]
+    features = [NODE_FEATURES[VXLAN]]
+    if not wireguard.unavailable_reason():
+        features.append(NODE_FEATURES[WIREGUARD])
+    return features
 
 
 def _distance(path: str) -> str:

@@ -256,7 +256,8 @@ class HostNetwork:
             return
         replace_table(self._rules(), self._table, text)
         self._applied.ruleset, self._applied.listing = text, self._listing(table)
-        if (changed := self._applied.ports ^ set(ports)) and any(port.protocol == "udp" for port in changed):
+        changed = self._applied.ports ^ set(ports)
+        if any(port.protocol == "udp" for port in changed):
             host_ports.forget_stale(changed, ports, local=self._devices().local_addresses())
         self._applied.ports = set(ports)
 

@@ -62,6 +62,12 @@ def ruleset(
     ]
     themselves = sorted({f"{port.pod} . {port.pod}" for port in ports})
     target = "ipv4_addr . inet_service"
+    transport_rules = ""
+    if own.transport == WIREGUARD:
+        transport_rules = _encapsulation(own, tunnel)
+        transport_rules += _encryption(own, peers or (), bridge=bridge, tunnel=tunnel)
+    elif own.transport != DIRECT:
+        transport_rules = _encapsulation(own, overlay)
     return f"""\
 table ip {addresses.table_name(cluster, node)} {{
 \tmap ports_of_addresses {{
@@ -88,8 +94,7 @@ table ip {addresses.table_name(cluster, node)} {{
 \t\tip saddr {ranges.pods} ip daddr != {ranges.pods} oifname != "{bridge}" oifname != "{tunnel}" masquerade
 \t}}
 {_hooks(ranges, "", 0)}{_hooks(ranges, "_again", 1)}\
-{_encapsulation(own, tunnel if own.transport == WIREGUARD else overlay) if own.transport != DIRECT else ""}\
-{_encryption(own, peers or (), bridge=bridge, tunnel=tunnel) if own.transport == WIREGUARD else ""}}}
+{transport_rules}}}
 """
 
 
@@ -99,10 +104,12 @@ def _guard(own: NodeRange, peers: Collection[Peer] | None, *, bridge: str, insid
     addresses."""
     pods, is_direct = own.ranges.pods, own.transport == DIRECT
     # A server that holds the virtual address may send from that one.
-    nodes = {
-        one for peer in peers or () for one in (peer.address, peer.external_address, *peer.sources) if one
-    }
-    trusted = [*own.trusted, *([pods, *map(IPv4Network, nodes)] if is_direct else [])]
+    nodes: set[IPv4Address] = set()
+    for peer in peers or ():
+        nodes.update(one for one in (peer.address, peer.external_address, *peer.sources) if one)
+    trusted = list(own.trusted)
+    if is_direct:
+        trusted += [pods, *map(IPv4Network, nodes)]
     devices = ", ".join(f'"{name}"' for name in (bridge, "lo", *inside, _BRIDGE_OF_THE_ENGINE))
     # This matches the number in the VXLAN header, so that overlays of other programs are left alone.
     is_overlay = f"udp dport {OVERLAY_PORT} @th,96,24 {own.ranges.overlay_number}"

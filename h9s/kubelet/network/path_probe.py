@@ -54,15 +54,16 @@ class ProbeTiming:
 
 def probed_nodes(nodes: Iterable[core_pb2.Node], *, own_name: str) -> dict[str, IPv4Network]:
     """Return the pod ranges of the other nodes that should answer: they are ready, and have a probe."""
-    return {
-        node.metadata.name: pods
-        for node in nodes
-        if node.metadata.name != own_name
-        and conditions.is_true(node.status.conditions, READY)
-        and _has_probe(node)
-        and (pods := range_of(node)) is not None
-        and probe_address(pods) is not None
-    }
+    found = {}
+    for node in nodes:
+        if node.metadata.name == own_name:
+            continue
+        if not conditions.is_true(node.status.conditions, READY) or not _has_probe(node):
+            continue
+        pods = range_of(node)
+        if pods is not None and probe_address(pods) is not None:
+            found[node.metadata.name] = pods
+    return found
 
 
 def _has_probe(node: core_pb2.Node | None) -> bool:
@@ -152,7 +153,8 @@ class PathProbe:
                 name: group.create_task(self._try_node(endpoint, pods, routes, self._problems.get(name)))
                 for name, pods in peers.items()
             }
-            if (names := self._names()).server:
+            names = self._names()
+            if names.server:
                 tries[names.server] = group.create_task(self._try_dns(endpoint, names))
         return {name: problem for name, task in tries.items() if (problem := task.result()) is not None}
 

@@ -23,7 +23,8 @@ async def connect_inside(namespace: Path, address: str, port: int) -> socket.soc
     Raises OSError as connect(2) does; PermissionError or FileNotFoundError if the namespace cannot be
     entered.
     """
-    hosts = [_LOOPBACK[0], *([address] if address else []), _LOOPBACK[1]]
+    ipv4, ipv6 = _LOOPBACK
+    hosts = [ipv4, address, ipv6] if address else [ipv4, ipv6]
     sockets = await asyncio.to_thread(run_inside, namespace, lambda: _sockets(hosts))
     return await _first_taken(sockets, port)
 
@@ -37,9 +38,12 @@ def _sockets(hosts: Sequence[str]) -> list[tuple[str, socket.socket]]:
     """Return one socket for each host. On a machine without IPv6, "::1" is left out."""
     made = []
     for host in hosts:
-        with contextlib.suppress(OSError) if host == "::1" else contextlib.nullcontext():
-            family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        try:
             made.append((host, socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)))
+        except OSError:
+            if host != "::1":
+                raise
     return made
 
 

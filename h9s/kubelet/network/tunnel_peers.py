@@ -59,7 +59,9 @@ def compute_peers(
     # Without a majority, a server that is lost stays Ready.
     relays = [peer for peer in peers if peer.can_relay and heard[peer.key].silent_from > now]
     for peer in peers:
-        ranges = {peer.pods, *([IPv4Network(peer.address)] if peer.address in addresses else [])}
+        ranges = {peer.pods}
+        if peer.address in addresses:
+            ranges.add(IPv4Network(peer.address))
         via = peer
         if now - heard[peer.key].silent_from >= 2 * _ATTEMPT_SECONDS:
             via = next(iter(relays), peer)
@@ -81,5 +83,7 @@ def _endpoint(
         has_moved = host != str(peer.address) and f"{host}/32" in map(str, known.ranges)
         is_new = IPv4Network(peer.address) not in known.ranges
         return (str(peer.address), PORT) if has_moved and is_new else known.endpoint
-    candidates = [peer.address, *filter(None, [peer.external_address])]
+    candidates = [peer.address]
+    if peer.external_address is not None:
+        candidates.append(peer.external_address)
     return str(candidates[max(attempt, 0) % len(candidates)]), PORT

@@ -126,6 +126,8 @@ class Heartbeats:
         if not is_retriable(error):
             raise error
         metrics.HEARTBEAT_FAILURES.inc()
-        self._failures += is_new
-        if is_new and self._failures == _FAILURES_TOLD:
+        if not is_new:
+            return
+        self._failures += 1
+        if self._failures == _FAILURES_TOLD:
             logger.warning("no apiserver accepts heartbeats: %s", error.message)

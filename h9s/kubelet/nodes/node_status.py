@@ -65,12 +65,14 @@ def allocatable(capacity: Allocatable, policy: EvictionPolicy) -> Allocatable:
 
 
 def _quantities(amounts: Allocatable, *, has_disk: bool) -> dict[str, str]:
-    return {
+    found = {
         "cpu": quantity.format_millis(amounts.cpu_millis),
         "memory": quantity.format_bytes(amounts.memory_bytes),
         "pods": str(_MAX_PODS),
-        **({"ephemeral-storage": quantity.format_bytes(amounts.storage_bytes)} if has_disk else {}),
     }
+    if has_disk:
+        found["ephemeral-storage"] = quantity.format_bytes(amounts.storage_bytes)
+    return found
 
 
 def node_status(
@@ -143,7 +145,9 @@ def node_annotations(settings: HowbeletSettings) -> dict[str, str]:
     """Return the node's annotations."""
     directory = settings.local_path_directory
     found = {storage.LOCAL_PATH_DIRECTORY: directory, snapshots.NODE_SUPPORT: "true"} if directory else {}
-    return found | ({scrape_ports.ANNOTATION: str(settings.scrape_port)} if settings.scrape_port else {})
+    if settings.scrape_port:
+        found[scrape_ports.ANNOTATION] = str(settings.scrape_port)
+    return found
 
 
 class NodeStatusManager:
@@ -243,9 +247,9 @@ class NodeStatusManager:
             node = await self._create(metadata)
         self._pod_cidr = node.spec.pod_cidr
         found = node.metadata
-        if not (labels.items() <= dict(found.labels).items()) or not (
-            annotations.items() <= dict(found.annotations).items()
-        ):
+        has_labels = labels.items() <= dict(found.labels).items()
+        has_annotations = annotations.items() <= dict(found.annotations).items()
+        if not (has_labels and has_annotations):
             found.labels.update(labels)
             found.annotations.update(annotations)
             node = await self._client.update(node)

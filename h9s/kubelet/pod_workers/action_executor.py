@@ -218,9 +218,8 @@ class ActionExecutor:
             policy = self._context.settings.runtime_retry
             container_id = action.container_id or await self._create_container(pod, container, action, image)
             # After a long wait for the runtime, the pod's replacement may run already.
-            if (current := self._context.desired.get(pod.metadata.uid)) is None or not pods.is_active(
-                current
-            ):
+            current = self._context.desired.get(pod.metadata.uid)
+            if current is None or not pods.is_active(current):
                 return _unchanged
             await self._start_container(pod, action, container_id)
             if container.lifecycle.HasField("post_start"):
@@ -295,11 +294,11 @@ class ActionExecutor:
         if self._context.image_pins is not None:
             return await self._context.image_pins.get(pod, container, logins, last)
         has_command = bool(container.command)
-        if self._context.resolve_image is not None and (
-            loaded := await self._context.resolve_image(container.image)
-        ):
-            image = await self._context.runtime.ensure_image(loaded, "Never", has_command=has_command)
-            return replace(image, by_id=True)
+        if self._context.resolve_image is not None:
+            loaded = await self._context.resolve_image(container.image)
+            if loaded:
+                image = await self._context.runtime.ensure_image(loaded, "Never", has_command=has_command)
+                return replace(image, by_id=True)
         return await self._context.runtime.ensure_image(
             container.image, container.image_pull_policy, has_command=has_command, logins=logins
         )

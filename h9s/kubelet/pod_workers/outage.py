@@ -57,7 +57,8 @@ class PodOutage:
         """Mark the block in which the worker observes the pod, so that a long wait for the runtime is
         noticed."""
         if self.waiting_since is None:
-            self.waiting_since, pod = self._context.clock.monotonic(), self._context.desired.get(self._uid)
+            self.waiting_since = self._context.clock.monotonic()
+            pod = self._context.desired.get(self._uid)
             self.was_ready = pod is not None and pods.is_ready(pod)
         yield
         self.waiting_since = None
@@ -74,7 +75,8 @@ class PodOutage:
         seen = outage_status.last_seen(pod, self._last_known().observed)
         ids = [run.id for run in seen.running]
         ended = await engine.ended(ids)
-        if (pod := self._pod()) is None or ended is None or observations != self._observations:
+        pod = self._pod()
+        if pod is None or ended is None or observations != self._observations:
             return
         is_over = pods.is_terminal(pod)
         self.survives = not is_over and self._report(pod, outage_status.without(seen, ended), is_overdue)

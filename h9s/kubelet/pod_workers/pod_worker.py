@@ -338,7 +338,8 @@ class PodWorker:
                 )
         for name, why in pod_actions.waiting.items():
             last = self._sync_state.of(name).last
-            key, attempt = (name, why.reason), last.attempt if last is not None else -1
+            key = (name, why.reason)
+            attempt = last.attempt if last is not None else -1
             if (
                 why.reason in ("CrashLoopBackOff", "RunContainerError")
                 and self._announced.get(key) != attempt

@@ -245,7 +245,9 @@ def after_start(sync_state: PodSyncState, name: str, policy: BackoffPolicy, now:
         return sync_state.with_container(name, replace(known, failure=None))
     ended_at = last.finished_at if last.finished_at is not None else now
     ran_long = last.started_at is not None and ended_at - last.started_at > policy.reset_after
-    kills = (0 if ran_long else known.kills) + 1 if sync_state.was_killed(last) else 0
+    kills = 0
+    if sync_state.was_killed(last):
+        kills = 1 if ran_long else known.kills + 1
     restart = known.restart
     if not sync_state.is_no_crash(last):
         restart = advance(policy, known.restart, ended_at, now)

@@ -20,7 +20,7 @@ _MAX_TRIES = 1000
 
 
 def candidates(pod_uid: str) -> Iterator[str]:
-    """Yield yield the addresses to try, in order; always the same for the same pod. Excluded are
+    """Yield the addresses to try, in order; always the same for the same pod. Excluded are
     127.0.0.0/16, which the machine itself uses, everything from 127.128.0.0 on, which local clusters use for
     services, and addresses that end in 0 or 255."""
     for number in range(_MAX_TRIES):

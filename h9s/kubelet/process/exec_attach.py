@@ -123,8 +123,8 @@ class ProcessExec:
             if self._terminal >= 0:
                 await self._write_terminal(data)
             # uvloop raises RuntimeError for a write to a pipe that it has closed.
-            elif self._process is not None and (stdin := self._process.stdin) and not stdin.is_closing():
-                await _write_pipe(stdin, data)
+            elif self._process is not None and self._process.stdin and not self._process.stdin.is_closing():
+                await _write_pipe(self._process.stdin, data)
         except OSError:
             # The program has ended, or does not read its input any more.
             return

@@ -26,7 +26,10 @@ class LineFormatter:
         stream, _, rest = rest.partition(b" ")
         tag, _, text = rest.partition(b" ")
         begins = stream not in self._unfinished
-        (self._unfinished.add if tag == b"P" else self._unfinished.discard)(stream)
+        if tag == b"P":
+            self._unfinished.add(stream)
+        else:
+            self._unfinished.discard(stream)
         if self._options.since is not None and parse_seconds(moment.decode("ascii")) < self._options.since:
             return None
         ended = text if tag == b"P" else text + b"\n"

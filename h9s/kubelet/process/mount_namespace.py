@@ -141,9 +141,11 @@ def mounts_below(directory: str) -> list[str]:
         paths = sorted({line.split(" ")[4] for line in file})
     found: list[str] = []
     for path in paths:
-        if path.startswith(f"{directory}/") and not any(path.startswith(f"{one}/") for one in found):
-            # Names with blanks are written in another way, and left out.
-            found += [path] if is_there(path) else []
+        is_below = path.startswith(f"{directory}/")
+        is_nested = any(path.startswith(f"{one}/") for one in found)
+        # Names with blanks are written in another way, so `is_there` leaves them out.
+        if is_below and not is_nested and is_there(path):
+            found.append(path)
     return found
 
 

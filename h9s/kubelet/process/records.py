@@ -169,7 +169,10 @@ def send_signal(record: dict[str, Any], number: int, *, to_group: bool = False) 
     """Signal a container's main process, or its whole process group, unless its pid was reused."""
     if is_alive(record):
         with suppress(ProcessLookupError):
-            (os.killpg if to_group else os.kill)(record["pid"], number)
+            if to_group:
+                os.killpg(record["pid"], number)
+            else:
+                os.kill(record["pid"], number)
 
 
 def _record_lost_shim(directory: Path, started: dict[str, Any] | None, clock: Clock) -> dict[str, Any]:

@@ -69,6 +69,8 @@ _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 class ProcessRuntime:
+    """The `Runtime` that runs pods as processes of this machine."""
+
     name = "process"
     has_own_files = False
     has_own_network = False

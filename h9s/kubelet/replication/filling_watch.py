@@ -28,6 +28,8 @@ _MEASURE_SECONDS, _LOOK_BACK_SECONDS, _EVENT_SECONDS = 0.25, 2.0, 300.0
 
 @dataclass
 class _Watched:
+    """What the watch keeps about one volume between two measurements."""
+
     worker: VolumeWorker
     gauge: Gauge
     #: This is None at first, because an earlier howbelet may have left the brake on.

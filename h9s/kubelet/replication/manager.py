@@ -119,9 +119,10 @@ class ReplicationManager:
 
     async def shut_down(self) -> None:
         """Hand volumes over, and detach copies. Call this when the pods have had their time to end."""
+        uids = self.uids()
         try:
             # The pods of a frozen volume have not ended, and must not see it thaw.
-            await self._users.kill(uids := self.uids())
+            await self._users.kill(uids)
         except H9sError as error:
             logger.warning("replicated volumes stay as they are, since pods may still run: %s", error.message)
             return

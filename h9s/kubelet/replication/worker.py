@@ -59,7 +59,7 @@ class VolumeWorker:
 
     @property
     def frozen_seconds(self) -> float:
-        """For how long the device has been frozen."""
+        """The time for which the device has been frozen, or 0 if it is not frozen."""
         return self._clock.monotonic() - self._frozen_since if self.seen.device.is_frozen else 0.0
 
     @property

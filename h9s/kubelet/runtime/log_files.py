@@ -95,7 +95,7 @@ class _RotatedFile:
             self._file.close()
 
     def new_lines(self) -> Iterator[bytes]:
-        """Yield yield all whole lines that were not read yet."""
+        """Yield all whole lines that were not read yet."""
         while True:
             if self._file is None:
                 self._file = self._open_after(None)

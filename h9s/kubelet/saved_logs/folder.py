@@ -94,7 +94,7 @@ class SavedLogFolder:
             self.prune(now=now)
 
     def headers(self, namespace: str) -> Iterator[SavedLogHeader]:
-        """Yield yield the headers of all logs of namespaces with this name, in no order."""
+        """Yield the headers of all logs of namespaces with this name, in no order."""
         for name in self._names():
             if name.partition(".")[0] == namespace and (found := self._read(name, with_text=False)):
                 yield found[0]

@@ -56,7 +56,7 @@ async def drain_requests(requests: AsyncIterator[api_pb2.ExecRequest]) -> None:
 
 
 async def whole_input(requests: AsyncIterator[api_pb2.ExecRequest]) -> AsyncIterator[bytes]:
-    """Yield yield the caller's input. Raises RefusedError if the call ends before the caller has said that it
+    """Yield the caller's input. Raises RefusedError if the call ends before the caller has said that it
     is all."""
     async for request in requests:
         if request.stdin_eof:

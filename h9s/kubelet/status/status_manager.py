@@ -65,6 +65,8 @@ class _Write(NamedTuple):
 
 @dataclass(frozen=True)
 class _Acknowledged:
+    """The status of a pod that the apiserver has last accepted, and the revision that it got."""
+
     revision: int
     status: core_pb2.PodStatus
     is_merged: bool

@@ -128,7 +128,7 @@ async def unpack_stream(archive: AsyncIterator[bytes], directory: Path, keeps_re
 
 
 async def read(file: Path) -> AsyncGenerator[bytes, None]:
-    """Yield yield the file's content, read in a thread. Raises OSError."""
+    """Yield the file's content, read in a thread. Raises OSError."""
     with file.open("rb") as opened:
         while piece := await in_thread(opened.read, _PIECE_BYTES):
             yield piece

@@ -81,7 +81,7 @@ class ClaimUsers:
             await self._thaw([unquote(note.name) for note in self._notes.iterdir()])
 
     async def run(self) -> NoReturn:
-        """Until cancelled, try again to thaw the containers for which the runtime has failed."""
+        """Try again to thaw the containers for which the runtime has failed, until cancelled."""
         while True:
             await self._has_leftovers.wait()
             await asyncio.sleep(_THAW_RETRY_SECONDS)

@@ -16,6 +16,8 @@ _ARRIVAL_SECONDS = 90.0
 
 @dataclass
 class _Slot:
+    """The directory in which one restore expects its data, and the attempts to fill it."""
+
     directory: Path
     is_filled: asyncio.Event = field(default_factory=asyncio.Event)
     attempts: list[asyncio.Task[None]] = field(default_factory=list)

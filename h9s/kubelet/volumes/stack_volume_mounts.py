@@ -54,8 +54,8 @@ def with_image_volumes(
 
 
 def lenders(pod: core_pb2.Pod, container: str) -> Iterator[tuple[str, str, bool]]:
-    """Yield whose unnamed volumes the container gets: the pod's volume, the other container, and whether it
-    is read-only."""
+    """Yield the containers that lend this one their unnamed volumes. Each comes as the pod's volume, the
+    lender's name, and whether the mount is read-only."""
     text = stack_labels.container_annotation(pod.metadata.annotations, stack_volumes.VOLUMES_FROM, container)
     for line in text.splitlines():
         claim, _, other = line.removesuffix(":ro").partition("/")

@@ -98,7 +98,7 @@ class MountPoint:
 def missing_below(
     outer: Mount, mounts: Iterable[Mount], *, termination_log: str = ""
 ) -> Iterable[MountPoint]:
-    """Yield yield the mount points that are needed directly below `outer`. Runtimes cannot create them in
+    """Yield the mount points that are needed directly below `outer`. Runtimes cannot create them in
     volumes that are mounted read-only."""
     inner = {
         str(PurePosixPath(path)): False for path in (*_FILES_OF_RUNTIMES, termination_log or _TERMINATION_LOG)
