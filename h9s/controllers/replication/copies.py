@@ -1,7 +1,10 @@
 """Decides which nodes have a volume's copies, and which is to be the primary. Pure.
 
-No confirmed write depends on these decisions: a successor is only a wish, which the nodes carry out when it
-is safe, and a retired copy is kept until two others are current.
+The invariant: no confirmed write depends on these decisions. A successor is only a wish, which the nodes
+carry out when it is safe, and a retired copy is kept until two others are current.
+
+Each decision changes one thing in the record. Keeping the volume usable comes first, then letting the copies
+reach each other, and last giving it a second copy in the right place. `next_record` has the steps.
 """
 
 from __future__ import annotations
@@ -21,45 +24,84 @@ _BROKEN_SECONDS = 20.0
 
 
 def next_record(observed: ObservedVolume) -> ReplicatedVolume:
-    """Return the record after the next step; the same one if there is none."""
+    """Return the record after the next step, or the same record if there is none."""
     record = observed.record
-    status = record.status
-    if status.restored:
+    # A record from a backup says nothing about the copies, so not even a release can rely on it.
+    if record.status.restored:
         return _after_restore(observed)
     if record.spec.released:
         return _release(observed)
-    own, peer = copy_on(record, status.primary), peer_of(record, status.primary)
-    if own is None:
-        return _found(observed)
-    if (successor := _successor(observed, own, peer)) != status.successor:
+    primary = copy_on(record, record.status.primary)
+    if primary is None:
+        return _first_copies(observed)
+    return _next_with_primary(observed, primary, peer_of(record, record.status.primary))
+
+
+def _next_with_primary(
+    observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy | None
+) -> ReplicatedVolume:
+    """Return the next record of a volume that has a primary."""
+    record, status = observed.record, observed.record.status
+    # Name the successor first, since pods wait for it when the primary is lost.
+    successor = _successor(observed, primary, peer)
+    if successor != status.successor:
         changed = records.next_epoch(record)
         changed.status.successor = successor
         return changed
-    has_no_room = is_broken(own) and not own.public_key and placement.obstacle(observed, own.node_name)
-    is_lost = own.failure or (not successor and (has_no_room or observed.is_silent(own.node_name)))
-    if is_lost and not status.formatted and placement.best_node(observed):
-        # Nothing was written yet, so it can begin again elsewhere.
+
+    # Nothing was written to a volume without a file system, so it can begin again elsewhere.
+    if not status.formatted and _is_first_copy_lost(observed, primary) and placement.best_node(observed):
         return _without_copies(observed)
-    if records.may_need_retired(record) and own.attachment != own.report.attachment:
+
+    # A primary that was attached anew before it had closed the link needs its old peer to prove itself.
+    if records.may_need_retired(record) and not _is_in_proven_attachment(primary):
         return records.recalled(record)
-    if peer and peer.state != CURRENT and status.link == OPEN and observed.is_silent(peer.node_name):
-        # So that the primary starts again by itself after a reboot.
+
+    # Close the link to a stale peer that is away, so that the primary starts by itself after a reboot.
+    is_peer_gone = peer is not None and peer.state != CURRENT and observed.is_silent(peer.node_name)
+    if is_peer_gone and status.link == OPEN:
         return records.with_link(record, CLOSING)
-    return _with_addresses(observed) or (_with_peer(observed, peer) if observed.can_serve(own) else record)
+
+    # A copy that is away may only need a new address, so addresses come before replacements.
+    readdressed = _with_addresses(observed)
+    if readdressed is not None:
+        return readdressed
+
+    # A new copy gets its data from the primary, so the peer is changed only while the primary is sound.
+    return _with_peer(observed, primary, peer) if observed.can_serve(primary) else record
+
+
+def _is_first_copy_lost(observed: ObservedVolume, primary: VolumeCopy) -> bool:
+    """Return whether a new volume's primary has failed, or cannot go on and has no successor."""
+    if primary.failure:
+        return True
+    if observed.record.status.successor:
+        return False
+    cannot_be_created = is_broken(primary) and not primary.public_key
+    has_no_room = cannot_be_created and bool(placement.obstacle(observed, primary.node_name))
+    return has_no_room or observed.is_silent(primary.node_name)
+
+
+def _is_in_proven_attachment(volume_copy: VolumeCopy) -> bool:
+    """Return whether the attachment that the copy's node reports is the one that the record names."""
+    return volume_copy.attachment == volume_copy.report.attachment
 
 
 def seconds_until_replacement(observed: ObservedVolume) -> float | None:
-    """When the absent copy is given up; None if there is none."""
+    """Return in how many seconds the absent copy is given up, or None if no copy is absent."""
     absent = observed.absent_copy
     if absent is None:
         return None
     if absent.node_name not in observed.nodes:
         return 0.0
     limit = replication.replace_after(observed.storage_class)
-    return max((min(limit, _BROKEN_SECONDS) if is_broken(absent) else limit) - observed.absent_seconds, 0.0)
+    if is_broken(absent):
+        limit = min(limit, _BROKEN_SECONDS)
+    return max(limit - observed.absent_seconds, 0.0)
 
 
 def _after_restore(observed: ObservedVolume) -> ReplicatedVolume:
+    """Return the record that the copies remember, once all of them have reported after a restore."""
     record = observed.record
     if (recovered := records.recovered(record)) is not None:
         return recovered
@@ -73,6 +115,7 @@ def _after_restore(observed: ObservedVolume) -> ReplicatedVolume:
 
 
 def _release(observed: ObservedVolume) -> ReplicatedVolume:
+    """Return the record with all copies retired, and without those whose nodes no longer exist."""
     record = _without_copies(observed)
     for each in list(record.status.retired):
         if each.node_name not in observed.nodes:
@@ -81,25 +124,30 @@ def _release(observed: ObservedVolume) -> ReplicatedVolume:
 
 
 def _without_copies(observed: ObservedVolume) -> ReplicatedVolume:
+    """Return the record with all copies retired."""
     record = observed.record
     for each in observed.record.status.copies:
         record = records.retired(record, each.node_name, observed.now)
     return record
 
 
-def _found(observed: ObservedVolume) -> ReplicatedVolume:
-    """Choose the port, then both nodes at once: two empty copies need no resync."""
+def _first_copies(observed: ObservedVolume) -> ReplicatedVolume:
+    """Return the record with a port, or else with both copies at once: two empty ones need no resync."""
     record = observed.record
     if record.status.formatted:
+        # Empty copies must never stand in for data that existed.
         return record
-    if (port := placement.free_port(observed)) != record.spec.port or not port:
+    port = placement.free_port(observed)
+    if port != record.spec.port or not port:
         changed = copy.deepcopy(record)
         changed.spec.port = port
         return changed
-    return _with_copy(replace(observed, record=_with_copy(observed)))
+    with_first = _with_copy(observed)
+    return _with_copy(replace(observed, record=with_first))
 
 
 def _with_copy(observed: ObservedVolume) -> ReplicatedVolume:
+    """Return the record with one more copy, on the best node, if any can take it."""
     record, name = observed.record, placement.best_node(observed)
     if not name:
         return record
@@ -108,6 +156,7 @@ def _with_copy(observed: ObservedVolume) -> ReplicatedVolume:
 
 
 def _with_addresses(observed: ObservedVolume) -> ReplicatedVolume | None:
+    """Return the record with the present addresses of its nodes, or None if it has them already."""
     changed = records.next_epoch(observed.record)
     for each in changed.status.copies:
         if each.node_name in observed.nodes:
@@ -115,44 +164,69 @@ def _with_addresses(observed: ObservedVolume) -> ReplicatedVolume | None:
     return changed if changed.status.copies != observed.record.status.copies else None
 
 
-def _with_peer(observed: ObservedVolume, peer: VolumeCopy | None) -> ReplicatedVolume:
-    """Add a second copy, or retire one that is away or in the wrong place."""
+def _with_peer(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy | None) -> ReplicatedVolume:
+    """Return the record with a second copy, or without one that is away or in the wrong place."""
     record = observed.record
     if peer is None:
+        # The primary must have let go of its last peer before it gets a new one.
         return _with_copy(observed) if record.status.link == CLOSED else record
-    own = copy_on(record, record.status.primary)
-    # A primary that has rebooted may need even a stale peer to prove itself.
-    is_serving = own is not None and own.report.mounted and own.attachment == own.report.attachment
-    if not is_serving or record.status.successor:
+    if _is_peer_needed(record, primary, peer):
         return record
-    if peer.state == CURRENT and any(each.report.problem for each in record.status.copies if each != peer):
-        # It may be the only sound copy.
-        return record
-    is_misplaced = _missing_nodes(observed) and peer.node_name not in placement.wanted_nodes(observed)
-    is_overdue = False
-    if seconds_until_replacement(observed) == 0:
-        better = placement.best_node(observed)
-        is_overdue = bool(better) and (better != peer.node_name or bool(peer.failure))
-    return records.retired(record, peer.node_name, observed.now) if is_misplaced or is_overdue else record
+    if _is_misplaced(observed, peer) or _is_overdue(observed, peer):
+        return records.retired(record, peer.node_name, observed.now)
+    return record
 
 
-def _missing_nodes(observed: ObservedVolume) -> list[str]:
-    return [
-        name
-        for name in placement.wanted_nodes(observed)
-        if copy_on(observed.record, name) is None and not placement.obstacle(observed, name)
-    ]
+def _is_peer_needed(record: ReplicatedVolume, primary: VolumeCopy, peer: VolumeCopy) -> bool:
+    """Return whether the volume cannot do without this peer now, wherever it is."""
+    if not primary.report.mounted or not _is_in_proven_attachment(primary):
+        # A primary that has rebooted may need even a stale peer to prove itself.
+        return True
+    if record.status.successor:
+        return True
+    # The peer may be the only sound copy.
+    return peer.state == CURRENT and bool(primary.report.problem)
 
 
-def _successor(observed: ObservedVolume, own: VolumeCopy, peer: VolumeCopy | None) -> str:
-    if peer is None or not observed.can_serve(peer):
-        return ""
-    if is_broken(own) or not observed.is_ready(own.node_name):
-        return peer.node_name
-    if pod_nodes := Member(observed.record, observed.pods).pod_nodes:
-        return peer.node_name if peer.node_name in pod_nodes and own.node_name not in pod_nodes else ""
+def _is_misplaced(observed: ObservedVolume, peer: VolumeCopy) -> bool:
+    """Return whether the peer is on a node that is not wanted, while a wanted one could take a copy."""
     wanted = placement.wanted_nodes(observed)
-    if (own.node_name in wanted) != (peer.node_name in wanted):
-        return peer.node_name if peer.node_name in wanted else ""
-    cordoned = [observed.nodes[each.node_name].spec.unschedulable for each in (own, peer)]
-    return peer.node_name if cordoned == [True, False] else ""
+    if peer.node_name in wanted:
+        return False
+    return any(
+        copy_on(observed.record, name) is None and not placement.obstacle(observed, name) for name in wanted
+    )
+
+
+def _is_overdue(observed: ObservedVolume, peer: VolumeCopy) -> bool:
+    """Return whether the peer has been away for too long, and a new copy would be better."""
+    if seconds_until_replacement(observed) != 0:
+        return False
+    best = placement.best_node(observed)
+    # On the same node, only a copy that has failed is worth creating anew.
+    return bool(best) and (best != peer.node_name or bool(peer.failure))
+
+
+def _successor(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy | None) -> str:
+    """Return the node that should become the primary, or "" if the primary should stay."""
+    if peer is not None and observed.can_serve(peer) and _is_peer_better(observed, primary, peer):
+        return peer.node_name
+    return ""
+
+
+def _is_peer_better(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy) -> bool:
+    """Return whether a peer that could serve is the better primary. The most urgent reason decides."""
+    # 1. The primary cannot serve.
+    if is_broken(primary) or not observed.is_ready(primary.node_name):
+        return True
+    # 2. The volume follows its pods, and never leaves one behind for a lesser reason.
+    pod_nodes = Member(observed.record, observed.pods).pod_nodes
+    if pod_nodes:
+        return peer.node_name in pod_nodes and primary.node_name not in pod_nodes
+    # 3. Only one of the two is where future pods can run.
+    wanted = placement.wanted_nodes(observed)
+    if (primary.node_name in wanted) != (peer.node_name in wanted):
+        return peer.node_name in wanted
+    # 4. Only the primary's node is cordoned, and so may be about to go.
+    nodes = observed.nodes
+    return nodes[primary.node_name].spec.unschedulable and not nodes[peer.node_name].spec.unschedulable

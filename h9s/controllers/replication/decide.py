@@ -1,4 +1,9 @@
-"""One commit for a replicated volume: its record, and what follows for its volume, claim and pods. Pure."""
+"""Decides on one commit for a replicated volume: its record, and its volume, claim and pods. Pure.
+
+The invariant: a pod is deleted without a grace period only if the volume has left its node, so that it can
+confirm no write there any more. Every commit fails if the record has changed, so nothing is derived from a
+record that is out of date.
+"""
 
 from __future__ import annotations
 
@@ -21,51 +26,70 @@ from h9s.controllers.volumes.changes import operations_to, without_finalizer
 from h9s.placement.volume_matching import capacity
 from h9s.syntax.quantity import format_bytes
 
-#: A pod that was created longer after its node lost the volume names that node itself. So would the next.
+#: A pod that was created later than this after its node lost the volume was not sent there by the scheduler.
 _LATEST_SECONDS = 3
 
 
 def decide(observed: ObservedVolume) -> Decision:
-    """Return the commit fails if the record has changed."""
+    """Return the next commit for the volume."""
     old = observed.record
-    if (ending := _end(observed)) is not None:
+    ending = _end(observed)
+    if ending is not None:
         return Decision(ending)
+
+    # Change the spec or else the copies, since the decision about the copies reads the spec.
     record = _with_spec(observed)
     if record.spec == old.spec:
         record = copy.deepcopy(copies.next_record(observed))
+
+    # All the rest follows from the new record, and is written in the same commit.
     after = replace(observed, record=record)
     record.status.phase, record.status.message = summary(after)
-    changes, notes = [*_volume_changes(after)], []
+    changes, notes = list(_volume_changes(after)), []
+    # A record from a backup does not know where the volume is, so it evicts no pod.
     if not record.status.restored:
         for pod in first_batch([pod for pod in observed.pods if _has_to_go(after, pod)]):
             message = f"the volume of claim {record.spec.claim_name} moves to node {_goal(after)}"
             changes += _evict(after, pod, message)
             notes.append(EventNote(pod, "Warning", "VolumeMoved", message))
-    own = operations_to(old, record) or ((operations.unchanged(old),) if changes else ())
+    own_changes = operations_to(old, record)
+    if changes and not own_changes:
+        own_changes = (operations.unchanged(old),)
+
+    # Come back when time alone changes the decision.
     waits = [copies.seconds_until_replacement(observed)]
     if record.status.phase == UNAVAILABLE:
         waits.append(seconds_until_advice(after))
-    return Decision((*own, *changes), tuple(notes), min(filter(None, waits), default=None))
+    requeue_after = min((wait for wait in waits if wait), default=None)
+    return Decision((*own_changes, *changes), tuple(notes), requeue_after)
 
 
 def _end(observed: ObservedVolume) -> tuple[api_pb2.Operation, ...] | None:
-    """Release the copies of a deleted volume, and delete a record that is not needed any more. The copies of
-    a volume with the policy Retain stay on their disks."""
-    record, volume = observed.record, observed.volume
-    is_deleted = record.metadata.HasField("deletion_timestamp")
-    forget = operations_to(record, without_finalizer(record, PROVISIONER))
-    forget += () if is_deleted else (operations.delete(record),)
+    """Return the writes that end a deleted volume, or None if the record still has work to do."""
+    record, volume, status = observed.record, observed.volume, observed.record.status
     if volume is not None and awaits_release(volume):
-        done = operations_to(volume, without_finalizer(volume, PROVISIONER))
+        let_volume_go = operations_to(volume, without_finalizer(volume, PROVISIONER))
         if volume.spec.persistent_volume_reclaim_policy != "Delete":
-            return (*done, *forget)
+            # Nodes remove only the copies that a record has retired, so these stay on their disks.
+            return (*let_volume_go, *_forget(record))
         released = copy.deepcopy(record)
         released.spec.released = True
-        return (*done, *operations_to(record, released))
-    status = record.status
+        return (*let_volume_go, *operations_to(record, released))
     if record.spec.released:
-        return None if status.copies or status.retired or status.restored else forget
-    return forget if is_deleted and volume is None else None
+        # The record stays until the nodes have removed all copies.
+        may_have_copies = status.copies or status.retired or status.restored
+        return None if may_have_copies else _forget(record)
+    if volume is None and record.metadata.HasField("deletion_timestamp"):
+        return _forget(record)
+    return None
+
+
+def _forget(record: ReplicatedVolume) -> tuple[api_pb2.Operation, ...]:
+    """Return the writes that make the record disappear."""
+    writes = operations_to(record, without_finalizer(record, PROVISIONER))
+    if record.metadata.HasField("deletion_timestamp"):
+        return writes
+    return (*writes, operations.delete(record))
 
 
 def awaits_release(volume: volumes_pb2.PersistentVolume) -> bool:
@@ -74,6 +98,7 @@ def awaits_release(volume: volumes_pb2.PersistentVolume) -> bool:
 
 
 def _with_spec(observed: ObservedVolume) -> ReplicatedVolume:
+    """Return the record with the spec that its claim, its class and its group ask for."""
     record = copy.deepcopy(observed.record)
     spec, group = record.spec, [each.record for each in observed.group]
     spec.group = min(each.metadata.name for each in group) if observed.siblings else ""
@@ -84,27 +109,36 @@ def _with_spec(observed: ObservedVolume) -> ReplicatedVolume:
         spec.auto_grow = replication.grows_by_itself(claim)
     if observed.volume is not None:
         spec.mount_options[:] = observed.volume.spec.mount_options
-    if spec.node_name and record.status.copies:
-        has_arrived = all(each.status.primary == spec.node_name for each in group)
-        there = replication.copy_on(record, spec.node_name)
-        is_blocked = there is None and placement.obstacle(observed, spec.node_name)
-        # A move that is left open would stop the pods at some later day.
-        if has_arrived or is_blocked or not observed.is_ready(spec.node_name):
-            spec.node_name = ""
+    # A move that is left open would stop the pods at some later day.
+    if spec.node_name and record.status.copies and _is_move_over(observed):
+        spec.node_name = ""
     return record
 
 
+def _is_move_over(observed: ObservedVolume) -> bool:
+    """Return whether the whole group has arrived on the node that the spec names, or cannot get there."""
+    name = observed.record.spec.node_name
+    if all(each.record.status.primary == name for each in observed.group):
+        return True
+    has_copy_there = replication.copy_on(observed.record, name) is not None
+    is_blocked = not has_copy_there and bool(placement.obstacle(observed, name))
+    return is_blocked or not observed.is_ready(name)
+
+
 def _goal(observed: ObservedVolume) -> str:
+    """Return the node on which the volume's pods are to run next."""
     return _reachable_destination(observed) or observed.record.status.primary
 
 
 def _reachable_destination(observed: ObservedVolume) -> str:
-    """Return the destination of a move, once all volumes of the group have a current copy there."""
+    """Return the destination of a move once all volumes of the group have a current copy there, or else
+    ""."""
     name = observed.destination
     return name if all(name in current_nodes(each.record) for each in observed.group) else ""
 
 
 def _volume_changes(observed: ObservedVolume) -> Iterator[api_pb2.Operation]:
+    """Yield the writes that repeat the record's nodes and size in the volume, and its phase in the claim."""
     status = observed.record.status
     if observed.volume is not None and status.primary:
         volume, destination = copy.deepcopy(observed.volume), _reachable_destination(observed)
@@ -126,21 +160,27 @@ def _volume_changes(observed: ObservedVolume) -> Iterator[api_pb2.Operation]:
 
 
 def is_left_behind(observed: ObservedVolume, pod: core_pb2.Pod) -> bool:
-    """Return whether the volume has left the pod's node. Then the pod can confirm no write there any more, so
-    it is replaced without waiting for that node."""
+    """Return whether the volume has left the pod's node.
+
+    Such a pod can confirm no write any more, so it is replaced without waiting for that node.
+    """
     status, name = observed.record.status, pod.spec.node_name
-    if name in ("", status.primary) or not status.primary:
+    if not name or not status.primary or name == status.primary:
         return False
+    # A pod runs only with the volume mounted, so its node was the primary.
     if pod.status.phase == "Running":
         return True
+    # A pod that has not started can wait for a handover to a current copy on its node.
     there = next((each for each in (*status.copies, *status.retired) if each.node_name == name), None)
     if there is not None and there.state == CURRENT:
         return False
-    since = observed.record.metadata.creation_timestamp if there is None else there.stale_since
-    return pod.metadata.creation_timestamp.seconds <= since.seconds + _LATEST_SECONDS
+    # Otherwise it is replaced, unless its replacement would come to the same node.
+    lost_at = observed.record.metadata.creation_timestamp if there is None else there.stale_since
+    return pod.metadata.creation_timestamp.seconds <= lost_at.seconds + _LATEST_SECONDS
 
 
 def _has_to_go(observed: ObservedVolume, pod: core_pb2.Pod) -> bool:
+    """Return whether the pod has lost the volume, or keeps it from moving."""
     if is_left_behind(observed, pod):
         return True
     destination = _reachable_destination(observed)
@@ -149,9 +189,12 @@ def _has_to_go(observed: ObservedVolume, pod: core_pb2.Pod) -> bool:
 
 
 def _evict(observed: ObservedVolume, pod: core_pb2.Pod, message: str) -> list[api_pb2.Operation]:
-    """Return the condition shows, to Jobs for example, that the pod did not fail by itself."""
+    """Return the writes that delete the pod. A condition shows, to Jobs for example, that it did not fail by
+    itself."""
     marked = copy.deepcopy(pod)
-    target = meta_pb2.Condition(type="DisruptionTarget", status="True", reason="VolumeMoved", message=message)
-    conditions.set_condition(marked.status.conditions, target, observed.now)
+    condition = meta_pb2.Condition(
+        type="DisruptionTarget", status="True", reason="VolumeMoved", message=message
+    )
+    conditions.set_condition(marked.status.conditions, condition, observed.now)
     grace = 0 if is_left_behind(observed, pod) else None
     return [operations.update_status(marked), operations.delete(pod, grace_period_seconds=grace)]

@@ -26,7 +26,7 @@ from h9s.syntax.quantity import format_bytes
 
 
 def summary(observed: ObservedVolume) -> tuple[str, str]:
-    """Return the phase and the message."""
+    """Return the phase of the volume, and a message with everything that is wrong."""
     status = observed.record.status
     phase, text = _phase(observed)
     remarks = [text]
@@ -53,63 +53,78 @@ def seconds_until_advice(observed: ObservedVolume) -> int:
 
 
 def _phase(observed: ObservedVolume) -> tuple[str, str]:
-    record = observed.record
-    status = record.status
-    way_out = f"see {_command(observed, 'promote')}"
+    """Return the phase and its cause.
+
+    The stages of a volume's life come first, because the states of its copies mean nothing outside of use.
+    """
+    record, status = observed.record, observed.record.status
+    promote = f"see {_command(observed, 'promote')}"
     if status.restored:
         awaited = " and ".join(records.awaited_nodes(record)) or "its nodes"
         text = f"the cluster was restored from a backup, and no copy was reported by {awaited} since"
-        return UNAVAILABLE, f"{text}: wait, or {way_out}"
+        return UNAVAILABLE, f"{text}: wait, or {promote}"
     if record.spec.released:
         return DELETING, f"a copy is left on {format_names([each.node_name for each in status.retired])}"
-    own, peer = replication.copy_on(record, status.primary), replication.peer_of(record, status.primary)
-    if own is None:
+    primary = replication.copy_on(record, status.primary)
+    if primary is None:
         if not placement.free_port(observed):
             return CREATING, f"a cluster has at most {len(replication.PORTS)} replicated volumes"
         return CREATING, _without_node(observed, "no node can store a copy")
     if not status.formatted:
         return CREATING, ""
     if not replication.current_nodes(record):
-        return UNAVAILABLE, f"no copy is up to date: {way_out}"
-    if seconds_until_advice(observed):
-        way_out = f"check again after {GIVE_UP_SECONDS // 60} minutes for a way to continue without it"
-    elif peer is not None and observed.is_ready(own.node_name) != observed.is_ready(peer.node_name):
-        lost, left = (peer, own) if observed.is_ready(own.node_name) else (own, peer)
-        if left.state != NEW:
-            command = records.promote_all_command(lost.node_name)
-            way_out += f"; for all volumes of {lost.node_name}, see {command}"
-    witnesses = [each for each in status.copies if not observed.is_silent(each.node_name)]
-    # A peer that is not ready could not take over, whatever the primary has last said about it.
-    is_linked = (
-        peer is not None
-        and observed.is_ready(peer.node_name)
-        and all(each.report.connection in ESTABLISHED for each in witnesses)
-    )
-    if is_linked and len(replication.current_nodes(record)) == 2:
-        return (UNAVAILABLE if own.report.problem and not own.report.mounted else REPLICATED), _catch(
-            observed
-        )
+        return UNAVAILABLE, f"no copy is up to date: {promote}"
+    return _phase_in_use(observed, primary, replication.peer_of(record, status.primary))
+
+
+def _phase_in_use(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy | None) -> tuple[str, str]:
+    """Return the phase and its cause for a volume that has data and a current copy.
+
+    The cases that need no person come before those that suggest promoting a copy. A primary that is silent
+    comes before all that its report says, since that report is out of date.
+    """
+    status, name = observed.record.status, primary.node_name
+    if peer is not None and _is_replicating(observed, peer):
+        cannot_mount = primary.report.problem and not primary.report.mounted
+        return UNAVAILABLE if cannot_mount else REPLICATED, _hindrance_of_pods(observed)
     if peer is not None and status.successor and replication.is_proven(peer):
-        return UNAVAILABLE, f"{peer.node_name} is about to take over from {own.node_name}"
-    if own not in witnesses or is_broken(own):
-        return (
-            UNAVAILABLE,
-            f"no copy is known to be as new as the one on {own.node_name}: wait for it, or {way_out}",
-        )
-    if own.report.mounted:
-        return DEGRADED, f"only the copy on {own.node_name} is up to date: {_about_peer(observed, own, peer)}"
-    if own.attachment != own.report.attachment and status.link != replication.CLOSED:
+        return UNAVAILABLE, f"{peer.node_name} is about to take over from {name}"
+    if observed.is_silent(name) or is_broken(primary):
+        text = f"no copy is known to be as new as the one on {name}"
+        return UNAVAILABLE, f"{text}: wait for it, or {_way_out(observed, primary, peer)}"
+    if primary.report.mounted:
+        return DEGRADED, f"only the copy on {name} is up to date: {_about_peer(observed, primary, peer)}"
+    if primary.attachment != primary.report.attachment and status.link != replication.CLOSED:
         other = "its peer" if peer is None else peer.node_name
-        text = (
-            f"the copy on {own.node_name} cannot tell whether it is up to date until it has connected to "
-            f"{other}"
-        )
-        return UNAVAILABLE, f"{text}: wait for that, or {way_out}"
-    return UNAVAILABLE, f"it is not mounted on {own.node_name} yet"
+        text = f"the copy on {name} cannot tell whether it is up to date until it has connected to {other}"
+        return UNAVAILABLE, f"{text}: wait for that, or {_way_out(observed, primary, peer)}"
+    return UNAVAILABLE, f"it is not mounted on {name} yet"
 
 
-def _catch(observed: ObservedVolume) -> str:
-    """Return what may keep pods from running although both copies are current."""
+def _is_replicating(observed: ObservedVolume, peer: VolumeCopy) -> bool:
+    """Return whether both copies are current, and each node that still reports says that they are linked."""
+    # A peer that is not ready could not take over, whatever the primary has last said about it.
+    if not observed.is_ready(peer.node_name) or len(replication.current_nodes(observed.record)) != 2:
+        return False
+    reporting = [each for each in observed.record.status.copies if not observed.is_silent(each.node_name)]
+    return all(each.report.connection in ESTABLISHED for each in reporting)
+
+
+def _way_out(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy | None) -> str:
+    """Return what a person can do instead of waiting for a copy."""
+    if seconds_until_advice(observed):
+        return f"check again after {GIVE_UP_SECONDS // 60} minutes for a way to continue without it"
+    advice = f"see {_command(observed, 'promote')}"
+    if peer is None or observed.is_ready(primary.node_name) == observed.is_ready(peer.node_name):
+        return advice
+    lost, left = (peer, primary) if observed.is_ready(primary.node_name) else (primary, peer)
+    if left.state == NEW:
+        return advice
+    return f"{advice}; for all volumes of {lost.node_name}, see {records.promote_all_command(lost.node_name)}"
+
+
+def _hindrance_of_pods(observed: ObservedVolume) -> str:
+    """Return what may keep pods from running although both copies are current, or "" if nothing does."""
     status = observed.record.status
     if not observed.is_ready(status.primary):
         return (
@@ -121,10 +136,11 @@ def _catch(observed: ObservedVolume) -> str:
     return ""
 
 
-def _about_peer(observed: ObservedVolume, own: VolumeCopy, peer: VolumeCopy | None) -> str:
+def _about_peer(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy | None) -> str:
+    """Return why the second copy of a degraded volume is not current."""
     if peer is None or peer.failure:
         return _without_node(observed, "no other node can store one") or "a new one is about to be created"
-    if own.report.connection in CONNECTED:
+    if primary.report.connection in CONNECTED:
         doing = "is waiting for its turn to catch up" if peer.report.waiting else "is catching up"
         return f"the one on {peer.node_name} {doing}"
     if peer.state == CURRENT or not observed.is_ready(peer.node_name):
@@ -135,7 +151,8 @@ def _about_peer(observed: ObservedVolume, own: VolumeCopy, peer: VolumeCopy | No
 
 
 def _without_node(observed: ObservedVolume, text: str) -> str:
-    """Return the text with each node's obstacle; "" if one has none."""
+    """Return the text followed by what keeps each node from taking a copy, or "" if some node could take
+    one."""
     nodes = defaultdict(list)
     for name in sorted(observed.nodes.keys() - {observed.record.status.primary}):
         nodes[placement.obstacle(observed, name)].append(name)

@@ -15,7 +15,7 @@ import hashlib
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
 from h9s.api.volumes.replication import copy_on, current_nodes
 from h9s.kubelet.replication.observed import FEEDING, RESYNCING, Device
 
@@ -28,6 +28,8 @@ _RESYNC, _COMPARISON, _ROUTINE = range(3)
 
 
 class _Work(NamedTuple):
+    """A resync or a comparison. The most urgent one sorts first."""
+
     kind: int
     bytes_left: int
     volume: str
@@ -37,7 +39,7 @@ class _Work(NamedTuple):
 
 
 def is_comparison_due(record: ReplicatedVolume, now: int) -> bool:
-    """Return whether a person has asked for one, or the last is a week old."""
+    """Return whether a person has asked for a comparison, or the last one is a week old."""
     last = record.status.comparison
     age = now - (last.time.seconds or record.metadata.creation_timestamp.seconds)
     return last.requested or age > _COMPARE_SECONDS
@@ -46,8 +48,10 @@ def is_comparison_due(record: ReplicatedVolume, now: int) -> bool:
 def waiting(
     records: Iterable[ReplicatedVolume], node: str, devices: Mapping[int, Device], now: int
 ) -> set[str]:
-    """Return the volumes that this node holds back. `devices`: its own, by port. `now`: the wall clock's
-    seconds."""
+    """Return the names of the volumes that this node holds back.
+
+    `devices` has the node's own devices by port, and `now` is the wall clock's time in seconds.
+    """
     found = sorted(filter(None, (_work_of(each, node, devices, now) for each in records)))
     number, second = divmod(now, _ROUND_SECONDS)
     if second < _LOTTERY_SECONDS:
@@ -67,31 +71,50 @@ def waiting(
 
 
 def _work_of(record: ReplicatedVolume, node: str, devices: Mapping[int, Device], now: int) -> _Work | None:
-    status, size = record.status, record.spec.size_bytes
-    primary, reports = copy_on(record, status.primary), [each.report for each in status.copies]
-    if primary is None or len(reports) < 2 or status.restored:
+    """Return the resync or comparison that a volume runs or waits for, as `node` sees it."""
+    status = record.status
+    primary = copy_on(record, status.primary)
+    if primary is None or len(status.copies) < 2 or status.restored:
         return None
-    device = devices.get(record.spec.port, Device()) if copy_on(record, node) is not None else None
-    # Both ends of other nodes' work must agree, since the last report of a lost node stays.
-    states = {each.connection for each in reports} if device is None else {device.connection}
-    is_own = device is not None and device.connection in RESYNCING
-    if states == {"Connected"}:
-        is_own = status.primary == node
-        is_possible = (
-            primary.report.mounted and not primary.report.problem and len(current_nodes(record)) == 2
-        )
-        if not (is_possible and (status.comparison.requested or (is_own and is_comparison_due(record, now)))):
-            return None
-        kind, left = _COMPARISON if status.comparison.requested else _ROUTINE, size
-    elif states <= {"VerifyS", "VerifyT"}:
-        kind, left = _COMPARISON, size * (100 - primary.report.percent_done) // 100
-    elif states <= {*RESYNCING, *FEEDING}:
-        # An older howbelet does not report what is left.
-        known = size if device is None else device.out_of_sync_bytes
-        kind, left = _RESYNC, max(each.bytes_left for each in reports) or known
-        if min(left, known) <= _TRIFLE_BYTES:
-            return None
+    # A node trusts its own device. Both ends of other nodes' work must agree, since the last report of a lost
+    # node stays.
+    if copy_on(record, node) is not None:
+        device = devices.get(record.spec.port, Device())
+        states = {device.connection}
     else:
+        device = None
+        states = {each.report.connection for each in status.copies}
+    name, nodes = record.metadata.name, frozenset(each.node_name for each in status.copies)
+    sets_pace = device is not None and device.connection in RESYNCING
+
+    if states == {"Connected"}:
+        is_primary = status.primary == node
+        kind = _awaited_comparison(record, primary, now, is_own=is_primary)
+        return None if kind is None else _Work(kind, record.spec.size_bytes, name, nodes, is_primary)
+    if states <= {"VerifyS", "VerifyT"}:
+        left = record.spec.size_bytes * (100 - primary.report.percent_done) // 100
+        return _Work(_COMPARISON, left, name, nodes, sets_pace)
+    if states <= {*RESYNCING, *FEEDING}:
+        left = _left_to_resync(record, device)
+        return _Work(_RESYNC, left, name, nodes, sets_pace) if left else None
+    return None
+
+
+def _awaited_comparison(
+    record: ReplicatedVolume, primary: VolumeCopy, now: int, *, is_own: bool
+) -> int | None:
+    """Return the kind of the comparison that an idle volume waits for, or None if it waits for none."""
+    if not primary.report.mounted or primary.report.problem or len(current_nodes(record)) != 2:
         return None
-    nodes = frozenset(each.node_name for each in status.copies)
-    return _Work(kind, left, record.metadata.name, nodes, is_own)
+    if record.status.comparison.requested:
+        return _COMPARISON
+    # A routine comparison that has not begun holds up no other node.
+    return _ROUTINE if is_own and is_comparison_due(record, now) else None
+
+
+def _left_to_resync(record: ReplicatedVolume, device: Device | None) -> int:
+    """Return how many bytes a resync has left, or 0 if they are too few to wait for."""
+    at_most = record.spec.size_bytes if device is None else device.out_of_sync_bytes
+    # All nodes prefer the report, so that they agree on the order. It may be missing.
+    left = max(each.report.bytes_left for each in record.status.copies) or at_most
+    return left if min(left, at_most) > _TRIFLE_BYTES else 0
