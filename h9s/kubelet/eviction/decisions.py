@@ -1,8 +1,12 @@
-"""Decides which pod is evicted, and says why. Pure."""
+"""Decides which pod is evicted when a resource is short, and says why. Pure.
+
+The invariant: a critical pod is never evicted, and another one only if that helps to end the shortage, or
+keeps the pod from taking what is left. `victim` has the steps.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -23,12 +27,12 @@ SIGNALS = {
 ON_IMAGE_DISK = (Signal.IMAGE_BYTES, Signal.IMAGE_INODES)
 _INODES = (Signal.NODE_INODES, Signal.IMAGE_INODES)
 _RESOURCES = {Signal.MEMORY: "memory", Signal.PIDS: "pids", **dict.fromkeys(_INODES, "inodes")}
-#: Between two measurements: normally, and at least.
+#: The usual and the shortest pause between two measurements, in seconds.
 _LONGEST_PAUSE, _SHORTEST_PAUSE = 1.0, 0.1
 
 
 class Level(NamedTuple):
-    """How much there is of one resource."""
+    """How much the machine has of one resource, and how much of it should stay available."""
 
     capacity: int
     available: int
@@ -41,13 +45,15 @@ class Level(NamedTuple):
 
     @property
     def goal(self) -> int:
-        """How much should be freed, so that it is not short again at once."""
+        """How much should be freed, so that the resource is not short again at once."""
         return self.threshold * 3 // 2 - self.available
 
 
 class Reading(NamedTuple):
-    """One measurement of the machine. A signal that cannot be measured is missing. `has_pods`: they run
-    on this machine."""
+    """One measurement of the machine.
+
+    `levels` lacks the signals that cannot be measured. `has_pods` says whether the pods run on this machine.
+    """
 
     levels: Mapping[Signal, Level]
     is_one_disk: bool = True
@@ -60,23 +66,32 @@ class Reading(NamedTuple):
 
 @dataclass(frozen=True)
 class PodDisk:
-    """What goes with a pod. `containers`: the layer and log of each one's newest run, and `volumes`: the
-    emptyDirs on disk, both by name. `in_runtime`: all that the runtime has, also of earlier runs."""
+    """The disk space that is freed when a pod goes.
+
+    `containers` has the layer and the log of each container's newest run, and `volumes` the emptyDirs on
+    disk, both by name. `in_runtime` has all that the runtime keeps, also of earlier runs.
+    """
 
     containers: Mapping[str, DiskUse] = field(default_factory=dict)
     volumes: Mapping[str, DiskUse] = field(default_factory=dict)
     in_runtime: tuple[DiskUse, ...] = ()
 
     def amount(self, signal: Signal, *, is_one_disk: bool) -> int:
-        """Return how much of it counts for the signal."""
-        parts = [*self.in_runtime] if is_one_disk or signal in ON_IMAGE_DISK else []
-        parts += self.volumes.values() if is_one_disk or signal not in ON_IMAGE_DISK else ()
+        """Return how many of the pod's bytes or inodes count for the signal."""
+        parts: list[DiskUse] = []
+        if is_one_disk or signal in ON_IMAGE_DISK:
+            parts += self.in_runtime
+        if is_one_disk or signal not in ON_IMAGE_DISK:
+            parts += self.volumes.values()
         return sum(part.inodes if signal in _INODES else part.bytes for part in parts)
 
 
 class Use(NamedTuple):
-    """What a pod's end would free of a resource. `growth`: how much of that came during the shortage.
-    `is_inherited`: it was started by a version that evicted nothing."""
+    """What a pod's end would free of a resource.
+
+    `growth` is how much of that came during the shortage. An inherited pod was started by a version that
+    evicted nothing.
+    """
 
     pod: core_pb2.Pod
     amount: int
@@ -85,37 +100,53 @@ class Use(NamedTuple):
 
 
 def victim(signal: Signal, level: Level, uses: Iterable[Use]) -> Use | None:
-    """Return the pod to evict. None if no pod's end would help: what is short is somebody else's.
-
-    Pods that have ended go first. Then Kubernetes' order: those that use more than they request, the lowest
-    priority, the most above the request. Small pods are passed over where larger ones suffice. If an
-    inherited pod is first, it stays until the shortage is grave, and no other goes in its place.
-    """
+    """Return the pod to evict, or None if no pod's end would help: what is short is somebody else's."""
     if not level.is_short:
         return None
-    least = max(level.goal // 10, 1)
+    # Rank the pods whose end would free anything.
+    candidates = [use for use in uses if use.amount and not pods.is_critical(use.pod)]
+    ranked = sorted(candidates, key=lambda use: _rank(use, signal))
 
-    def excess(use: Use) -> int:
-        return use.amount - (0 if pods.is_terminal(use.pod) else _request(use.pod, signal))
+    # Take the first pod of the narrowest group that could end the shortage. So a small pod is passed over
+    # where larger ones suffice, and one within its request where those above theirs do.
+    noticeable = max(level.goal // 10, 1)
+    large = [use for use in ranked if use.amount >= noticeable]
+    above_request = [use for use in ranked if _excess(use, signal) > 0]
+    large_and_above_request = [use for use in above_request if use.amount >= noticeable]
+    first = _first_of_sufficient_group((large_and_above_request, above_request, large), level.goal)
 
-    ranked = sorted(
-        (use for use in uses if use.amount and not pods.is_critical(use.pod)),
-        key=lambda use: (
-            not pods.is_terminal(use.pod),
-            excess(use) <= 0,
-            use.pod.spec.priority,
-            -excess(use),
-        ),
-    )
-    above = [use for use in ranked if excess(use) > 0]
-    large = [use for use in ranked if use.amount >= least]
-    for group in ([use for use in above if use.amount >= least], above, large):
-        if sum(use.amount for use in group) >= level.goal:
-            if not group[0].is_inherited or level.available < level.threshold // 2:
-                return group[0]
-            break
-    # Nobody is to end the shortage, but no pod may take what is left.
-    return next((use for use in large if use.growth >= least), None)
+    # An inherited pod stays until the shortage is grave, and no other pod goes in its place.
+    is_grave = level.available < level.threshold // 2
+    if first is not None and (is_grave or not first.is_inherited):
+        return first
+
+    # No pod is evicted to end the shortage, but none may take what is left.
+    return next((use for use in large if use.growth >= noticeable), None)
+
+
+def _first_of_sufficient_group(groups: Iterable[Sequence[Use]], goal: int) -> Use | None:
+    """Return the first pod of the first group whose pods together use as much as the goal."""
+    for group in groups:
+        if sum(use.amount for use in group) >= goal:
+            return group[0]
+    return None
+
+
+def _rank(use: Use, signal: Signal) -> tuple[bool, bool, int, int]:
+    """Return the key that sorts the pod to evict first.
+
+    Pods that have ended go first. The rest is Kubernetes' order: those that use more than they request, the
+    lowest priority, and the most above the request.
+    """
+    excess = _excess(use, signal)
+    return not pods.is_terminal(use.pod), excess <= 0, use.pod.spec.priority, -excess
+
+
+def _excess(use: Use, signal: Signal) -> int:
+    """Return how much more the pod uses than it requests. A pod that has ended has a right to nothing."""
+    if pods.is_terminal(use.pod):
+        return use.amount
+    return use.amount - _request(use.pod, signal)
 
 
 def _request(pod: core_pb2.Pod, signal: Signal) -> int:
@@ -126,7 +157,7 @@ def _request(pod: core_pb2.Pod, signal: Signal) -> int:
 
 
 def shortage(signal: Signal, level: Level) -> str:
-    """Return a shortage in words."""
+    """Return a sentence that says how short the resource is."""
     available, threshold = _text(signal, level.available), _text(signal, level.threshold)
     return f"{signal} was {available}, below the threshold of {threshold}"
 

@@ -1,12 +1,15 @@
-"""Decides what to do next for a pod: a pure function of the pod's spec and the observed containers, like the
-kubelet's computePodActions.
+"""Decides what to do next for a pod, from its spec and its observed containers. Pure.
 
-Level-triggered: it depends on the current state alone, so missed events and repeated calls do no harm. A
-container never runs twice at a time, and never against its restart policy.
+The invariant: a container never runs twice at a time, and never against its restart policy. The decision
+depends on the current state alone, so missed events and repeated calls do no harm.
+
+`_Situation` lists the reasons why a pod must not run. If none applies, `_ActionComputer` stops the containers
+that have to end, starts those that are due, and removes what is left over.
 """
 
 from __future__ import annotations
 
+import enum
 from dataclasses import dataclass, replace
 
 from h9s._pb import core_pb2
@@ -41,40 +44,68 @@ _ORPHANED_GRACE_SECONDS = 0.5
 _HELD_BACK_SECONDS = 2.0
 
 
+class _Situation(enum.Enum):
+    """What a pod is going through. The first one that applies counts.
+
+    The reasons to end for good come before those to pause, or a pod that pauses could never end. A
+    deletion comes first, because only it lets the object of an evicted pod go.
+    """
+
+    DELETED = enum.auto()
+    #: The node has evicted it. Its object stays until somebody deletes it.
+    EVICTED = enum.auto()
+    #: The machine is shutting down.
+    SHUTTING_DOWN = enum.auto()
+    #: It ended with the machine's last shutdown.
+    ENDED_BY_SHUTDOWN = enum.auto()
+    #: Its phase is final, or will be as soon as its containers have stopped.
+    FINISHED = enum.auto()
+    #: The content of one of its volumes is being replaced.
+    RESTORING = enum.auto()
+    #: The node does not start it yet.
+    HELD_BACK = enum.auto()
+    SHOULD_RUN = enum.auto()
+
+
+def _situation_of(pod: core_pb2.Pod, sync_state: PodSyncState, now: float) -> _Situation:
+    if pod.metadata.HasField("deletion_timestamp"):
+        return _Situation.DELETED
+    if sync_state.eviction is not None or pod.status.reason == EVICTED:
+        return _Situation.EVICTED
+    if sync_state.shutdown_at is not None:
+        return _Situation.SHUTTING_DOWN
+    if node_shutdown.was_terminated(pod):
+        return _Situation.ENDED_BY_SHUTDOWN
+    if is_finished(pod, sync_state, now):
+        return _Situation.FINISHED
+    if sync_state.is_restoring:
+        return _Situation.RESTORING
+    if sync_state.held_back is not None:
+        return _Situation.HELD_BACK
+    return _Situation.SHOULD_RUN
+
+
 def compute_pod_actions(
     pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, *, now: float, policy: BackoffPolicy
 ) -> PodActions:
     """Return the next actions for a pod that the API has. `sync_state` has been updated with `observed`."""
-    is_deleted, is_shutdown = pod.metadata.HasField("deletion_timestamp"), sync_state.shutdown_at is not None
-    if not is_deleted and (sync_state.eviction is not None or pod.status.reason == EVICTED):
-        # Killed before they are removed, so that the status tells how the containers ended.
-        kills = stop_all(pod, observed, sync_state, now, grace=0, why="the pod is evicted")
-        return kills or replace(teardown(pod, observed, sync_state, now=now), finished=False)
-    if is_deleted or is_shutdown:
-        grace = node_shutdown.remaining_grace(pod, sync_state)
-        if sync_state.gets_traffic(now) and observed.running and grace:
-            return PodActions(wake_at=sync_state.traffic_until)
-        if is_deleted:
-            return teardown(pod, observed, sync_state, now=now, grace=grace)
-        return _after_the_end(pod, observed, sync_state, now, why="the machine shuts down")
-    if node_shutdown.was_terminated(pod):
-        return _after_the_restart(pod, observed, sync_state, now)
-    if is_finished(pod, sync_state, now):
-        may_end = any(stack_labels.may_end(pod, each.name) for each in pod.spec.containers)
-        if may_end and not observed.running and not pods.is_terminal(pod):
-            # Until the API knows the end, only the sandbox tells that nobody has stopped the pod.
-            return PodActions(wake_at=now + _HELD_BACK_SECONDS)
-        return _after_the_end(pod, observed, sync_state, now, why="the pod is over")
-    if sync_state.is_restoring:
-        return _during_a_restore(pod, observed, sync_state, now)
-    if sync_state.held_back is not None:
-        waiting = {each.name: sync_state.held_back for each in pods.all_containers(pod)}
-        return PodActions(wake_at=now + _HELD_BACK_SECONDS, waiting=waiting)
-    computer = _ActionComputer(pod, observed, sync_state, now, policy)
-    parts = [computer.pod_actions(), PodActions(wake_at=deadline(pod))]
-    if sync_state.resize_pending is not None and sync_state.resize_pending.reason == resize.DEFERRED:
-        parts.append(PodActions(wake_at=now + _HELD_BACK_SECONDS))
-    return merge(parts)
+    match _situation_of(pod, sync_state, now):
+        case _Situation.DELETED:
+            return _after_the_deletion(pod, observed, sync_state, now)
+        case _Situation.EVICTED:
+            return _after_the_eviction(pod, observed, sync_state, now)
+        case _Situation.SHUTTING_DOWN:
+            return _during_a_shutdown(pod, observed, sync_state, now)
+        case _Situation.ENDED_BY_SHUTDOWN:
+            return _after_the_restart(pod, observed, sync_state, now)
+        case _Situation.FINISHED:
+            return _after_the_finish(pod, observed, sync_state, now)
+        case _Situation.RESTORING:
+            return _during_a_restore(pod, observed, sync_state, now)
+        case _Situation.HELD_BACK:
+            return _while_held_back(pod, sync_state, now)
+        case _Situation.SHOULD_RUN:
+            return _while_running(pod, observed, sync_state, now, policy)
 
 
 def creating(pod: core_pb2.Pod) -> Waiting:
@@ -82,10 +113,73 @@ def creating(pod: core_pb2.Pod) -> Waiting:
     return Waiting("PodInitializing" if pod.spec.init_containers else "ContainerCreating")
 
 
+def _still_gets_traffic(
+    pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, now: float
+) -> bool:
+    """Return whether a pod that has to end should first serve the requests that Services still send it."""
+    has_grace = node_shutdown.remaining_grace(pod, sync_state) != 0
+    return sync_state.gets_traffic(now) and bool(observed.running) and has_grace
+
+
+def _after_the_deletion(
+    pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, now: float
+) -> PodActions:
+    """Stop the pod within its grace period, and remove everything of it."""
+    if _still_gets_traffic(pod, observed, sync_state, now):
+        return PodActions(wake_at=sync_state.traffic_until)
+    return teardown(pod, observed, sync_state, now=now, grace=node_shutdown.remaining_grace(pod, sync_state))
+
+
+def _after_the_eviction(
+    pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, now: float
+) -> PodActions:
+    """Kill the containers, and only then remove them, so that the status tells how they ended."""
+    kills = stop_all(pod, observed, sync_state, now, grace=0, why="the pod is evicted")
+    return kills or replace(teardown(pod, observed, sync_state, now=now), finished=False)
+
+
+def _during_a_shutdown(
+    pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, now: float
+) -> PodActions:
+    """Stop the pod in the time that the machine has left."""
+    if _still_gets_traffic(pod, observed, sync_state, now):
+        return PodActions(wake_at=sync_state.traffic_until)
+    return _after_the_end(pod, observed, sync_state, now, why="the machine shuts down")
+
+
+def _after_the_finish(
+    pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, now: float
+) -> PodActions:
+    """Stop what is left of a pod whose containers will not run again."""
+    may_end = any(stack_labels.may_end(pod, each.name) for each in pod.spec.containers)
+    if may_end and not observed.running and not pods.is_terminal(pod):
+        # Until the API knows the end, only the sandbox tells that nobody has stopped the pod.
+        return PodActions(wake_at=now + _HELD_BACK_SECONDS)
+    return _after_the_end(pod, observed, sync_state, now, why="the pod is over")
+
+
+def _while_held_back(pod: core_pb2.Pod, sync_state: PodSyncState, now: float) -> PodActions:
+    """Start nothing, and give each container the reason."""
+    assert sync_state.held_back is not None
+    waiting = {each.name: sync_state.held_back for each in pods.all_containers(pod)}
+    return PodActions(wake_at=now + _HELD_BACK_SECONDS, waiting=waiting)
+
+
+def _while_running(
+    pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, now: float, policy: BackoffPolicy
+) -> PodActions:
+    """Run the pod's containers, and look again at its deadline, or soon if its resize is deferred."""
+    computer = _ActionComputer(pod, observed, sync_state, now, policy)
+    parts = [computer.pod_actions(), PodActions(wake_at=deadline(pod))]
+    if sync_state.resize_pending is not None and sync_state.resize_pending.reason == resize.DEFERRED:
+        parts.append(PodActions(wake_at=now + _HELD_BACK_SECONDS))
+    return merge(parts)
+
+
 def _after_the_end(
     pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, now: float, *, why: str
 ) -> PodActions:
-    """Return the containers of a finished pod stay for their logs, but without a network."""
+    """Stop the containers, and then remove the sandbox. The containers stay for their logs."""
     grace = node_shutdown.remaining_grace(pod, sync_state)
     stops = stop_all(pod, observed, sync_state, now, grace=grace, why=why)
     return stops or PodActions(tuple(RemoveSandbox(box.id) for box in observed.sandboxes))
@@ -94,7 +188,7 @@ def _after_the_end(
 def _during_a_restore(
     pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, now: float
 ) -> PodActions:
-    """Return the sandbox goes too, so that init containers run again on the restored content."""
+    """Stop the pod and remove its sandbox, so that init containers run again on the restored content."""
     why = "one of its volumes is being restored"
     stops = _after_the_end(pod, observed, sync_state, now, why=why)
     names = (container.name for container in pod.spec.containers)
@@ -104,15 +198,28 @@ def _during_a_restore(
 def _after_the_restart(
     pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, now: float
 ) -> PodActions:
-    """Return a pod that ended with the machine's last shutdown. Its owner has replaced it, so nothing of it
-    stays; without an owner, the object tells what became of the pod."""
+    """Remove everything of a pod that ended with the machine's last shutdown.
+
+    If it has an owner, that has replaced it, and its object goes too. Otherwise the object tells what became
+    of the pod.
+    """
     removal = teardown(pod, observed, sync_state, now=now)
     return replace(removal, finished=removal.finished and controller_of(pod) is not None)
 
 
 @dataclass(frozen=True)
+class _End:
+    """Why a container is stopped, and how many seconds it gets for that."""
+
+    why: str
+    grace: float
+    #: Whether its restart has to wait, as after a crash.
+    is_crash: bool = False
+
+
+@dataclass(frozen=True)
 class _ActionComputer:
-    """Computes the actions of a pod that should run."""
+    """The decision for one pod that should run."""
 
     pod: core_pb2.Pod
     observed: ObservedPod
@@ -121,6 +228,8 @@ class _ActionComputer:
     policy: BackoffPolicy
 
     def pod_actions(self) -> PodActions:
+        """Return the actions of all containers, of which the starts wait until there is a sandbox for
+        them."""
         sandbox = self.observed.sandbox
         parts = [self._stop_unknown_containers()]
         for container in pods.all_containers(self.pod):
@@ -129,7 +238,7 @@ class _ActionComputer:
         parts += [self._starts(sandbox), self._remove_leftovers(sandbox)]
         pod_actions = merge(parts)
         if not any(isinstance(action, RunContainer) for action in pod_actions.actions):
-            # Last, so that debugging never creates or replaces a sandbox.
+            # Ephemeral containers come last, so that debugging never creates or replaces a sandbox.
             added = self.pod.spec.ephemeral_containers
             return merge([pod_actions, *(self._start_ephemeral(each, sandbox) for each in added)])
         if sandbox is None:
@@ -158,7 +267,7 @@ class _ActionComputer:
         return PodActions(end.actions, end.wake_at, waiting)
 
     def _sandbox_first(self, pod_actions: PodActions) -> PodActions:
-        """Containers need a sandbox. A new sandbox is created once the containers of the old one have
+        """Replace the starts with the creation of a sandbox, once the containers of the old one have
         ended."""
         others = tuple(action for action in pod_actions.actions if not isinstance(action, RunContainer))
         names = [action.name for action in pod_actions.actions if isinstance(action, RunContainer)]
@@ -176,21 +285,22 @@ class _ActionComputer:
     # -- starting
 
     def _starts(self, sandbox: ObservedSandbox | None) -> PodActions:
-        """Start init containers one after the other: each must succeed, or as a sidecar have started,
-        before the next. Then start all others. In a new sandbox, the init containers run again."""
+        """Start the init containers one after the other, and then all others.
+
+        Each init container must succeed, or as a sidecar have started, before the next one starts. In a new
+        sandbox, they all run again.
+        """
         is_initialized = self._is_initialized(sandbox)
         parts: list[PodActions] = []
         for container in self.pod.spec.init_containers:
-            if container.restart_policy == "Always":
+            is_sidecar = container.restart_policy == "Always"
+            if is_sidecar:
+                # A sidecar is restarted at any time, but holds the others up only before their first start.
                 parts.append(self._start_unless_it_runs(container, sandbox))
-                is_through = self._has_started(container, sandbox)
-            elif is_initialized:
-                continue
-            else:
-                is_through = self._has_succeeded(container, sandbox)
-                if not is_through:
-                    parts.append(self._start_unless_it_runs(container, sandbox))
-            if not is_initialized and not is_through:
+                if not is_initialized and not self._has_started(container, sandbox):
+                    return merge([*parts, self._wait_for_init_containers()])
+            elif not is_initialized and not self._has_succeeded(container, sandbox):
+                parts.append(self._start_unless_it_runs(container, sandbox))
                 return merge([*parts, self._wait_for_init_containers()])
         parts += [self._start_unless_it_runs(container, sandbox) for container in self.pod.spec.containers]
         return merge(parts)
@@ -198,7 +308,8 @@ class _ActionComputer:
     def _start_ephemeral(
         self, container: core_pb2.EphemeralContainer, sandbox: ObservedSandbox | None
     ) -> PodActions:
-        """It waits for a sandbox and for its target, but not for init containers: it may debug one."""
+        """Start an ephemeral container once. It waits for a sandbox and for the container that it debugs, but
+        not for init containers: it may debug one."""
         if sandbox is None or self.sync_state.of(container.name).last is not None:
             return PodActions()
         target = container.target_container_name
@@ -247,6 +358,8 @@ class _ActionComputer:
     def _start_unless_it_runs(
         self, container: core_pb2.Container, sandbox: ObservedSandbox | None
     ) -> PodActions:
+        """Start the container if it is not running, its restart policy allows that, and its back-off is
+        over."""
         if any(run.name == container.name for run in self.observed.running):
             return PodActions()
         last = self.sync_state.of(container.name).last
@@ -258,7 +371,10 @@ class _ActionComputer:
         return self._run(container, last, sandbox)
 
     def _may_run_again(self, container: core_pb2.Container, last: ObservedContainer) -> bool:
-        """Return an init container that succeeded is only considered here if a new sandbox needs it again."""
+        """Return whether a container that has exited may start again.
+
+        An init container that has succeeded may. It is only asked for if a new sandbox needs it again.
+        """
         is_repeated = last.exit_code == 0 and container_roles.is_regular_init_container(
             self.pod, container.name
         )
@@ -267,7 +383,7 @@ class _ActionComputer:
     def _wait(
         self, container: core_pb2.Container, last: ObservedContainer | None
     ) -> tuple[float | None, Waiting]:
-        """Until when the container has to wait, if at all, and the reason for its status."""
+        """Return until when the container has to wait, if at all, and the reason for its status."""
         mine, wanted = self.sync_state.of(container.name), spec_hash(container)
         failure = mine.failure
         if failure is not None and failure.spec_hash == wanted and failure.retry_at > self.now:
@@ -287,6 +403,8 @@ class _ActionComputer:
     def _run(
         self, container: core_pb2.Container, last: ObservedContainer | None, sandbox: ObservedSandbox | None
     ) -> PodActions:
+        """Run the container's next attempt, in the container that was created for it if that is still
+        right."""
         box = sandbox or ObservedSandbox("", -1, ready=False)
         attempt = last.attempt + 1 if last is not None else 0
         waiting = {container.name: creating(self.pod)} if last is None else {}
@@ -304,27 +422,41 @@ class _ActionComputer:
     def _keep_or_stop(
         self, container: core_pb2.Container, running: ObservedContainer, sandbox: ObservedSandbox | None
     ) -> PodActions:
-        newest = self.observed.newest_run(container.name)
-        grace: float = grace_seconds(self.pod)
-        is_crash = False
-        if sandbox is None or running.sandbox_id != sandbox.id:
-            why, grace = SANDBOX_DIED, min(grace, _ORPHANED_GRACE_SECONDS)
-        elif newest is not None and running.attempt != newest.attempt:
-            why = "a newer one took its place"
-        elif is_outdated(container, running) and restart_policy(self.pod, container) != "Never":
-            why = "its spec changed"
-        else:
-            check = readiness.failed_check(self.pod, container, running, self.sync_state)
-            whose = "its image's" if check is Check.HEALTH else "its"
-            why, is_crash = f"{whose} {CHECK_NAMES[check]} failed" if check else "", True
-            asked = readiness.probe_grace(container, running, self.sync_state)
-            grace = grace if asked is None else asked
-        if not why:
+        """Stop a running container if it has to end, and otherwise bring its size up to date."""
+        end = self._end_of(container, running, sandbox)
+        if end is None:
             return self._resize(container, running)
-        address = hook_address(self.pod, self.observed, container.name)
         return stop(
-            running, self.sync_state, self.now, grace=grace, why=why, hook_address=address, is_crash=is_crash
+            running,
+            self.sync_state,
+            self.now,
+            grace=end.grace,
+            why=end.why,
+            hook_address=hook_address(self.pod, self.observed, container.name),
+            is_crash=end.is_crash,
         )
+
+    def _end_of(
+        self, container: core_pb2.Container, running: ObservedContainer, sandbox: ObservedSandbox | None
+    ) -> _End | None:
+        """Return why a running container has to end, or None if it stays.
+
+        A failed check comes last, because only it counts as a crash, and the other causes may explain it.
+        """
+        grace = grace_seconds(self.pod)
+        if sandbox is None or running.sandbox_id != sandbox.id:
+            return _End(SANDBOX_DIED, min(grace, _ORPHANED_GRACE_SECONDS))
+        newest = self.observed.newest_run(container.name)
+        if newest is not None and running.attempt != newest.attempt:
+            return _End("a newer one took its place", grace)
+        if is_outdated(container, running) and restart_policy(self.pod, container) != "Never":
+            return _End("its spec changed", grace)
+        check = readiness.failed_check(self.pod, container, running, self.sync_state)
+        if not check:
+            return None
+        whose = "its image's" if check is Check.HEALTH else "its"
+        asked = readiness.probe_grace(container, running, self.sync_state)
+        return _End(f"{whose} {CHECK_NAMES[check]} failed", grace if asked is None else asked, is_crash=True)
 
     def _resize(self, container: core_pb2.Container, running: ObservedContainer) -> PodActions:
         if not self.sync_state.sizes.is_behind(running):
@@ -335,7 +467,7 @@ class _ActionComputer:
         return PodActions((ResizeContainer(running),))
 
     def _stop_unknown_containers(self) -> PodActions:
-        """Remove containers that are not in the spec."""
+        """Stop and remove the containers that are not in the spec."""
         known = {container.name for container in pods.all_containers(self.pod)}
         grace, why = grace_seconds(self.pod), "the pod has no such container"
         parts: list[PodActions] = []
@@ -349,8 +481,8 @@ class _ActionComputer:
         return merge(parts)
 
     def _remove_leftovers(self, sandbox: ObservedSandbox | None) -> PodActions:
-        """Keep each container's newest run, and the one before for `logs --previous`. Keep only the
-        sandbox in use."""
+        """Remove old runs and unused sandboxes. Each container keeps its newest run, and the one before for
+        `logs --previous`."""
         actions: list[Action] = []
         for container in pods.all_containers(self.pod):
             mine = [run for run in self.observed.containers if run.name == container.name]
@@ -366,7 +498,8 @@ class _ActionComputer:
 
 
 def _failure_waiting(reason: str, message: str, count: int) -> Waiting:
-    """Kubernetes shows a failing pull as ErrImagePull first and then as ImagePullBackOff."""
+    """Return what the status says after a failed start. As in Kubernetes, ErrImagePull becomes
+    ImagePullBackOff when it repeats."""
     if reason == "ErrImagePull" and count > 1:
         return Waiting("ImagePullBackOff", f"back-off after {count} attempts: {message}")
     return Waiting(reason, message)
