@@ -39,13 +39,14 @@ from h9s.errors import RefusedError
 
 
 def decide(state: RestoreState) -> Decision:
-    """One commit."""
-    restore, snapshot = state.restore, state.snapshot
+    """Return the next commit of a restore.
+
+    All that could make the restore wrong is checked before each step, and also in the phases in which it is a
+    node's turn. A failed check ends the restore.
+    """
+    restore = state.restore
     if snapshots.is_over(restore):
-        if snapshot is None or not is_controlled_by(snapshot, restore):
-            return NOTHING_TO_DO
-        is_deleted = snapshot.metadata.HasField("deletion_timestamp")
-        return NOTHING_TO_DO if is_deleted else Decision((operations.delete(snapshot),))
+        return _delete_own_snapshot(restore, state.snapshot)
     try:
         state.around.require_current(restore)
         _require_no_rival(state)
@@ -58,12 +59,25 @@ def decide(state: RestoreState) -> Decision:
     return replace(decision, if_refused=lambda error: failure(restore, error.message))
 
 
+def _delete_own_snapshot(restore: ClaimRestore, snapshot: ClaimSnapshot | None) -> Decision:
+    """Delete the snapshot that a restore has taken for itself. That of a user stays."""
+    if snapshot is None or not is_controlled_by(snapshot, restore):
+        return NOTHING_TO_DO
+    if snapshot.metadata.HasField("deletion_timestamp"):
+        return NOTHING_TO_DO
+    return Decision((operations.delete(snapshot),))
+
+
 def _require_no_rival(state: RestoreState) -> None:
-    """Two restores into a local volume take turns on its node. Any others would undo each other's work."""
+    """Raise RefusedError if another restore of the claim is under way, and the two would undo each other's
+    work.
+
+    Two restores into a local volume do not: they take turns on its node.
+    """
     restore = state.restore
     for rival in state.rivals:
-        modes = {state.mode, mode := snapshots.mode_of(rival)}
-        take_turns = modes <= {FROM_SNAPSHOT, FROM_CLAIM} and not rival.status.replicated_bytes
+        mode = snapshots.mode_of(rival)
+        take_turns = {state.mode, mode} <= {FROM_SNAPSHOT, FROM_CLAIM} and not rival.status.replicated_bytes
         if state.mode == MOVE or (restore.status.phase == PENDING and not take_turns):
             raise RefusedError(
                 f"claim {restore.spec.claim_name!r} is being {'moved' if mode == MOVE else 'restored'}: "
@@ -72,6 +86,8 @@ def _require_no_rival(state: RestoreState) -> None:
 
 
 def _start(state: RestoreState) -> Decision:
+    """Check a new restore from a snapshot or a claim, and choose its node as soon as the snapshot is
+    ready."""
     restore, snapshot, around = state.restore, state.snapshot, state.around
     spec = restore.spec
     if around.claim is not None and spec.create_only:
@@ -102,7 +118,8 @@ def _start(state: RestoreState) -> Decision:
 
 
 def _start_from_backup(state: RestoreState) -> Decision:
-    """Always into a new volume, so that the claim keeps its own until the whole BackupRestore can succeed."""
+    """Begin a restore from a backup. It always fills a new volume, so that the claim keeps its own until the
+    whole BackupRestore can succeed."""
     restore = state.restore
     if not restore.status.HasField("backup"):
         raise RefusedError("only a BackupRestore reads backups: see `howbectl backup restore --help`")
@@ -111,16 +128,19 @@ def _start_from_backup(state: RestoreState) -> Decision:
 
 
 def _begin(state: RestoreState, node: str, needed_bytes: int, *, may_replace: bool) -> Decision:
-    """A replicated volume is always a new one, because the old one may have no room for both contents."""
+    """Record the node and the volume of the restore, and enter its first phase.
+
+    A replicated volume is always a new one, because the old one may have no room for both contents.
+    """
     restore, claim = state.restore, state.around.claim or volumes_pb2.PersistentVolumeClaim()
     size = new_volumes.size_for(state, needed_bytes)
+    is_replicated = size != 0
+    is_in_place = may_replace and not is_replicated
     return advance(
         restore,
-        PREPARING if size else snapshots.UNPACKING,
+        PREPARING if is_replicated else snapshots.UNPACKING,
         node_name=node,
-        volume_name=claim.spec.volume_name
-        if may_replace and not size
-        else snapshots.new_volume_name(restore),
+        volume_name=claim.spec.volume_name if is_in_place else snapshots.new_volume_name(restore),
         claim_uid=claim.metadata.uid,
         snapshot_uid=state.snapshot.metadata.uid if state.snapshot else "",
         replicated_bytes=size,
@@ -128,13 +148,17 @@ def _begin(state: RestoreState, node: str, needed_bytes: int, *, may_replace: bo
 
 
 def _await_snapshot(restore: ClaimRestore, snapshot: ClaimSnapshot | None) -> Decision:
+    """Wait for the snapshot, and take one if the restore names none. Raises RefusedError if there will be
+    none."""
     name = restore.spec.snapshot_name
     if snapshot is None and not name:
         return Decision((operations.check(restore, uid=restore.metadata.uid), _take_snapshot(restore)))
     if snapshot is None:
         raise RefusedError(f"there is no snapshot {name!r}")
     if snapshot.status.phase == snapshots.FAILED:
-        raise RefusedError((f"snapshot {name!r} has failed: " if name else "") + snapshot.status.message)
+        # The user does not know the snapshot that a restore takes for itself.
+        cause = snapshot.status.message
+        raise RefusedError(f"snapshot {name!r} has failed: {cause}" if name else cause)
     return NOTHING_TO_DO
 
 
@@ -160,9 +184,12 @@ def _usable_source(snapshot: ClaimSnapshot, around: Surroundings) -> str:
 
 
 def _require_still_possible(state: RestoreState) -> None:
+    """Raise RefusedError if a node, the snapshot, the claim or its volume is no longer what the restore began
+    with."""
     restore, snapshot, around = state.restore, state.snapshot, state.around
     status = restore.status
     if status.phase == snapshots.REPLACING:
+        # The node has all the content and is swapping it in, so only its loss can stop the restore.
         if problem := around.node_problem(status.node_name):
             raise RefusedError(f"{problem}: the volume has either all of its old content or all of the new")
         return
@@ -181,11 +208,12 @@ def _require_same_claim(restore: ClaimRestore, claim: volumes_pb2.PersistentVolu
     status = restore.status
     if claim is not None and not status.claim_uid:
         raise RefusedError(f"claim {restore.spec.claim_name!r} was created in the meantime")
-    if status.claim_uid and (
-        claim is None
-        or claim.metadata.uid != status.claim_uid
-        or claim.metadata.HasField("deletion_timestamp")
-    ):
+    is_there = (
+        claim is not None
+        and claim.metadata.uid == status.claim_uid
+        and not claim.metadata.HasField("deletion_timestamp")
+    )
+    if status.claim_uid and not is_there:
         raise RefusedError(f"claim {restore.spec.claim_name!r} was deleted in the meantime")
     expected = status.old_volume_name if snapshots.makes_volume(restore) else status.volume_name
     if claim is not None and expected not in ("", claim.spec.volume_name):
@@ -206,6 +234,7 @@ def _require_old_volume_untouched(state: RestoreState) -> None:
 
 
 def _prepare(state: RestoreState) -> Decision:
+    """Create the record of a new replicated volume, and go on when one of its nodes has it ready."""
     if state.restore.status.replicated_bytes and state.new_record is None:
         return new_volumes.create_record(state)
     if not (node := new_volumes.prepared_node(state)):
@@ -214,6 +243,7 @@ def _prepare(state: RestoreState) -> Decision:
 
 
 def _read(state: RestoreState) -> Decision:
+    """Go on with a move when the snapshot of the old volume and the new volume are both ready."""
     if state.snapshot is None or state.snapshot.status.phase != snapshots.READY:
         return _await_snapshot(state.restore, state.snapshot)
     if not (node := new_volumes.prepared_node(state)):
@@ -222,6 +252,7 @@ def _read(state: RestoreState) -> Decision:
 
 
 def _bind(state: RestoreState) -> Decision:
+    """Give the claim its new volume, after closing an old one whose pods would otherwise run on."""
     if not (node := new_volumes.prepared_node(state)):
         return NOTHING_TO_DO
     if state.around.record is not None and _must_stop_pods(state, state.around.record.status.primary):
@@ -230,8 +261,7 @@ def _bind(state: RestoreState) -> Decision:
 
 
 def _bind_together(state: RestoreState) -> Decision:
-    """Return the coordinator says when the claims of a BackupRestore may stop their pods, and when they may
-    bind."""
+    """Stop the pods and bind the new volume, each when the coordinator of the BackupRestore allows it."""
     restore, around, backup = state.restore, state.around, state.restore.status.backup
     if around.volume is not None and restore.spec.create_only:
         raise RefusedError(f"claim {restore.spec.claim_name!r} was bound to a volume in the meantime")
@@ -241,13 +271,18 @@ def _bind_together(state: RestoreState) -> Decision:
         return new_volumes.close_old_volume(state)
     if backup.may_bind:
         return new_volumes.bind(state, node)
+    if backup.stopped:
+        return NOTHING_TO_DO
     stopped = copy.deepcopy(restore)
     stopped.status.backup.stopped = True
-    return NOTHING_TO_DO if backup.stopped else Decision((operations.update_status(stopped),))
+    return Decision((operations.update_status(stopped),))
 
 
 def _must_stop_pods(state: RestoreState, old_node: str) -> bool:
-    """Pods on the node of the new volume are not deleted, and would run on with the old one."""
+    """Return whether the old volume has yet to be closed.
+
+    Pods on the node of the new volume are not deleted by the binding, and would run on with the old one.
+    """
     return not (state.restore.status.old_node_name or state.around.node_problem(old_node))
 
 
@@ -267,7 +302,7 @@ STEPS: dict[str, dict[str, Callable[[RestoreState], Decision]]] = {
 
 
 class RestoreController(Controller[Key]):
-    """Keys are those of restores."""
+    """The controller of ClaimRestores. Its keys are their namespaces and names."""
 
     name: ClassVar[str] = "claimrestore"
     workers: ClassVar[int] = 1
@@ -289,40 +324,57 @@ class RestoreController(Controller[Key]):
         restore = self._restores.get(*key)
         if restore is None or restore.metadata.HasField("deletion_timestamp"):
             return NOTHING_TO_DO
-        cluster, namespace = self._cluster, key[0]
+        cluster, namespace = self._cluster, restore.metadata.namespace
         state = RestoreState(
             restore,
             self._snapshots.get(namespace, snapshots.snapshot_name_of(restore)),
             Surroundings.of(restore, cluster),
             {each.metadata.name: each for each in cluster.storage_classes.items()},
             {each.metadata.name: each for each in cluster.replicated_volumes.items()},
-            [
-                each
-                for each in self._restores.items()
-                if (each.metadata.namespace, each.spec.claim_name) == (namespace, restore.spec.claim_name)
-                if each is not restore and snapshots.is_under_way(each)
-            ],
+            self._rivals_of(restore),
         )
+        # Only a move needs the rest, which costs a look at many objects.
         if state.mode == MOVE:
-            claims = (each for each in cluster.claims.items() if each.metadata.namespace == namespace)
-            volumes = {each.metadata.name: cluster.volumes.get("", each.spec.volume_name) for each in claims}
-            owners = (
-                cluster.replica_sets,
-                cluster.stateful_sets,
-                cluster.replication_controllers,
-                cluster.jobs,
-            )
-            state = replace(
-                state,
-                pinned={
-                    w.metadata.uid for each in owners for w in each.items() if w.spec.template.spec.node_name
-                },
-                pods=list(filter(pods.is_active, cluster.pods_by_namespace.get(namespace))),
-                volumes={name: volume for name, volume in volumes.items() if volume is not None},
-            )
-        if state.mode == MOVE and state.folder_claim is not None:
-            kinds = (cluster.deployments, cluster.stateful_sets, cluster.daemon_sets, cluster.cron_jobs)
-            active = filter(pods.is_active, cluster.pods.items())
-            tasks = (each for each in cluster.jobs.items() if STACK_LABEL in each.metadata.labels)
-            state = replace(state, workloads=[*(w for each in kinds for w in each.items()), *tasks, *active])
+            state = self._with_pods_and_volumes(state)
+            if state.folder_claim is not None:
+                state = self._with_workloads(state)
         return decide(state)
+
+    def _rivals_of(self, restore: ClaimRestore) -> list[ClaimRestore]:
+        """Return the other restores of the same claim that are under way."""
+        claim = restore.metadata.namespace, restore.spec.claim_name
+        others = [each for each in self._restores.items() if each is not restore]
+        return [
+            each
+            for each in others
+            if (each.metadata.namespace, each.spec.claim_name) == claim and snapshots.is_under_way(each)
+        ]
+
+    def _with_pods_and_volumes(self, state: RestoreState) -> RestoreState:
+        """Add the pods and volumes of the namespace, and the workloads whose pods name their node."""
+        cluster, namespace = self._cluster, state.restore.metadata.namespace
+        volumes = {}
+        for claim in cluster.claims.items():
+            if claim.metadata.namespace == namespace:
+                volume = cluster.volumes.get("", claim.spec.volume_name)
+                if volume is not None:
+                    volumes[claim.metadata.name] = volume
+        pinned: set[str] = set()
+        for kind in (
+            cluster.replica_sets,
+            cluster.stateful_sets,
+            cluster.replication_controllers,
+            cluster.jobs,
+        ):
+            pinned.update(each.metadata.uid for each in kind.items() if each.spec.template.spec.node_name)
+        active = list(filter(pods.is_active, cluster.pods_by_namespace.get(namespace)))
+        return replace(state, pinned=pinned, pods=active, volumes=volumes)
+
+    def _with_workloads(self, state: RestoreState) -> RestoreState:
+        """Add everything in the cluster that may use a host folder."""
+        cluster = self._cluster
+        kinds = (cluster.deployments, cluster.stateful_sets, cluster.daemon_sets, cluster.cron_jobs)
+        lasting = [each for kind in kinds for each in kind.items()]
+        tasks = [each for each in cluster.jobs.items() if STACK_LABEL in each.metadata.labels]
+        active = filter(pods.is_active, cluster.pods.items())
+        return replace(state, workloads=[*lasting, *tasks, *active])
