@@ -57,18 +57,18 @@ class RemoteContainer:
     pod: str
     name: str
 
-    async def upload(self, source: Path, target: str, *, preserve: bool = True) -> None:
-        """Copy a file or directory into the directory `target`, or to the path `target` if it is no
-        directory. `preserve`: keep owner and permissions. Raises CommandError."""
+    async def upload(self, source: Path, destination: str, *, preserve: bool = True) -> None:
+        """Copy a file or directory into the directory `destination`, or to that path if it is no directory.
+        With `preserve`, owner and permissions are kept. Raises CommandError."""
         # A link is copied under its own name, with the content of its target.
         own_name = source.name
         source = await asyncio.to_thread(source.resolve)
         if not await asyncio.to_thread(source.exists):
             raise CommandError(f"there is no {source}")
-        target = _normalize_path(target)
-        if (await self._run("test", "-d", target))[0] == 0:
-            target = posixpath.join(target, source.name if own_name in ("", "..") else own_name)
-        folder, name = posixpath.split(target)
+        destination = _normalize_path(destination)
+        if (await self._run("test", "-d", destination))[0] == 0:
+            destination = posixpath.join(destination, source.name if own_name in ("", "..") else own_name)
+        folder, name = posixpath.split(destination)
         plain = () if preserve else ("--no-same-permissions", "--no-same-owner")
 
         def pack(archive: tarfile.TarFile) -> None:
@@ -99,14 +99,14 @@ class RemoteContainer:
         finally:
             call.cancel()
 
-    async def download(self, source: str, target: Path) -> None:
+    async def download(self, source: str, destination: Path) -> None:
         """Copy a file or directory from the container. Raises CommandError."""
         folder, name = posixpath.split(_normalize_path(source))
         name = name or "."
-        if await asyncio.to_thread(target.is_dir):
-            target = target / name
+        if await asyncio.to_thread(destination.is_dir):
+            destination = destination / name
         command = "tar", "-cf", "-", "-C", folder or ".", f"./{name}"
-        await self.receive(command, partial(extract_member, name=name, target=target))
+        await self.receive(command, partial(extract_member, name=name, destination=destination))
 
     async def receive(
         self, command: Sequence[str], extract: Extract, count: Callable[[int], None] = lambda _: None
@@ -227,7 +227,7 @@ def packing(add: Callable[[tarfile.TarFile], None], count: Callable[[int], None]
 
 
 class _CallWriter(io.RawIOBase):
-    """Sends what a thread writes to the call. Waits if the call is slower."""
+    """A file that sends what a thread writes to the call. It makes the thread wait if the call is slower."""
 
     def __init__(self, call: Call, loop: asyncio.AbstractEventLoop, count: Callable[[int], None]) -> None:
         self._count = count
@@ -242,7 +242,7 @@ class _CallWriter(io.RawIOBase):
 
 
 class _CallReader(io.RawIOBase):
-    """Lets a thread read what the call receives. An empty chunk is the end."""
+    """A file from which a thread reads what the call receives. An empty chunk is the end."""
 
     def __init__(
         self, chunks: asyncio.Queue[bytes], loop: asyncio.AbstractEventLoop, count: Callable[[int], None]
@@ -274,7 +274,8 @@ def _wait_for(work: Coroutine[Any, Any, T], loop: asyncio.AbstractEventLoop) -> 
 
 
 async def _receive(call: Call, chunks: asyncio.Queue[bytes]) -> tuple[int, str]:
-    """As `_wait_for_exit`, but pass the output to a thread. Always ends the thread's input."""
+    """Return the exit code and the stderr of a command, and pass its output to a thread through `chunks`. The
+    thread's input is always ended."""
     try:
         result = await _wait_for_exit(call, chunks.put)
         await chunks.put(b"")
@@ -287,7 +288,8 @@ async def _receive(call: Call, chunks: asyncio.Queue[bytes]) -> tuple[int, str]:
 
 
 def _unpack(source: _CallReader, extract: Extract) -> None:
-    """Raises OSError, and TarError after everything has been read."""
+    """Call `extract` for each member of the archive. Raises OSError, and TarError after everything has been
+    read."""
     try:
         with tarfile.open(fileobj=source, mode="r|", bufsize=_READ_BYTES) as archive:
             for member in archive:
@@ -299,9 +301,11 @@ def _unpack(source: _CallReader, extract: Extract) -> None:
     source.read_to_the_end()
 
 
-def extract_member(archive: tarfile.TarFile, member: tarfile.TarInfo, name: str, target: Path) -> Path | None:
-    """Extract a member below `name` to its place below `target`, and return that. Skips what would be written
-    elsewhere, with a warning."""
+def extract_member(
+    archive: tarfile.TarFile, member: tarfile.TarInfo, name: str, destination: Path
+) -> Path | None:
+    """Extract a member below `name` to its place below `destination`, and return that place. A member that
+    would be written elsewhere is skipped with a warning."""
     relative = _relative_path(name, member.name)
     if relative == "." and member.issym():
         raise CommandError(f"{name} is a link: specify its target, {member.linkname}, instead")
@@ -309,23 +313,23 @@ def extract_member(archive: tarfile.TarFile, member: tarfile.TarInfo, name: str,
         content = archive.extractfile(member)
         if content is None:
             raise CommandError(f"{name} is neither a file nor a directory")
-        with target.open("wb") as file:
+        with destination.open("wb") as file:
             shutil.copyfileobj(content, file)
-        target.chmod(member.mode & _DEFAULT_MODE)
-        return target
-    target.mkdir(parents=True, exist_ok=True)
+        destination.chmod(member.mode & _DEFAULT_MODE)
+        return destination
+    destination.mkdir(parents=True, exist_ok=True)
     if relative == ".":
-        return target
+        return destination
     try:
-        _extract(archive, member, target / relative, name, target)
+        _extract(archive, member, destination / relative, name, destination)
     except _SkippedError as error:
         click.echo(f"warning: skipped {member.name}: {error}", err=True)
         return None
-    return target / relative
+    return destination / relative
 
 
 class _SkippedError(Exception):
-    """Why a member of the archive is not extracted."""
+    """A member of the archive is not extracted, for the reason in the message."""
 
 
 def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path, name: str, root: Path) -> None:

@@ -52,7 +52,7 @@ _USAGE_HEADER = [
 
 @dataclass(frozen=True)
 class ClusterView:
-    """The replicas of the apiserver: address -> status, or None if the replica did not answer."""
+    """The status of each replica of the apiserver, by address. It is None if the replica did not answer."""
 
     answers: Mapping[str, cluster_pb2.ClusterStatusResponse | None]
     #: Addresses where no replica answers and none is expected any more.
@@ -69,7 +69,7 @@ class ClusterView:
 
     @property
     def members(self) -> dict[str, str]:
-        """Address -> replica id of all members that any replica knows."""
+        """The replica id of each member that any replica knows, by address."""
         known = {
             replica.api_address: replica.id
             for answer in self._answered()
@@ -175,7 +175,7 @@ class ClusterView:
 
 @dataclass(frozen=True)
 class Component:
-    """One process that should run. `state`: leader, standby, ready, failing, silent, missing or unknown."""
+    """One process that should run. `state` is leader, standby, ready, failing, silent, missing or unknown."""
 
     name: str
     machine: str
@@ -195,8 +195,8 @@ def components_of(
     *,
     now: float,
 ) -> list[Component]:
-    """Return all components: those that elect a leader first, then gateways, then those of each node. `now`:
-    seconds since 1970."""
+    """Return all components: those that elect a leader first, then gateways, then those of each node. `now`
+    is in seconds since 1970."""
     found = [component for name in _ELECTED for component in _elected_components(name, leases, now)]
     found += map(_gateway_component, gateways)
     for node in sorted(nodes, key=lambda node: node.metadata.name):
@@ -329,7 +329,7 @@ def format_size(count: int) -> str:
 
 
 def _rounded(value: float) -> str:
-    """Three digits, or the whole number if that has more."""
+    """Format a number with three digits, or as a whole number if that has more."""
     return f"{value:.0f}" if value >= 100 else f"{value:.3g}"
 
 

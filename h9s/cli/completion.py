@@ -98,14 +98,16 @@ def complete_containers(ctx: click.Context, _param: click.Parameter, incomplete:
     from h9s.cli.resources.pods import find_pods
 
     # While -c has no value, click does not parse the arguments before it.
-    target = next(iter(ctx.args), "")
+    argument = next(iter(ctx.args), "")
     session = _quick_session(ctx)
 
     async def work(client: Client) -> list[str]:
-        pods = await find_pods(client, parse_pod_argument(target), session.namespace)
-        return [each.name for pod in pods[:1] for each in (*pod.spec.containers, *pod.spec.init_containers)]
+        pods = await find_pods(client, parse_pod_argument(argument), session.namespace)
+        if not pods:
+            return []
+        return [each.name for each in (*pods[0].spec.containers, *pods[0].spec.init_containers)]
 
-    return _names_with_prefix(session, work, incomplete) if target else []
+    return _names_with_prefix(session, work, incomplete) if argument else []
 
 
 def _names_of_kind(ctx: click.Context, kind: str, prefix: str) -> list[str]:

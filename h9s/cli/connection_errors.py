@@ -12,7 +12,7 @@ from h9s.pki import ROLE_ADMIN, ROLE_USER, Identity
 
 
 def explain(error: H9sError, servers: tuple[str, ...], certificate: bytes, *, now: float) -> str:
-    """Return the message for a failed connection. `certificate`: the client's own, in PEM."""
+    """Return the message for a failed connection. `certificate` is the client's own, in PEM."""
     if isinstance(error, RefusedCertificateError):
         clock = f" (this machine's clock says {date_of(now)})" if "it ended on" in error.message else ""
         return f"{error.message}{clock}. {_way_to_a_new(certificate)}"

@@ -51,14 +51,15 @@ WARNINGS: ContextVar[list[str] | None] = ContextVar("warnings", default=None)
 
 
 class CommandError(H9sError):
-    """howbectl understands the command but cannot do what it asks."""
+    """An error for a command that howbectl understands, but cannot carry out."""
 
     reason: ClassVar[str] = "Command"
 
 
 @contextmanager
 def naming_duration_option() -> Iterator[None]:
-    """If the cluster refuses the lifetime of a credential, name the option that set it, not the field."""
+    """Name the option --duration instead of the field, if the cluster refuses the lifetime of a credential in
+    the block."""
     try:
         yield
     except InvalidError as error:

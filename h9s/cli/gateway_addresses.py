@@ -52,7 +52,7 @@ async def find_contexts(client: Client, name: str, *, local: bool) -> dict[str, 
 
 
 def usual_contexts(name: str, replicas: Sequence[cluster_pb2.Replica], *, local: bool) -> dict[str, str]:
-    """Return the contexts for gateways that are beside the replicas, at their usual ports. Pure."""
+    """Return the contexts for gateways that are beside the replicas, at their usual ports."""
     usual = _usual_addresses(replicas)
     if not usual:
         raise NoGatewayError(_NO_GATEWAY)
@@ -69,7 +69,7 @@ def _usual_addresses(replicas: Iterable[cluster_pb2.Replica]) -> dict[Address, s
 
 
 def virtual_address(leases: Iterable[coordination_pb2.Lease], network: network_pb2.ClusterNetwork) -> str:
-    """Return the address of `--vip`, which belongs to no Service; "" if there is none. Pure."""
+    """Return the address of `--vip`, which belongs to no Service, or "" if there is none."""
     pools = cluster_network.ranges_of(network).load_balancers
     held = held_addresses(leases)
     return next(
@@ -80,7 +80,7 @@ def virtual_address(leases: Iterable[coordination_pb2.Lease], network: network_p
 def choose_contexts(
     name: str, ready: Sequence[Address], replicas: Iterable[cluster_pb2.Replica], *, vip: str, local: bool
 ) -> dict[str, str]:
-    """Return "host:port" by the name of its context; the first one answers. Pure."""
+    """Return the "host:port" of each context, by name. The first one is of a gateway that answers."""
     usual = _usual_addresses(replicas)
     # Users who start the processes themselves may choose other ports.
     is_usual = usual.keys() >= set(ready)

@@ -1,4 +1,4 @@
-"""Gives, follows and cancels the orders of `howbectl cluster reboot` and `howbectl drill`."""
+"""Creates, follows and cancels the Maintenances of `howbectl cluster reboot` and `howbectl drill`."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _POLL_SECONDS, _READ_SECONDS = 1.0, 10.0
 _DIFFERS = 3
 
 
-def order_options(function: Callable[..., None]) -> Callable[..., None]:
+def maintenance_options(function: Callable[..., None]) -> Callable[..., None]:
     """Add the options that `carry_out` takes."""
     options: tuple[Any, ...] = (
         click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation."),
@@ -77,30 +77,33 @@ def carry_out(
     if not 30 <= timeout <= 86400:
         raise UsageError("--timeout must be from 30s to 24h")
     if status or cancel:
-        order = session.run(partial(_cancel if cancel else _find, action=spec.action))
+        request = session.run(partial(_cancel if cancel else _find, action=spec.action))
     else:
         new = Maintenance(spec=spec)
         new.metadata.generate_name, new.spec.timeout_seconds = f"{spec.action.lower()}-", int(timeout)
-        names = ", ".join(session.run(partial(_show_plan, order=new)))
+        names = ", ".join(session.run(partial(_show_plan, request=new)))
         if dry_run:
             return
         if spec.action == maintenance.DRILL:
             agrees = yes or confirm(f"Cut {names} off for {spec.cut_seconds} s?")
         else:
-            agrees = goes_on_despite(f"Reboot {names}{' if required' * spec.if_required}?", yes=yes)
+            question = f"Reboot {names} if required?" if spec.if_required else f"Reboot {names}?"
+            agrees = goes_on_despite(question, yes=yes)
         if not agrees:
             raise CommandError("nothing was changed")
-        order = session.run(lambda client: client.create(new))
-        _say(f"Started {order.metadata.name}. It continues if you end this command; use --cancel to stop it.")
+        request = session.run(lambda client: client.create(new))
+        _say(
+            f"Started {request.metadata.name}. It continues if you end this command; use --cancel to stop it."
+        )
     if not no_wait:
-        order = session.run(partial(_follow, order=order))
-    _print_result(order, output, expected=maintenance.CANCELLED if cancel else maintenance.SUCCEEDED)
+        request = session.run(partial(_follow, request=request))
+    _print_result(request, output, expected=maintenance.CANCELLED if cancel else maintenance.SUCCEEDED)
 
 
-async def _show_plan(client: Client, order: Maintenance) -> list[str]:
+async def _show_plan(client: Client, request: Maintenance) -> list[str]:
     """Print the plan for each machine, and return their names. Raises H9sError if one is refused."""
-    spec, names = order.spec, []
-    async for name, plan, _, refusal in plan_turns(client, order):
+    spec, names = request.spec, []
+    async for name, plan, _, refusal in plan_turns(client, request):
         names.append(name)
         findings = list(plans.finding_lines(predicted(spec, plan)))
         if spec.action == maintenance.DRILL:
@@ -116,60 +119,62 @@ async def _show_plan(client: Client, order: Maintenance) -> list[str]:
 
 
 async def _find(client: Client, action: str) -> Maintenance:
-    orders = maintenance.by_age((await client.list(Maintenance)).items, action)
-    if not orders:
+    requests = maintenance.by_age((await client.list(Maintenance)).items, action)
+    if not requests:
         raise CommandError(f"the cluster has no record of a {action.lower()}")
-    last = maintenance.latest(orders, action) if action == maintenance.DRILL else None
-    # An order that was refused during a round is newer than that round, but has ended before it.
-    last = last or max(orders, key=lambda each: int(each.metadata.resource_version))
-    return next(filter(maintenance.is_active, reversed(orders)), last)
+    last = maintenance.latest(requests, action) if action == maintenance.DRILL else None
+    # A request that was refused during a round is newer than that round, but has ended before it.
+    last = last or max(requests, key=lambda each: int(each.metadata.resource_version))
+    return next(filter(maintenance.is_active, reversed(requests)), last)
 
 
 async def _cancel(client: Client, action: str) -> Maintenance:
-    async def write(order: Maintenance) -> Maintenance:
-        if not maintenance.is_active(order):
+    async def write(request: Maintenance) -> Maintenance:
+        if not maintenance.is_active(request):
             raise CommandError(f"no {action.lower()} is in progress")
-        order.spec.cancelled = True
-        return await client.update(order)
+        request.spec.cancelled = True
+        return await client.update(request)
 
     return await read_merge_write(client, partial(_find, client, action), write)
 
 
-async def _follow(client: Client, order: Maintenance) -> Maintenance:
-    """Print the progress until the order ends, also if this machine is cut off in between."""
-    name, said, warned = order.metadata.name, "", 0
+async def _follow(client: Client, request: Maintenance) -> Maintenance:
+    """Print the progress until the Maintenance ends, also if this machine is cut off in between."""
+    name, said, warned = request.metadata.name, "", 0
     started = answered = client.clock.monotonic()
-    while maintenance.is_active(order):
+    while maintenance.is_active(request):
         await asyncio.sleep(_POLL_SECONDS)
         try:
             async with time_limit(_READ_SECONDS):
-                order = await client.get(Maintenance, name)
-            news, answered = order.status.message, client.clock.monotonic()
+                request = await client.get(Maintenance, name)
+            news, answered = request.status.message, client.clock.monotonic()
         except (TimeoutError, TimeoutExpiredError, UnavailableError) as error:
             news = "the cluster is unreachable from this machine; retrying"
-            if client.clock.monotonic() - answered > order.spec.timeout_seconds + order.spec.cut_seconds:
+            if client.clock.monotonic() - answered > request.spec.timeout_seconds + request.spec.cut_seconds:
                 raise CommandError(
-                    f"the cluster is still unreachable; the last status was: {order.status.message}"
+                    f"the cluster is still unreachable; the last status was: {request.status.message}"
                 ) from error
-        if not order.status.phase and answered - started > maintenance.ANSWER_SECONDS:
+        if not request.status.phase and answered - started > maintenance.ANSWER_SECONDS:
             raise CommandError(
                 f"no server has accepted {name}, so it has expired. Run `h9s doctor` on the servers"
             )
-        for each in order.status.predictions[warned:] if order.spec.action == maintenance.REBOOT else ():
-            if each.severity != plans.NOTICE:
-                print_warning(f"while {each.machine} reboots, {each.message}")
-        warned = len(order.status.predictions)
-        if news != said and maintenance.is_active(order):
-            _say(said := news)
-    return order
+        if request.spec.action == maintenance.REBOOT:
+            for each in request.status.predictions[warned:]:
+                if each.severity != plans.NOTICE:
+                    print_warning(f"while {each.machine} reboots, {each.message}")
+        warned = len(request.status.predictions)
+        if news != said and maintenance.is_active(request):
+            said = news
+            _say(news)
+    return request
 
 
-def _print_result(order: Maintenance, output: str | None, *, expected: str) -> None:
+def _print_result(request: Maintenance, output: str | None, *, expected: str) -> None:
     from h9s.cli.printers.objects import print_objects
 
-    status = order.status
+    status = request.status
     if output:
-        print_objects([order], output, single=True)
+        print_objects([request], output, single=True)
     elif status.results:
         rows, differences = [("NAMESPACE", "NAME", "PLANNED", "OBSERVED", "AWAY", "MEASURED BY")], []
         for each in status.results:
@@ -181,8 +186,8 @@ def _print_result(order: Maintenance, output: str | None, *, expected: str) -> N
             if each.difference:
                 differences.append(f"{name} differed from the plan: {each.difference}")
         click.echo(printable("\n".join((align(rows).rstrip("\n"), "", *differences))))
-    summary = f"{status.phase or 'Pending'}: {status.message or order.metadata.name}"
-    if not maintenance.is_active(order) and status.phase != expected:
+    summary = f"{status.phase or 'Pending'}: {status.message or request.metadata.name}"
+    if not maintenance.is_active(request) and status.phase != expected:
         raise CommandError(summary)
     if not output:
         click.echo(printable(summary))

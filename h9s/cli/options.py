@@ -191,9 +191,11 @@ def _session_flag(*names: str, field: str, help: str) -> Callable[[F], F]:  # no
     )
 
 
-def objects_argument(metavar: str, *, name: str = "targets", required: bool = False) -> Callable[[F], F]:
-    """Add the arguments that name kinds and objects."""
-    return click.argument(name, nargs=-1, required=required, metavar=metavar, shell_complete=complete_objects)
+def objects_argument(metavar: str, *, required: bool = False) -> Callable[[F], F]:
+    """Add the arguments that name kinds and objects, as the parameter `arguments`."""
+    return click.argument(
+        "arguments", nargs=-1, required=required, metavar=metavar, shell_complete=complete_objects
+    )
 
 
 def timeout_option(default: float, text: str, *, name: str = "--timeout") -> Callable[[F], F]:

@@ -32,7 +32,7 @@ _CHANGES, _PROBLEMS = 2, 3
 
 
 class Question(NamedTuple):
-    """Which machines a plan is to lose, and the value of -o."""
+    """A request for a plan: the machines that it is to lose, and the value of -o."""
 
     without_nodes: Sequence[str] = ()
     any_node: bool = False
@@ -76,7 +76,7 @@ def _operations(steps: Iterable[Step]) -> list[api_pb2.Operation]:
 
 
 def _print(plan: PlanResponse, steps: Sequence[Step] | None, *, any_node: bool, output: str | None) -> int:
-    """Print it, and return the exit code. `steps`: None if no change was asked for."""
+    """Print the plan, and return the exit code. `steps` is None if no change was asked for."""
     changing = [step for step in steps or () if step.action is not Action.UNCHANGED]
     if output:
         from h9s.cli.printers.objects import print_document
@@ -97,13 +97,15 @@ def _print(plan: PlanResponse, steps: Sequence[Step] | None, *, any_node: bool, 
         click.echo(printable("\n\n".join("\n".join(part) for part in parts if part)))
         for note in plan.notes:
             print_warning(note)
-    return _PROBLEMS if plans.problems(plan.change, *plan.losses) else _CHANGES if changing else 0
+    if plans.problems(plan.change, *plan.losses):
+        return _PROBLEMS
+    return _CHANGES if changing else 0
 
 
 def _change(plan: PlanResponse, changing: Sequence[Step]) -> list[list[str]]:
     if not changing:
         return [[f"Nothing would change (revision {plan.revision})."]]
-    objects = f"{len(changing)} object{'s' * (len(changing) > 1)} would change"
+    objects = "1 object would change" if len(changing) == 1 else f"{len(changing)} objects would change"
     ending = (
         "something would not fit or would stop"
         if plans.problems(plan.change)

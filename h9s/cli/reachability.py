@@ -22,7 +22,7 @@ async def first_reachable(servers: Sequence[str], *, timeout: float) -> str:
 
 
 async def _accepts_connections(server: str, timeout: float) -> bool | None:
-    """Return None if that is unknown."""
+    """Return whether the server accepts connections, or None if that is unknown."""
     host, _, port = server.rpartition(":")
     try:
         async with time_limit(timeout):

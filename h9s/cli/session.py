@@ -77,7 +77,7 @@ class Session:
         open_client: ClientOpener = open_client,
         config: ClientConfig | None = None,
     ) -> None:
-        """With `config`, no configuration file is read."""
+        """Begin with the default settings. If `config` is given, no configuration file is read."""
         self.clock = clock or SystemClock()
         self.rng = rng or system_random()
         self._open_client = open_client
@@ -138,7 +138,7 @@ class Session:
 
     @property
     def now(self) -> float:
-        """Seconds since 1970."""
+        """The present time, in seconds since 1970."""
         return self.clock.wall()
 
     def require_tokens(self) -> TokenFile:

@@ -23,7 +23,7 @@ _NEXT_STEP = "run `h9s status` on the server, which says how to start it again"
 
 
 async def silent_components(client: Client) -> list[tuple[Subject, Verdict]]:
-    """Return a verdict on each of them; none if the user may not see them."""
+    """Return a verdict on each component that does no work, or nothing if the user may not see them."""
     try:
         status = await client.cluster_status()
         leases = await client.list(Lease, "h9s-system")

@@ -194,8 +194,8 @@ async def _running_in_background(work: Coroutine[Any, Any, None]) -> AsyncIterat
 async def attach(
     client: Client, pod: core_pb2.Pod, container: str, *, tty: bool, interactive: bool, logs: bool = False
 ) -> int:
-    """Pass input and output on until the container's program exits; return its exit code. `logs`: also
-    print the earlier output. Raises CommandError if the connection breaks."""
+    """Pass input and output on until the container's program exits, and return its exit code. With `logs`,
+    the earlier output is printed too. Raises CommandError if the connection breaks."""
     spec = next(each for each in all_containers(pod) if each.name == container)
     if interactive and not spec.stdin:
         click.echo(f"Container {container} has no standard input: its spec does not set stdin", err=True)
@@ -223,8 +223,8 @@ async def attach(
 
 
 async def wait_for_running_pod(client: Client, pod: core_pb2.Pod, *, timeout: float) -> core_pb2.Pod:
-    """Wait until the pod runs or has ended, and return it. `timeout` in seconds, 0 means no limit. Raises
-    CommandError after the timeout, and if the pod is deleted."""
+    """Wait until the pod runs or has ended, and return it. `timeout` is in seconds, and 0 means no limit.
+    Raises CommandError after the timeout, and if the pod is deleted."""
     name, current = pod.metadata.name, pod
 
     def has_started(state: core_pb2.Pod | None) -> bool:

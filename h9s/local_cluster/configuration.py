@@ -36,7 +36,8 @@ _ADDED = frozenset({"network", "secretKeys"})
 def write_configuration(layout: Layout, settings: Settings, *, before: Settings | None = None) -> list[str]:
     """Create the missing files of the state directory, and update addresses.
 
-    `before`: the settings of the last start. Returns notes about files with users' edits. Raises UsageError.
+    `before` are the settings of the last start. Returns notes about files with users' edits. Raises
+    UsageError.
     """
     layout.state_dir.mkdir(parents=True, exist_ok=True)
     layout.state_dir.chmod(0o700)

@@ -31,13 +31,14 @@ def context_name(state_dir: Path) -> str:
 
 
 def node_names(workers: int) -> tuple[str, ...]:
-    """Return n1, n2, ..."""
+    """Return the names of the workers: n1, n2 and so on."""
     return tuple(f"n{number}" for number in range(1, workers + 1))
 
 
 @dataclass(frozen=True, kw_only=True)
 class MachinePaths(machine.Layout):
-    """The paths of one machine. All share the state directory. `names`: of its components, by kind."""
+    """The paths of one machine. All machines share the state directory. `names` has the names of its
+    components, by kind."""
 
     names: Mapping[str, str]
 
@@ -48,17 +49,17 @@ class MachinePaths(machine.Layout):
 
     @property
     def pki(self) -> Path:
-        """The same for all machines."""
+        """The folder of the certificates, which all machines share."""
         return Layout(self.state).pki_dir
 
     @property
     def replica_files(self) -> tuple[Path, Path]:
-        """Named after the replica."""
+        """The certificate and the key of the apiserver, which are named after the replica."""
         return self.pki / f"{self.server.name}.crt", self.pki / f"{self.server.name}.key"
 
     @property
     def secret_keys(self) -> Path:
-        """The same for all machines."""
+        """The keys that encrypt Secrets, which all machines share."""
         return Layout(self.state).secret_keys
 
     def reference(self, path: Path) -> str:
@@ -66,18 +67,19 @@ class MachinePaths(machine.Layout):
         return str(path)
 
     def client_config(self, component: str) -> Path:
-        """Named after the component. Proxy and ingress share the howbelet's."""
+        """Return the client configuration that is named after the component. Proxy and ingress share the
+        howbelet's."""
         name = self.names[HOWBELET if component in (PROXY, INGRESS) else component]
         return Layout(self.state).clients_dir / f"{name}.yaml"
 
     def data(self, component: str) -> Path:
-        """Named after the component."""
+        """Return the data directory that is named after the component."""
         return self.state / self.names.get(component, component)
 
 
 @dataclass(frozen=True)
 class Layout:
-    """The paths and ports of one cluster. Creates and opens nothing."""
+    """The paths and ports of one cluster. It creates and opens nothing."""
 
     state_dir: Path
     base_port: int = DEFAULT_BASE_PORT
@@ -121,7 +123,7 @@ class Layout:
 
     @property
     def lock_file(self) -> Path:
-        """Locked while the cluster is started or stopped."""
+        """The file that is locked while the cluster is started or stopped."""
         return self.state_dir / "lock"
 
     @property
@@ -146,12 +148,12 @@ class Layout:
 
     @property
     def log_dir(self) -> Path:
-        """One log per process."""
+        """The folder with the log of each process."""
         return self.state_dir / "logs"
 
     @property
     def run_dir(self) -> Path:
-        """One record per running process."""
+        """The folder with the record of each running process."""
         return self.state_dir / "run"
 
     @property

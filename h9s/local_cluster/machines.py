@@ -83,7 +83,7 @@ def _machine(layout: Layout, settings: Settings, names: dict[str, str]) -> Machi
 
 
 def components(layout: Layout, settings: Settings, *, programs: Path) -> dict[str, Component]:
-    """Return all processes by name, in start order. `programs`: the folder of the executables."""
+    """Return all processes by name, in start order. `programs` is the folder of the executables."""
     first, *others = machines(layout, settings)
     own = inventory_of(first).components
     # The first node passes on the metrics of all that is not a node.

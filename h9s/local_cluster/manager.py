@@ -253,7 +253,7 @@ def existing_cluster(layout: Layout) -> LocalCluster:
 
 
 def check_ports(name: str, ports: Mapping[int, str]) -> None:
-    """Raise UsageError if a port is taken. `ports`: what each port is for."""
+    """Raise UsageError if a port is taken. `ports` says what each port is for."""
     for port, purpose in ports.items():
         with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
             # A listener prevents the bind. Old connections that are still closing do not.

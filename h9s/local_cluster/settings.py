@@ -23,10 +23,12 @@ RUNTIMES = ("auto", "docker", "process")
 
 @dataclass(frozen=True)
 class Settings:
-    """The settings of one cluster. `runtime` is docker or process. `ingress`: whether howbe-ingress runs.
-    `example_applied`: do not apply the example again, because its user may have deleted it. `gateways`:
-    whether they run; clusters of older versions and of many tests have none. `devices`: what the first node
-    offers."""
+    """The settings of one cluster.
+
+    `runtime` is docker or process. `ingress` and `gateways` say whether these run; clusters of older versions
+    and of many tests have no gateways. Once `example_applied` is set, the example is not applied again,
+    because its user may have deleted it. `devices` are what the first node offers.
+    """
 
     cluster_id: str
     base_port: int
@@ -45,12 +47,12 @@ class Settings:
 
     @property
     def requests(self) -> IngressSettings:
-        """Which requests howbe-ingress serves, and how."""
+        """The settings for which requests howbe-ingress serves, and how."""
         return IngressSettings(self.ingress_classes, self.trusted_proxies, self.max_header_size)
 
     @property
     def acme(self) -> AcmeSettings:
-        """How howbe-ingress gets certificates."""
+        """The settings with which howbe-ingress gets certificates."""
         return AcmeSettings(self.acme_email, self.acme_server, self.acme_ca_file)
 
 
@@ -173,7 +175,8 @@ def resolve(
 
 
 def _requests(before: Settings, requested: RequestedSettings, *, has_ingress: bool) -> IngressSettings:
-    """Each option that is not given stays as before, while there is an ingress."""
+    """Return the settings for the ingress's requests. An option that is not given stays as before, as long as
+    there is an ingress."""
     kept = before.requests if has_ingress else IngressSettings()
     requests = IngressSettings(
         tuple(filter(None, requested.ingress_classes or kept.ingress_classes)),
@@ -185,7 +188,8 @@ def _requests(before: Settings, requested: RequestedSettings, *, has_ingress: bo
 
 
 def _acme(before: Settings, requested: RequestedSettings, *, has_ingress: bool) -> AcmeSettings:
-    """Each option that is not given stays as before, while there is an ingress that gets certificates."""
+    """Return the settings for ACME. An option that is not given stays as before, as long as there is an
+    ingress that gets certificates."""
     given = given_settings(requested.acme_email, requested.acme_server, requested.acme_ca_file)
     kept = before.acme if has_ingress and requested.acme_email != "" else AcmeSettings()
     ca_file = kept.ca_file if requested.acme_ca_file is None else given.ca_file

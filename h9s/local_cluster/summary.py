@@ -11,8 +11,8 @@ from h9s.local_cluster.manager import Stopped
 def up_summary(running: Running, *, is_default: bool, on_path: bool, has_context: bool = True) -> str:
     """Return what runs, its addresses, and commands to try.
 
-    `is_default`: howbectl finds the configuration without help; `on_path`: the shell finds howbectl;
-    `has_context`: the user's kubeconfig leads to the cluster.
+    `is_default` says that howbectl finds the configuration without help, `on_path` that the shell finds
+    howbectl, and `has_context` that the user's kubeconfig leads to the cluster.
     """
     layout, choice = running.cluster.layout, running.choice
     replicas = "  ".join(

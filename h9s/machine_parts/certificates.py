@@ -1,4 +1,4 @@
-"""Issues the certificates that the plan of a machine names."""
+"""Issues the certificates that the inventory of a machine names."""
 
 from __future__ import annotations
 
@@ -107,7 +107,8 @@ def write_gateway_client(
     machine: MachineSpec, network: network_pb2.ClusterNetwork | None = None, *, clock: Clock
 ) -> None:
     """Create the gateway's client configuration or bring it up to date. A running gateway uses a new
-    certificate within seconds. `network`: the cluster's; None: as the apiserver's configuration says.
+    certificate within seconds. `network` is the cluster's; if it is None, the apiserver's configuration
+    decides.
 
     A certificate is kept if it has all names at which clients reach the gateway. A new one also has those of
     the old one, which a user may have added. Raises UsageError.

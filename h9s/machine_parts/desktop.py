@@ -12,5 +12,5 @@ REMEDY = (
 
 
 def is_desktop(info: Mapping[str, object]) -> bool:
-    """`info`: the engine's answer to GET /info."""
+    """Return whether the engine that has answered GET /info with `info` is Docker Desktop."""
     return str(info.get("OperatingSystem")).startswith("Docker Desktop")

@@ -55,8 +55,8 @@ def preload(components: Iterable[Component]) -> None:
 
 
 def fork(work: Callable[[], object], *, failure: str) -> int:
-    """Do something in a new process, which ends with it; return its id. `failure` is logged with an error
-    that is not one of h9s."""
+    """Run `work` in a new process, which ends with it, and return the process's id. `failure` is logged with
+    an error that is not one of h9s."""
     sys.stdout.flush()
     sys.stderr.flush()
     if pid := os.fork():

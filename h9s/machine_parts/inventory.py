@@ -37,9 +37,12 @@ _ADMIN_DAYS = 3650
 
 @dataclass(frozen=True)
 class Program:
-    """What runs as a kind of component: the click command `main` of `module`. `command`: its name as a
-    program, if it is installed as one. `metrics`: how the names of its own metrics begin. `process`: the name
-    of the process that it shares with others under a supervisor, if it does."""
+    """The code that runs as a kind of component: the click command `main` of `module`.
+
+    `command` is its name as a program, if it is installed as one. `metrics` is how the names of its own
+    metrics begin. `process` is the name of the process that it shares with others under a supervisor, if it
+    does.
+    """
 
     module: str
     command: str = ""
@@ -78,7 +81,8 @@ def kinds_of(settings: MachineSettings, *, is_server: bool) -> tuple[str, ...]:
 
 @dataclass(frozen=True)
 class MachineSpec:
-    """A machine. `address`: its own. `kinds`: of its components, in start order."""
+    """The description of a machine. `address` is its own, and `kinds` are those of its components, in start
+    order."""
 
     settings: MachineSettings
     layout: Layout
@@ -102,12 +106,12 @@ class MachineSpec:
 
     @property
     def is_server(self) -> bool:
-        """Whether it has the whole control plane."""
+        """Whether the machine has the whole control plane."""
         return CONTROLLER_MANAGER in self.kinds
 
     @property
     def bind_address(self) -> str:
-        """Where its apiserver and its gateway listen."""
+        """The address on which the machine's apiserver and gateway listen."""
         everywhere = "::" if ":" in self.address else "0.0.0.0"
         return everywhere if self.listens_everywhere else self.address
 
@@ -118,7 +122,7 @@ class MachineSpec:
 
     @property
     def replica(self) -> apiserver_pb2.ReplicaConfiguration:
-        """Its own replica."""
+        """The id and the addresses of the machine's own replica."""
         ports = self.settings.ports
         return apiserver_pb2.ReplicaConfiguration(
             id=self.names.get(APISERVER, self.settings.node_name),
@@ -134,7 +138,8 @@ class MachineSpec:
         return tuple(dict.fromkeys(replica.api_address for replica in replicas))
 
     def certificate_name(self, kind: str) -> str:
-        """Return the apiservers see by the end of this name what a component may do."""
+        """Return the name in a component's certificate. The apiservers see by its end what the component may
+        do."""
         end = "" if kind == HOWBELET else f".{kind}"
         if kind == BACKUPS:
             # A restore creates objects that are older than a rule of validation. Apiservers of all versions
@@ -147,8 +152,8 @@ class MachineSpec:
 
 @dataclass(frozen=True)
 class Component:
-    """The click command `main` of `module`, with its arguments. `ports`: what each of them is for.
-    `process`: as in `Program`."""
+    """A component to start: the click command `main` of `module`, with its arguments. `ports` says what each
+    port is for. `process` means the same as in `Program`."""
 
     name: str
     module: str
@@ -158,11 +163,12 @@ class Component:
     process: str = ""
 
     def with_options(self, *options: str, ports: Mapping[int, str] | None = None) -> Component:
-        """Return it with further options, and the ports that these add."""
+        """Return the component with further options, and the ports that these add."""
         return replace(self, arguments=(*self.arguments, *options), ports={**self.ports, **(ports or {})})
 
     def command(self, programs: Path) -> tuple[str, ...]:
-        """Return its command line as a program of its own. `programs`: the folder of the executables."""
+        """Return the component's command line as a program of its own. `programs` is the folder of the
+        executables."""
         return (str(programs / PROGRAMS[self.kind].command), *self.arguments)
 
 
@@ -246,7 +252,7 @@ def _component(kind: str, machine: MachineSpec) -> Component:
 
 
 def _rejoin(machine: MachineSpec) -> list[str]:
-    """For a worker that was off until its certificate expired."""
+    """Return the options with which a worker joins again if it was off until its certificate expired."""
     settings = machine.settings
     if machine.is_server or not settings.join or settings.token_file in ("", "-"):
         return []

@@ -25,7 +25,7 @@ SUPERVISOR = "supervisor"
 
 @dataclass(frozen=True)
 class Layout:
-    """The paths of a machine. Creates and opens nothing."""
+    """The paths of a machine. It creates and opens nothing."""
 
     etc: Path = Path("/etc/h9s")
     state: Path = Path("/var/lib/h9s")
@@ -33,12 +33,12 @@ class Layout:
 
     @property
     def configuration(self) -> Path:
-        """The user's settings (machine.proto). May be missing."""
+        """The file with the user's settings (machine.proto). It may be missing."""
         return self.etc / "config.yaml"
 
     @property
     def environment(self) -> Path:
-        """The variables of the service. May be missing."""
+        """The file with the variables of the service. It may be missing."""
         return self.etc / "environment"
 
     @property
@@ -58,27 +58,29 @@ class Layout:
 
     @property
     def kubeconfig(self) -> Path:
-        """The same as a kubeconfig, for this machine."""
+        """The administrator's kubeconfig, for use on this machine."""
         return self.etc / "kubeconfig"
 
     @property
     def identity(self) -> Path:
-        """What this machine is: written last when it has founded or joined a cluster."""
+        """The file that says what this machine is. It is written last when the machine has founded or joined
+        a cluster."""
         return self.state / "machine.yaml"
 
     @property
     def name_refusal(self) -> Path:
-        """Why the cluster has refused this machine's name. Nothing runs here while it exists."""
+        """The file that says why the cluster has refused this machine's name. Nothing runs here while it
+        exists."""
         return self.state / "name-refused"
 
     @property
     def set_aside(self) -> Path:
-        """What this machine had before it became a new one. Only a person removes it."""
+        """The folder with what this machine had before it became a new one. Only a person removes it."""
         return self.state / "set-aside"
 
     @property
     def server(self) -> Path:
-        """All that a server has and a worker has not."""
+        """The folder with all that a server has and a worker has not."""
         return self.state / "server"
 
     @property
@@ -123,7 +125,7 @@ class Layout:
 
     @property
     def notify_copy(self) -> Path:
-        """A copy of the setting of `howbectl notify --save`. May be missing."""
+        """A copy of the setting of `howbectl notify --save`. It may be missing."""
         return self.server / "notify"
 
     @property
@@ -133,7 +135,7 @@ class Layout:
 
     @property
     def adoption(self) -> Path:
-        """What this machine took over by `--adopt`, and where that is."""
+        """The file that says what this machine took over by `--adopt`, and where that is."""
         return self.state / "adoption.yaml"
 
     @property
@@ -158,7 +160,7 @@ class Layout:
 
     @property
     def supervisor_state(self) -> Path:
-        """What the supervisor runs, as JSON, for `h9s status`."""
+        """The JSON file that tells `h9s status` what the supervisor runs."""
         return self.run / "supervisor.json"
 
     @property
@@ -168,7 +170,7 @@ class Layout:
 
     @property
     def lock(self) -> Path:
-        """Locked by the supervisor while it runs."""
+        """The file that the supervisor locks while it runs."""
         return self.run / "lock"
 
 
@@ -180,37 +182,37 @@ class Ports:
 
     @property
     def api(self) -> int:
-        """The API."""
+        """The port of the apiserver's API."""
         return self.base
 
     @property
     def peer(self) -> int:
-        """Raft."""
+        """The port for Raft's messages between replicas."""
         return self.base + 1
 
     @property
     def join(self) -> int:
-        """Where machines join."""
+        """The port at which machines join."""
         return self.base + 3
 
     @property
     def gateway(self) -> int:
-        """Kubernetes' REST API."""
+        """The port of Kubernetes' REST API."""
         return self.base + GATEWAY_OFFSET
 
     @property
     def local_api(self) -> int:
-        """Leads to all gateways, for programs of this machine."""
+        """The port that leads to all gateways, for programs of this machine."""
         return self.base + LOCAL_API_OFFSET
 
     @property
     def local_api_address(self) -> str:
-        """The same as "host:port"."""
+        """The "host:port" of `local_api`."""
         return f"{LOCAL_API_HOST}:{self.local_api}"
 
     @property
     def howbelet(self) -> int:
-        """Logs, exec and port-forward."""
+        """The howbelet's port for logs, exec and port-forward."""
         return self.base + 60
 
     def metrics(self, component: str) -> int:

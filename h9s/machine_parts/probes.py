@@ -205,8 +205,8 @@ async def ask_pods(pods: Collection[core_pb2.Pod], port: int) -> list[PodAnswer]
 
 
 async def fetch(host: str, port: int, path: str = "/", *, timeout: float = _HTTP_TIMEOUT, **tls: Any) -> str:
-    """Return the body of an HTTP response. Raises OSError, TimeoutError; ValueError if the status is not
-    200. `tls`: for `asyncio.open_connection`."""
+    """Return the body of an HTTP response. `tls` is passed to `asyncio.open_connection`. Raises OSError,
+    TimeoutError, and ValueError if the status is not 200."""
     try:
         async with time_limit(timeout), get(host, port, path, [("Host", host)], **tls) as exchange:
             if (head := await exchange.read_head()).status_code != 200:

@@ -48,7 +48,7 @@ EVICTION_FIELDS = (
 
 @dataclass(frozen=True)
 class StateSnapshotSettings:
-    """When state snapshots are made, and how many stay. `every_hours` 0: none."""
+    """The schedule of state snapshots, and how many stay. If `every_hours` is 0, none are made."""
 
     every_hours: int = 12
     keep: int = 5
@@ -57,7 +57,8 @@ class StateSnapshotSettings:
 
 @dataclass(frozen=True)
 class MachineSettings:
-    """The settings of a machine. `address` "": to be found; `join`: "host:port" of join addresses."""
+    """The settings of a machine. An empty `address` is still to be found. `join` has the join addresses, as
+    "host:port"."""
 
     node_name: str
     address: str = ""
@@ -185,12 +186,15 @@ def _state_snapshots(found: machine_pb2.MachineConfiguration, folder: Path) -> S
 
 
 def _requests(found: machine_pb2.MachineConfiguration) -> IngressSettings:
-    """Raises UsageError."""
+    """Return the settings for the requests that the ingress serves. Raises UsageError."""
     return IngressSettings(tuple(found.ingress_classes), tuple(found.trusted_proxies), found.max_header_size)
 
 
 def _image_gc(found: machine_pb2.MachineConfiguration) -> dict[str, int | str]:
-    """Raises UsageError. Checked last: one threshold may be in the file, and the other among the options."""
+    """Return the given settings for the removal of unused images. Raises UsageError.
+
+    They are checked last, because one threshold may be in the file, and the other among the options.
+    """
     given = {each.name: value for each, value in found.ListFields() if each.name in IMAGE_GC_FIELDS}
     image_settings.image_gc_policy(
         high=given.get("image_gc_high_threshold", image_settings.DEFAULT_HIGH_PERCENT),
@@ -202,7 +206,7 @@ def _image_gc(found: machine_pb2.MachineConfiguration) -> dict[str, int | str]:
 
 
 def _eviction(found: machine_pb2.MachineConfiguration) -> dict[str, str]:
-    """Raises UsageError."""
+    """Return the given settings for the eviction of pods. Raises UsageError."""
     given = {each.name: value for each, value in found.ListFields() if each.name in EVICTION_FIELDS}
     eviction_policy(**given)
     return given
@@ -285,5 +289,5 @@ def _with_port(address: str, port: int) -> str:
 
 
 def _path(folder: Path, text: str) -> str:
-    """Relative to the folder of the configuration file; "-" is standard input."""
+    """Resolve a path relative to the folder of the configuration file. "-" stands for standard input."""
     return text if text in ("", "-") else str(folder / Path(text).expanduser())

@@ -52,7 +52,8 @@ def credential_options(command: F) -> F:
 
 
 def read_files(options: dict[str, Any]) -> dict[str, bytes]:
-    """Return the Secret's data from the files that are given. Takes their options out. Raises H9sError."""
+    """Return the Secret's data from the files that are given, and remove their options from `options`. Raises
+    H9sError."""
     paths = {name: path for name in _OPTIONS if (path := options.pop(name)) is not None}
     found = _variables(paths.pop("env_file")) if "env_file" in paths else {}
     if (path := paths.pop("password_file", None)) is not None:
@@ -80,7 +81,7 @@ def ask_for_missing(url: str, data: dict[str, bytes], *, is_new: bool) -> None:
 
 
 def access_to(spec: BackupTargetSpec, data: Mapping[str, bytes], name: str = CLUSTER) -> ResticRepository:
-    """One of a target's repositories, with the user's password. Raises UsageError."""
+    """Return the access to one of a target's repositories, with the user's password. Raises UsageError."""
     texts = {key: value.decode(errors="replace").replace("\0", "").strip() for key, value in data.items()}
     for key in (PASSWORD, *(S3_KEYS if spec.url.startswith("s3:") else ())):
         if not texts.get(key):
@@ -109,7 +110,7 @@ def read_key_file(path: str) -> str:
 
 
 def _variables(path: str) -> dict[str, str]:
-    """No message repeats a line: it may be a key."""
+    """Read the variables of an environment file. No error quotes a line, because it may be a key."""
     from dotenv.parser import parse_stream
 
     found = {}

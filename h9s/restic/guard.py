@@ -16,7 +16,8 @@ SILENCE_SECONDS, CLEANUP_SECONDS = 20, 5
 
 
 def _yield_to_others(nice: int) -> None:
-    """The disk's priority follows the processor's. Not every kernel has these files."""
+    """Lower this process's priority, and make it an early victim when memory runs out. The disk's priority
+    follows the processor's. Not every kernel has the files for this."""
     os.nice(nice)
     for name, value in (("autogroup", nice), ("oom_score_adj", 500)):
         with suppress(OSError), open(f"/proc/self/{name}", "w") as file:

@@ -41,7 +41,7 @@ def require_program(name: str = "restic", package: str = "restic") -> str:
 
 @contextmanager
 def in_memory(content: bytes) -> Iterator[str]:
-    """The path of a private file that is on no disk, and ends with the block or the process."""
+    """Yield the path of a private file that is on no disk, and ends with the block or the process."""
     with open(os.memfd_create("h9s"), "wb", buffering=0) as file:
         os.fchmod(file.fileno(), 0o600)
         file.write(content)
@@ -51,7 +51,7 @@ def in_memory(content: bytes) -> Iterator[str]:
 
 @dataclass
 class Run:
-    """What to run, and then how it went."""
+    """One run of restic: what to run and, afterwards, how it went."""
 
     repository: ResticRepository
     arguments: Sequence[str]
@@ -73,11 +73,11 @@ class Run:
 
     @property
     def holder(self) -> str:
-        """See `on_start`."""
+        """The HOST/PID by which the lock of this run is known."""
         return f"{socket.gethostname()}/{self.pid}"
 
     async def finish(self) -> int:
-        """Run it, and return its exit code. Raises H9sError if it hangs, or retries without hope."""
+        """Run restic, and return its exit code. Raises H9sError if it hangs, or retries without hope."""
         with ExitStack() as files:
             command = (require_program(), *_options(self.repository, files), *self.arguments)
             process = await start_program(
@@ -155,7 +155,7 @@ class Run:
                 is_hopeless = len(times) > 2 and ("<config" in operation or failures.known_cause([complaint]))
                 if is_hopeless or (len(times) > 2 and times[-1] - times[0] > self.repository.timeout_seconds):
                     # Some servers have no other answer for a full disk than for any fault.
-                    guess = ", and may be full" * operation.startswith("Save(")
+                    guess = ", and may be full" if operation.startswith("Save(") else ""
                     raise failures.failure([complaint], f"the target keeps failing{guess}", failures.UNUSABLE)
 
 

@@ -27,7 +27,7 @@ _SHORT = 8
 
 
 class Snapshot(NamedTuple):
-    """One of restic's. `time`: seconds since 1970."""
+    """A snapshot in a restic repository. `time` is in seconds since 1970."""
 
     id: str
     host: str
@@ -35,12 +35,12 @@ class Snapshot(NamedTuple):
     time: float
 
     def tag(self, prefix: str) -> str:
-        """Return the rest of the tag that begins so; "" if there is none."""
+        """Return the rest of the tag that begins with `prefix`, or "" if there is none."""
         return next((each.removeprefix(prefix) for each in self.tags if each.startswith(prefix)), "")
 
 
 class Stored(NamedTuple):
-    """A new snapshot, and the sum of its files."""
+    """A new snapshot, and the total size of its files."""
 
     id: str
     size_bytes: int
@@ -50,8 +50,11 @@ class Stored(NamedTuple):
 
 @dataclass(frozen=True)
 class Repository:
-    """`cache`: a folder for restic's, which is encrypted. `on_holder` is told (HOST/PID, True) of each
-    process that may take a lock, and (HOST/PID, False) if it has left none."""
+    """A restic repository, with a method for each command.
+
+    `cache` is a folder for restic's cache, which is encrypted. `on_holder` is called with (HOST/PID, True)
+    for each process that may take a lock, and with (HOST/PID, False) if it has left none.
+    """
 
     access: ResticRepository
     cache: Path | None = None
@@ -62,7 +65,7 @@ class Repository:
         await self._run("init")
 
     async def master_key(self) -> str:
-        """Return the key that all of its passwords open."""
+        """Return the key that all passwords of the repository open."""
         return str(json.loads(await self._read("cat", "masterkey"))["encrypt"])
 
     async def key_id(self) -> str:
@@ -71,12 +74,12 @@ class Repository:
         return next(str(key["id"]) for key in keys if key["current"])
 
     async def add_password(self, password: str) -> None:
-        """Let it open the repository too."""
+        """Add a further password that opens the repository."""
         with in_memory(password.encode()) as path:
             await self._run("key", "add", "--user=h9s", f"--new-password-file={path}", locks=True)
 
     async def snapshots(self, *, all_or_none: bool = False) -> list[Snapshot]:
-        """Return those that can be read."""
+        """Return the snapshots that can be read. With `all_or_none`, fail if one cannot."""
         lines: list[bytes] = []
         run = await self._run("snapshots", "--no-lock", on_line=lines.append)
         if all_or_none and any("snapshot" in each or "Ignoring" in each for each in run.complaints):
@@ -101,8 +104,8 @@ class Repository:
         is_live: bool = False,
         on_progress: Callable[[int], None] = lambda _: None,
     ) -> Stored:
-        """Store these entries of a folder. It reads only the files that have changed since the last snapshot
-        of the same host and paths. `is_live`: files may vanish meanwhile."""
+        """Store these entries of a folder. Only the files that have changed since the last snapshot of the
+        same host and paths are read. `is_live` says that files may vanish meanwhile."""
         summary: dict[str, Any] = {}
 
         def follow(line: bytes) -> None:
@@ -145,14 +148,18 @@ class Repository:
     ) -> None:
         """Write a snapshot's entries into a folder. Each piece is checked against its checksum as it arrives;
         in a trial, the files are then read and checked again."""
-        options = [f"--target={folder}", *["--verify"] * is_trial, *[f"--include=/{only}"] * bool(only)]
+        options = [f"--target={folder}"]
+        if is_trial:
+            options.append("--verify")
+        if only:
+            options.append(f"--include=/{only}")
         if not re.match(rb"restic 0\.14\.", await self._read("version")):
             options.append("--sparse")
         nice = _LOW_PRIORITY if is_trial else 0
         await self._run("restore", "--no-lock", *options, "--", snapshot, nice=nice, on_written=on_progress)
 
     async def read_file(self, snapshot: str, path: str) -> bytes:
-        """Return a small file."""
+        """Return the content of a small file in a snapshot."""
         return await self._read("dump", "--", snapshot, path)
 
     async def dump(self, snapshot: str, path: str, output: IO[bytes]) -> None:
@@ -176,11 +183,11 @@ class Repository:
             raise failures.failure(run.complaints, "restic has not removed all unused data")
 
     async def locks(self) -> list[str]:
-        """Their ids. A process that lives replaces its lock every five minutes."""
+        """Return the ids of all locks. A process that lives replaces its lock every five minutes."""
         return sorted((await self._read("list", "locks")).decode().split())
 
     async def holder_of(self, lock: str) -> str:
-        """HOST/PID; "" for a lock that was not written to its end."""
+        """Return the HOST/PID that holds a lock, or "" for a lock that was not written to its end."""
         try:
             found = json.loads(await self._read("cat", "lock", lock))
         except DamagedError:
@@ -188,11 +195,12 @@ class Repository:
         return f"{found['hostname']}/{found['pid']}"
 
     async def remove_locks(self) -> None:
-        """All of them: restic cannot remove a chosen one."""
+        """Remove all locks. restic cannot remove a chosen one."""
         await self._run("unlock", "--remove-all")
 
     async def remove_stale_locks(self) -> None:
-        """Remove those that are 30 minutes old by this machine's clock, or whose process here has ended."""
+        """Remove the locks that are 30 minutes old by this machine's clock, or whose process here has
+        ended."""
         await self._run("unlock")
 
     async def _read(self, *arguments: str) -> bytes:
@@ -218,7 +226,8 @@ class Repository:
 
 
 def _has_vanished(path: Path) -> bool:
-    """JSON cannot hold every name, so one with a replaced character may be there all the same."""
+    """Return whether a file is surely gone. JSON cannot hold every name, so a file whose name has a replaced
+    character may be there all the same."""
     try:
         path.lstat()
     except OSError as error:

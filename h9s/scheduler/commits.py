@@ -24,7 +24,7 @@ Commit: TypeAlias = tuple[api_pb2.Operation, ...]
 
 
 def commits_of(cycle: SchedulingCycle, now: Timestamp) -> list[Commit]:
-    """One for each pod with something to write. They are independent of each other."""
+    """Return one commit for each pod with something to write. The commits are independent of each other."""
     commits = [bind_pod(*binding) for binding in cycle.bindings]
     commits += (
         leave_pending(pod, why, cycle.nominations.get(key_of(pod)), now) for pod, why in cycle.unschedulable
@@ -34,16 +34,19 @@ def commits_of(cycle: SchedulingCycle, now: Timestamp) -> list[Commit]:
 
 
 def mark_gated(pod: core_pb2.Pod, now: Timestamp) -> Commit:
-    """Says that the pod waits for its scheduling gates."""
+    """Return the commit that says that the pod waits for its scheduling gates."""
     return (set_unscheduled(pod, GATED_MESSAGE, now, reason=GATED),)
 
 
 def leave_pending(
     pod: core_pb2.Pod, why: Unschedulable, nomination: Nomination | None, now: Timestamp
 ) -> Commit:
-    """Says why the pod waits and for which node, and deletes its victims; empty if all is said. It fails if
-    any of these pods has changed, so no victim goes for a pod that no longer needs the room. It also fails if
-    one of the healthy pods that a victim's disruption budget needs has changed."""
+    """Return the commit that says why the pod waits and for which node, and deletes its victims. It is empty
+    if there is nothing new to write.
+
+    It fails if any of these pods has changed, so no victim goes for a pod that no longer needs the room. It
+    also fails if one of the healthy pods that a victim's disruption budget needs has changed.
+    """
     node, victims, staying = nomination or Nomination("")
     if not victims and (why.summary(), node) == (unscheduled_message(pod), pod.status.nominated_node_name):
         return ()
@@ -53,7 +56,8 @@ def leave_pending(
 
 
 def preemption_message(victim: Victim, pod: core_pb2.Pod, node: str) -> str:
-    """For the victim's owners, who may not be allowed to know the names in another namespace."""
+    """Return the message for the victim's owners, who may not be allowed to know the names in another
+    namespace."""
     metadata = pod.metadata
     name = metadata.name if metadata.namespace == victim.pod.metadata.namespace else metadata.uid
     text = f"Preempted by pod {name} on node {node}: "

@@ -21,7 +21,8 @@ UNSCHEDULABLE = "Unschedulable"
 def set_unscheduled(
     pod: core_pb2.Pod, message: str, now: Timestamp, *, reason: str = UNSCHEDULABLE, nominated_node: str = ""
 ) -> api_pb2.Operation:
-    """Sets the condition to False with this message. Fails if the pod has changed."""
+    """Return the operation that sets PodScheduled to False with this message. It fails if the pod has
+    changed."""
     changed = copy.deepcopy(pod)
     changed.status.nominated_node_name = nominated_node
     condition = meta_pb2.Condition(type=POD_SCHEDULED, status="False", reason=reason, message=message)

@@ -124,7 +124,7 @@ class Scheduler:
         self._wake()
 
     def _retry(self, pod: core_pb2.Pod) -> None:
-        """The pod could not be bound."""
+        """Schedule a pod again that could not be bound."""
         self._state.forget_assumed(pod)
         self._wake()
 

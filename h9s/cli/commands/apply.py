@@ -26,7 +26,7 @@ from h9s.cli.options import (
     strict_option,
 )
 from h9s.cli.printers.objects import print_reports
-from h9s.cli.resources.apply import apply_manifests, find_prunable, plan_apply
+from h9s.cli.resources.apply import apply_manifests, find_prunable, read_apply_steps
 from h9s.cli.resources.manifests import ComposeFileError, kind_and_name, read_manifests
 from h9s.cli.session import Session
 from h9s.errors import UsageError
@@ -109,8 +109,8 @@ def read_application(
     strict: bool = False,
     if_revision: int | None = None,
 ) -> Callable[..., Coroutine[Any, Any, list[Step]]]:
-    """Read the manifests, and return what applies them: it takes a client and the option `dry_run`.
-    Raises ComposeFileError."""
+    """Read the manifests, and return a function that applies them. That function takes a client and the
+    option `dry_run`. Raises ComposeFileError."""
     if prune and not (selector or everything):
         raise UsageError("--prune requires -l or --all, to select which objects it may delete")
     options = ApplyOptions(session.now, field_manager, server_side, force_conflicts)
@@ -137,7 +137,7 @@ def read_application(
 
     async def work(client: Client, *, dry_run: str) -> list[Step]:
         if dry_run == "client":
-            return await plan_apply(client, manifests, options, prune=pruning, if_revision=if_revision)
+            return await read_apply_steps(client, manifests, options, prune=pruning, if_revision=if_revision)
         return await apply_manifests(
             client,
             manifests,

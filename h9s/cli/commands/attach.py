@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 @command("attach")
-@click.argument("target", metavar="POD | KIND/NAME", shell_complete=complete_pods)
+@click.argument("argument", metavar="POD | KIND/NAME", shell_complete=complete_pods)
 @click.option("-i", "--stdin", "interactive", is_flag=True, help="Pass standard input to the container.")
 @click.option("-t", "--tty", is_flag=True, help="Use the container's terminal.")
 @container_option
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 @running_timeout_option
 @pass_session
 def attach_command(
-    session: Session, target: str, interactive: bool, tty: bool, container: str, quiet: bool, timeout: float
+    session: Session, argument: str, interactive: bool, tty: bool, container: str, quiet: bool, timeout: float
 ) -> None:
     """Attach to the process that is running in a container.
 
@@ -39,7 +39,7 @@ def attach_command(
     """
 
     async def work(client: Client) -> int:
-        pod = (await find_pods(client, parse_pod_argument(target), session.namespace))[0]
+        pod = (await find_pods(client, parse_pod_argument(argument), session.namespace))[0]
         pod = await wait_for_running_pod(client, pod, timeout=timeout)
         return await attach(client, pod, choose_container(pod, container), tty=tty, interactive=interactive)
 

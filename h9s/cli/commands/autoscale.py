@@ -30,7 +30,7 @@ _SCALABLE = ("Deployment", "ReplicaSet", "StatefulSet", "ReplicationController")
 @pass_session
 def autoscale_command(
     session: Session,
-    targets: tuple[str, ...],
+    arguments: tuple[str, ...],
     least: int,
     most: int,
     cpu_percent: int | None,
@@ -46,27 +46,27 @@ def autoscale_command(
     \b
     howbectl autoscale deployment web --min=2 --max=10 --cpu=50%
     """
-    (target, *others) = parse_named_arguments(targets, session.kinds)
-    version = target.kind.declared_version
+    (workload, *others) = parse_named_arguments(arguments, session.kinds)
+    version = workload.kind.declared_version
     if version is not None and not version.subresources.HasField("scale"):
-        raise UsageError(f"{target.kind.plural} have no replicas to scale")
-    if others or (version is None and target.kind.kind not in _SCALABLE):
+        raise UsageError(f"{workload.kind.plural} have no replicas to scale")
+    if others or (version is None and workload.kind.kind not in _SCALABLE):
         raise UsageError(f"specify one {', '.join(_SCALABLE[:-1])} or {_SCALABLE[-1]}")
     if cpu_percent and cpu:
         raise UsageError("--cpu-percent is the same as --cpu: use only one of them")
     autoscaler = autoscaling_pb2.HorizontalPodAutoscaler()
-    autoscaler.metadata.name = name or target.name
+    autoscaler.metadata.name = name or workload.name
     autoscaler.metadata.namespace = session.namespace
     autoscaler.spec.min_replicas, autoscaler.spec.max_replicas = least, most
     reference = autoscaler.spec.scale_target_ref
-    reference.api_version, reference.kind = target.kind.api_version, target.kind.kind
-    reference.name = target.name
+    reference.api_version, reference.kind = workload.kind.api_version, workload.kind.kind
+    reference.name = workload.name
     for resource, text in (("cpu", cpu or (f"{cpu_percent}%" if cpu_percent else "")), ("memory", memory)):
         if text:
             _add_metric(autoscaler, resource, text)
     if dry_run != "client":
-        # Raises NotFoundError if the target does not exist.
-        session.run(lambda client: get_object(client, target.kind, target.name, session.namespace))
+        # Raises NotFoundError if the workload does not exist.
+        session.run(lambda client: get_object(client, workload.kind, workload.name, session.namespace))
     create_and_report(session, [autoscaler], output, dry_run, strict=strict)
 
 

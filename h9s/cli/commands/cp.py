@@ -23,11 +23,11 @@ if TYPE_CHECKING:
 
 @command("cp")
 @click.argument("source", metavar="SOURCE")
-@click.argument("target", metavar="TARGET")
+@click.argument("destination", metavar="TARGET")
 @click.option("-c", "--container", default="", help="The container name; default: the first container.")
 @click.option("--no-preserve", is_flag=True, help="Do not preserve ownership and permissions.")
 @pass_session
-def cp_command(session: Session, source: str, target: str, container: str, no_preserve: bool) -> None:
+def cp_command(session: Session, source: str, destination: str, container: str, no_preserve: bool) -> None:
     """Copy files and folders to and from containers.
 
     The `tar` program must be installed in the container.
@@ -36,7 +36,7 @@ def cp_command(session: Session, source: str, target: str, container: str, no_pr
     howbectl cp web:/etc/nginx/nginx.conf nginx.conf
     howbectl cp ./pages web:/usr/share/nginx/html -c app
     """
-    here, there = parse_file_spec(source), parse_file_spec(target)
+    here, there = parse_file_spec(source), parse_file_spec(destination)
     if bool(here.pod) == bool(there.pod):
         raise UsageError("one path must be in a pod, as in POD:PATH, and the other must be local")
     place = here if here.pod else there

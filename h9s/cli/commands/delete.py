@@ -61,7 +61,7 @@ if TYPE_CHECKING:
 @pass_session
 def delete_command(
     session: Session,
-    targets: tuple[str, ...],
+    arguments: tuple[str, ...],
     filenames: tuple[str, ...],
     selector: str,
     field_selector: str,
@@ -86,11 +86,11 @@ def delete_command(
     """
     query = Query("" if all_namespaces else session.namespace, selector, field_selector)
     if filenames:
-        if targets or query.selects or all_of_kind:
+        if arguments or query.selects or all_of_kind:
             raise UsageError("-f cannot be used with kinds, names, selectors or --all")
         wanted = arguments_of_manifests(filenames, session)
     else:
-        wanted = [(target, query) for target in _parse_arguments(session, targets, query, all_of_kind)]
+        wanted = [(argument, query) for argument in _parse_arguments(session, arguments, query, all_of_kind)]
     deletion = DeleteOptions(
         grace_period=_grace_period(grace_period, now=now, force=force),
         propagation=cascade.capitalize(),
@@ -125,14 +125,14 @@ def delete_command(
 def _parse_arguments(
     session: Session, arguments: Sequence[str], query: Query, all_of_kind: bool
 ) -> list[ObjectArgument]:
-    targets = parse_object_arguments(arguments, session.kinds)
-    check_query(targets, query)
-    named = [target for target in targets if target.name]
+    parsed = parse_object_arguments(arguments, session.kinds)
+    check_query(parsed, query)
+    named = [argument for argument in parsed if argument.name]
     if all_of_kind and (named or query.selects):
         raise UsageError("--all cannot be used with names or selectors")
     if not named and not all_of_kind and not query.selects:
         raise UsageError("specify the objects by name, or select them with --all or -l")
-    return targets
+    return parsed
 
 
 def _grace_period(seconds: int, *, now: bool, force: bool) -> int | None:

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 @pass_session
 def describe_command(
     session: Session,
-    targets: tuple[str, ...],
+    arguments: tuple[str, ...],
     selector: str,
     all_namespaces: bool,
     at_revision: int | None,
@@ -53,7 +53,7 @@ def describe_command(
     howbectl describe node/n1 deploy/web
     howbectl describe pod web --at 10m   as it was ten minutes ago
     """
-    wanted = parse_object_arguments(targets, session.kinds)
+    wanted = parse_object_arguments(arguments, session.kinds)
     query = Query("" if all_namespaces else session.namespace, selector)
     check_query(wanted, query)
     point = parse_past_options(at_revision, at, now=session.now)
@@ -75,27 +75,29 @@ def describe_command(
 
 
 async def _time_of(client: Client, revision: int) -> float:
-    """Return when a revision was written; now if the cluster cannot tell."""
+    """Return when a revision was written, or the present time if the cluster cannot tell."""
     try:
         return (await client.history.point(revision=revision)).time
     except (CompactedError, ForbiddenError, UnsupportedError):
         return client.clock.wall()
 
 
-async def _read(client: Client, targets: Sequence[ObjectArgument], query: Query) -> list[ReadResult]:
-    """Read the targets. If there is no object with a name, read all whose names begin with it. Raises
-    NotFoundError if there are none."""
+async def _read(client: Client, arguments: Sequence[ObjectArgument], query: Query) -> list[ReadResult]:
+    """Read the objects that the arguments name. If there is no object with a name, read all whose names begin
+    with it. Raises NotFoundError if there are none."""
     results = []
-    for target, result in zip(targets, await read_arguments_or_errors(client, targets, query), strict=True):
+    for argument, result in zip(
+        arguments, await read_arguments_or_errors(client, arguments, query), strict=True
+    ):
         if isinstance(result, ReadResult):
             results.append(result)
             continue
         try:
-            everything = await read_argument(client, replace(target, name=""), query)
+            everything = await read_argument(client, replace(argument, name=""), query)
         except ForbiddenError:
             raise result from None
-        begin_so = [one for one in everything.objects if one.metadata.name.startswith(target.name)]
+        begin_so = [one for one in everything.objects if one.metadata.name.startswith(argument.name)]
         if not begin_so:
             raise result
-        results.append(ReadResult(target, tuple(begin_so), everything.revision))
+        results.append(ReadResult(argument, tuple(begin_so), everything.revision))
     return results

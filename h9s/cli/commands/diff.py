@@ -63,7 +63,7 @@ _DIFFERENT, _FAILED = 1, 2
 @pass_session
 def diff_command(
     session: Session,
-    targets: tuple[str, ...],
+    arguments: tuple[str, ...],
     filenames: tuple[str, ...],
     since: str | None,
     until: str | None,
@@ -89,7 +89,7 @@ def diff_command(
     howbectl diff --from 2026-11-20T10:00:00Z -n shop
     """
     if filenames:
-        if targets or since or until or everything or show_secrets or output:
+        if arguments or since or until or everything or show_secrets or output:
             raise UsageError(
                 "-f compares manifests with the current state of the cluster, so it cannot be used with the "
                 "other arguments"
@@ -98,10 +98,10 @@ def diff_command(
         click.get_current_context().exit(_diff_manifests(session, filenames, options))
     if not since:
         raise UsageError("specify a manifest with -f, or a revision or time with --from")
-    wanted = parse_object_arguments(targets, session.kinds) if targets else []
+    wanted = parse_object_arguments(arguments, session.kinds) if arguments else []
     start = parse_revision_or_time(since, now=session.now)
     end = parse_revision_or_time(until, now=session.now) if until else NOW
-    if any(target.name for target in wanted) and not session.explicit_namespace:
+    if any(argument.name for argument in wanted) and not session.explicit_namespace:
         session.explicit_namespace = session.namespace
 
     async def work(client: Client) -> tuple[int, int, list[ObjectChange]]:
@@ -158,7 +158,7 @@ def _diff_manifests(session: Session, filenames: Sequence[str], options: ApplyOp
 def _keys(wanted: Sequence[ObjectArgument], namespace: str) -> list[api_pb2.ObjectKey]:
     if not wanted:
         return [api_pb2.ObjectKey()]
-    return [key_of(target.kind, target.name, namespace) for target in wanted]
+    return [key_of(argument.kind, argument.name, namespace) for argument in wanted]
 
 
 def _is_shown(

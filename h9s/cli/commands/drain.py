@@ -150,11 +150,13 @@ async def _node_names(client: Client, nodes: tuple[str, ...], selector: str) -> 
 async def _warn_of_problems(
     client: Client, names: list[str], wanted: Selector, draining: DrainOptions
 ) -> bool:
-    """Return whether the drain, or turning the machines off after it, would do harm."""
+    """Warn of the harm that the drain, or turning the machines off after it, would do. Return whether there
+    is any."""
     changes = []
     try:
         for name in names:
-            cordon(node := await get_object(client, core_pb2.Node, name, ""))
+            node = await get_object(client, core_pb2.Node, name, "")
+            cordon(node)
             members = [pod for pod in await pods_on(client, name) if wanted.matches(pod.metadata.labels)]
             verdict = select_pods(members, draining)
             if verdict.errors:
@@ -264,7 +266,7 @@ async def evict_pods(
 async def _evict(
     client: Client, pod: core_pb2.Pod, draining: DrainOptions, on_delayed: Callable[[core_pb2.Pod, str], None]
 ) -> bool:
-    """Return whether the pod is being deleted, or gone already."""
+    """Try to evict a pod. Return whether it is being deleted, or gone already."""
     try:
         await commit(client, [draining.removal(pod)], dry_run=draining.dry_run)
     except TooManyDisruptionsError as error:

@@ -9,7 +9,7 @@ import click
 from h9s._pb.maintenance_pb2 import MaintenanceSpec
 from h9s.api.machines.maintenance import DRILL
 from h9s.cli.completion import complete_nodes
-from h9s.cli.maintenance import carry_out, order_options
+from h9s.cli.maintenance import carry_out, maintenance_options
 from h9s.cli.options import command, pass_session
 from h9s.cli.session import Session
 from h9s.errors import UsageError
@@ -26,7 +26,7 @@ from h9s.syntax.durations import parse_duration
     show_default=True,
     help="How long the machine stays cut off, from 20s to 5m.",
 )
-@order_options
+@maintenance_options
 @pass_session
 def drill_command(session: Session, /, node: str | None, duration: float, **options: Any) -> None:
     """Cut a machine off from the cluster and its clients, and compare what happens with the plan.

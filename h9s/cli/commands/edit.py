@@ -22,7 +22,7 @@ from h9s.errors import InvalidError, UsageError
 @objects_argument("KIND NAME | KIND/NAME")
 @show_managed_fields_option
 @pass_session
-def edit_command(session: Session, targets: tuple[str, ...]) -> None:
+def edit_command(session: Session, arguments: tuple[str, ...]) -> None:
     """Edit an object in the editor set in $KUBE_EDITOR, $VISUAL or $EDITOR.
 
     If the cluster rejects the change, the editor opens again and shows why. To cancel, close it without
@@ -31,11 +31,11 @@ def edit_command(session: Session, targets: tuple[str, ...]) -> None:
     \b
     howbectl edit deploy/web
     """
-    wanted = parse_named_arguments(targets, session.kinds)
+    wanted = parse_named_arguments(arguments, session.kinds)
     if len(wanted) != 1:
         raise UsageError("edit takes one object at a time")
-    (target,) = wanted
-    before = session.run(lambda client: get_object(client, target.kind, target.name, session.namespace))
+    (argument,) = wanted
+    before = session.run(lambda client: get_object(client, argument.kind, argument.name, session.namespace))
     after = edit_until_accepted(
         to_yaml(as_shown(before)), partial(_write, session, before), name=object_name(before)
     )

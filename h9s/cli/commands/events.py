@@ -55,7 +55,7 @@ def events_command(
     everywhere = all_namespaces or (subject is not None and not subject.kind.namespaced)
     wanted_types = {name.strip().lower() for name in types.split(",") if name.strip()}
     query = Query("" if everywhere else session.namespace, field_selector=_selector(subject))
-    target = ObjectArgument(find_kind("events"))
+    argument = ObjectArgument(find_kind("events"))
     style = TableOptions(wide=output == "wide", headers=not no_headers, namespaces=everywhere)
     printer = TablePrinter(style, clock=session.clock)
 
@@ -67,10 +67,10 @@ def events_command(
         if output in ("yaml", "json"):
             print_objects(events, output, single=False)
         else:
-            printer.show([ReadResult(target, tuple(events))], empty_message=empty_message)
+            printer.show([ReadResult(argument, tuple(events))], empty_message=empty_message)
 
     async def work(client: Client) -> None:
-        found = await read_argument(client, target, query)
+        found = await read_argument(client, argument, query)
         events = sorted((event for event in found.objects if is_wanted(event)), key=_order)
         show(
             events,

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 @command("exec")
-@click.argument("target", metavar="POD | KIND/NAME", shell_complete=complete_pods)
+@click.argument("argument", metavar="POD | KIND/NAME", shell_complete=complete_pods)
 @click.argument("words", nargs=-1, metavar="-- COMMAND [ARG...]")
 @click.option("-i", "--stdin", "interactive", is_flag=True, help="Pass standard input to the container.")
 @click.option("-t", "--tty", is_flag=True, help="Allocate a terminal for the command.")
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 @pass_session
 def exec_command(
     session: Session,
-    target: str,
+    argument: str,
     words: tuple[str, ...],
     interactive: bool,
     tty: bool,
@@ -44,11 +44,11 @@ def exec_command(
     howbectl exec -it deploy/web -c app -- sh
     """
     if not words:
-        raise UsageError(f"specify the command to run: howbectl exec {target} -- COMMAND")
+        raise UsageError(f"specify the command to run: howbectl exec {argument} -- COMMAND")
     tty = can_use_tty(tty=tty, interactive=interactive)
 
     async def work(client: Client) -> int:
-        pod = (await find_pods(client, parse_pod_argument(target), session.namespace))[0]
+        pod = (await find_pods(client, parse_pod_argument(argument), session.namespace))[0]
         start = api_pb2.ExecRequest.Start(
             namespace=session.namespace,
             pod=pod.metadata.name,

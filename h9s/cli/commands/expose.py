@@ -76,7 +76,7 @@ SERVICE_TYPES = ("ClusterIP", "NodePort", "LoadBalancer")
 def expose_command(
     session: Session,
     /,
-    targets: tuple[str, ...],
+    arguments: tuple[str, ...],
     filenames: tuple[str, ...],
     labels: str,
     dry_run: str,
@@ -92,9 +92,9 @@ def expose_command(
     howbectl expose deployment web --port=80 --target-port=8080
     howbectl expose pod db --name=database --type=NodePort
     """
-    if bool(targets) == bool(filenames):
+    if bool(arguments) == bool(filenames):
         raise UsageError("specify what to expose, as in deployment/web, or its manifest with -f")
-    named = _of_manifests(session, filenames) if filenames else parse_named_arguments(targets)
+    named = _of_manifests(session, filenames) if filenames else parse_named_arguments(arguments)
     if options["name"] and len(named) > 1:
         raise UsageError("--name can be used with only one object")
     wanted = ServiceOptions(labels=parse_labels(labels.split(",")) if labels else None, **options)

@@ -77,7 +77,7 @@ _PATH = re.compile(r"\{?\.?([A-Za-z0-9_-]+(?:\.[A-Za-z0-9_-]+)*)\}?")
 @pass_session
 def get_command(
     session: Session,
-    targets: tuple[str, ...],
+    arguments: tuple[str, ...],
     filenames: tuple[str, ...],
     given_format: Format | None,
     watch: bool,
@@ -107,14 +107,14 @@ def get_command(
     """
     query = Query("" if all_namespaces else session.namespace, selector, field_selector)
     if filenames:
-        if targets or query.selects or all_namespaces:
+        if arguments or query.selects or all_namespaces:
             raise UsageError("-f cannot be used with kinds, names, selectors or -A")
         from h9s.cli.resources.manifests import arguments_of_manifests
 
         places = arguments_of_manifests(filenames, session)
     else:
-        places = [(target, query) for target in parse_object_arguments(targets, session.kinds)]
-    wanted = [target for target, _ in places]
+        places = [(argument, query) for argument in parse_object_arguments(arguments, session.kinds)]
+    wanted = [argument for argument, _ in places]
     check_query(wanted, query)
     watch = watch or watch_only
     if output_watch_events and not watch:
@@ -130,15 +130,15 @@ def get_command(
         namespaces=all_namespaces,
         labels=show_labels,
         label_columns=tuple(key for keys in label_columns for key in keys.split(",") if key),
-        qualified=len({target.kind for target in wanted}) > 1,
+        qualified=len({argument.kind for argument in wanted}) > 1,
     )
 
     async def work(client: Client) -> None:
         revision = await revision_at(client, point)
         found = await gather_bounded(
             (
-                read_argument_or_error(client, target, replace(where, revision=revision))
-                for target, where in places
+                read_argument_or_error(client, argument, replace(where, revision=revision))
+                for argument, where in places
             )
         )
         objects = [result for result in found if isinstance(result, ReadResult)]

@@ -19,7 +19,7 @@ from h9s.errors import NotFoundError
 
 
 @command("history")
-@objects_argument("KIND NAME", name="target", required=True)
+@objects_argument("KIND NAME", required=True)
 @click.option(
     "--limit", type=click.IntRange(min=0), default=20, help="The number of changes to show; 0 means all."
 )
@@ -27,7 +27,7 @@ from h9s.errors import NotFoundError
 @object_output_option("yaml", "json")
 @pass_session
 def history_command(
-    session: Session, target: tuple[str, ...], limit: int, show_secrets: bool, output: str | None
+    session: Session, arguments: tuple[str, ...], limit: int, show_secrets: bool, output: str | None
 ) -> None:
     """Show the change history of an object, newest first: who changed what, and when.
 
@@ -37,7 +37,7 @@ def history_command(
     howbectl get deploy web --at-revision 812    the object as it was then
     howbectl undo deploy web --to-revision 812   roll back to that state
     """
-    wanted = parse_object_argument(target, session.kinds)
+    wanted = parse_object_argument(arguments, session.kinds)
     key = key_of(wanted.kind, wanted.name, session.namespace)
     found = session.run(lambda client: client.history.revisions(key, limit=limit + 1 if limit else 0))
     changes = found.changes[:limit] if limit else found.changes

@@ -111,7 +111,8 @@ async def _read_at(descriptor: int, offset: int) -> bytes:
 
 
 async def _pipe_chunks(descriptor: int) -> AsyncGenerator[bytes, None]:
-    """Not in a thread: Ctrl-C could not end one that waits for the writer."""
+    """Yield the data of a pipe as it arrives. No thread is used, because Ctrl-C could not end one that waits
+    for the writer."""
     while True:
         await until_readable(descriptor)
         if not (chunk := os.read(descriptor, loaded_images.CHUNK_BYTES)):

@@ -37,7 +37,7 @@ def metadata_command(name: str, *, field: str, done: str, undone: str, help: str
     """Make a command that changes the labels or annotations of objects."""
 
     @command(name, help=help)
-    @objects_argument("KIND NAME... KEY=VALUE... KEY-...", name="arguments")
+    @objects_argument("KIND NAME... KEY=VALUE... KEY-...")
     @click.option("--overwrite", is_flag=True, help="Replace existing values.")
     @all_option
     @click.option("--list", "show", is_flag=True, help="Print the labels or annotations after the change.")
@@ -55,18 +55,18 @@ def metadata_command(name: str, *, field: str, done: str, undone: str, help: str
         all_namespaces: bool,
         output: str | None,
     ) -> None:
-        targets = parse_object_arguments([text for text in arguments if not is_change(text)], session.kinds)
+        parsed = parse_object_arguments([text for text in arguments if not is_change(text)], session.kinds)
         changes = parse_changes([text for text in arguments if is_change(text)])
         if not changes.wanted and not changes.removed and not show:
             raise UsageError("specify what to change: KEY=VALUE to set, or KEY- to remove")
-        if not selector and not all_of_kind and any(not target.name for target in targets):
+        if not selector and not all_of_kind and any(not argument.name for argument in parsed):
             raise UsageError("specify the objects by name, or select them with --all or -l")
         query = Query("" if all_namespaces else session.namespace, selector)
-        check_query(targets, query)
+        check_query(parsed, query)
         change = partial(_change_metadata, changes, field, overwrite)
 
         async def work(client: Client) -> list[tuple[ApiObject, str]]:
-            objects = await read_objects(client, targets, query)
+            objects = await read_objects(client, parsed, query)
             if not changes.wanted and not changes.removed:
                 return [(message, "") for message in objects]
             for message in objects:

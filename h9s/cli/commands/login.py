@@ -100,7 +100,7 @@ def login_command(
 
 
 def _present_config(session: Session) -> ClientConfig:
-    """Return the file that the sign-in goes into, as it is; empty if it does not exist."""
+    """Return the configuration that the sign-in is added to, or an empty one if its file does not exist."""
     from h9s.cli.contexts import load_config
     from h9s.config import ClientConfig
 

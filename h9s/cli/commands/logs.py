@@ -37,7 +37,7 @@ _OVERLAP = 60.0
 
 
 @command("logs")
-@click.argument("target", nargs=-1, metavar="POD [CONTAINER] | KIND/NAME", shell_complete=complete_pods)
+@click.argument("arguments", nargs=-1, metavar="POD [CONTAINER] | KIND/NAME", shell_complete=complete_pods)
 @click.option("-f", "--follow", is_flag=True, help="Keep printing new lines.")
 @container_option
 @click.option("--all-containers", is_flag=True, help="All containers of the pod, init containers too.")
@@ -59,7 +59,7 @@ _OVERLAP = 60.0
 @pass_session
 def logs_command(
     session: Session,
-    target: tuple[str, ...],
+    arguments: tuple[str, ...],
     follow: bool,
     container: str,
     all_containers: bool,
@@ -86,12 +86,12 @@ def logs_command(
     howbectl logs cronjob/sync --since=24h
     howbectl logs -l app=web --tail=20
     """
-    if bool(target) == bool(selector):
+    if bool(arguments) == bool(selector):
         raise UsageError("name a pod, a KIND/NAME, or a selector with -l")
-    if len(target) > 2 or (len(target) == 2 and container):
+    if len(arguments) > 2 or (len(arguments) == 2 and container):
         raise UsageError("name one pod, and at most one container")
-    if len(target) == 2:
-        container = target[1]
+    if len(arguments) == 2:
+        container = arguments[1]
     if all_containers and container:
         raise UsageError("--all-containers and the name of a container do not go together")
     if since is not None and since_time is not None:
@@ -115,7 +115,7 @@ def logs_command(
     async def work(client: Client) -> None:
         wanted = Wanted(
             session.namespace,
-            parse_pod_argument(target[0]) if target else None,
+            parse_pod_argument(arguments[0]) if arguments else None,
             selector,
             container,
             all_containers=all_containers,
@@ -137,7 +137,8 @@ def logs_command(
 
 
 class _Printer:
-    """Prints logs; line by line if several are mixed, or if a broken stream must be resumed."""
+    """A printer of logs. It prints line by line if several logs are mixed, or if a broken stream must be
+    resumed."""
 
     def __init__(
         self,
@@ -270,7 +271,7 @@ class LogLines:
     """
 
     def __init__(self, *, keep_timestamps: bool, since: float = 0.0) -> None:
-        """`since`: leave out earlier lines; in seconds since 1970."""
+        """Leave out the lines before `since`, which is in seconds since 1970."""
         self._keep_timestamps = keep_timestamps
         self._partial = b""
         #: The time of the last returned line, in nanoseconds since 1970; 0 before the first.
@@ -284,7 +285,7 @@ class LogLines:
         return [line for raw in lines if (line := self._accept(raw + b"\n")) is not None]
 
     def end(self) -> list[bytes]:
-        """Return the rest at the end of the log."""
+        """Return what is left of an incomplete line at the end of the log."""
         rest, self._partial = self._partial, b""
         line = self._accept(rest) if rest else None
         return [] if line is None else [line]
@@ -317,5 +318,6 @@ def _nanoseconds(match: re.Match[bytes]) -> int:
 
 @lru_cache(maxsize=16)
 def _second(moment: bytes, zone: bytes) -> int:
-    """Convert to seconds since 1970. Cached, because many lines have the same second."""
+    """Convert a timestamp to seconds since 1970. The result is cached, because many lines have the same
+    second."""
     return int(datetime.fromisoformat((moment + zone.replace(b"Z", b"+00:00")).decode("ascii")).timestamp())

@@ -46,7 +46,7 @@ from h9s.errors import UsageError
 @pass_session
 def patch_command(
     session: Session,
-    targets: tuple[str, ...],
+    arguments: tuple[str, ...],
     text: str | None,
     patch_file: Path | None,
     patch_type: str,
@@ -64,7 +64,7 @@ def patch_command(
     howbectl patch pod web --subresource=resize \\
         -p 'spec: {containers: [{name: web, resources: {limits: {cpu: 2}}}]}'
     """
-    wanted = parse_named_arguments(targets, session.kinds)
+    wanted = parse_named_arguments(arguments, session.kinds)
     if (text is None) == (patch_file is None):
         raise UsageError("specify the patch with -p or with --patch-file")
     if patch_file is not None:
@@ -72,10 +72,10 @@ def patch_command(
     patch = _read(text or "")
     if patch_type != "json" and not isinstance(patch, dict):
         raise UsageError(f"a {patch_type} patch must be an object; --type=json takes a list of operations")
-    for target in wanted:
-        if patch_type == "strategic" and target.kind.is_custom and _needs_strategy(patch):
+    for argument in wanted:
+        if patch_type == "strategic" and argument.kind.is_custom and _needs_strategy(patch):
             raise UsageError(
-                f"lists of {target.kind.plural} cannot be merged by a strategic patch: --type=merge"
+                f"lists of {argument.kind.plural} cannot be merged by a strategic patch: --type=merge"
                 " replaces them, --type=json changes single items"
             )
 

@@ -109,7 +109,7 @@ async def _save(client: Client, setting: Rebalancing | None) -> None:
 async def rebalance(
     client: Client, setting: Rebalancing, *, namespace: str = "", dry_run: bool = False, timeout: float = 0.0
 ) -> None:
-    """Move pods and print that. Raises CommandError at the end if a move has failed."""
+    """Move pods to better nodes, and print each move. Raises CommandError at the end if a move has failed."""
     if namespace:
         await get_object(client, Namespace, namespace, "")
     read = partial(_read, client, setting, namespace, None if dry_run else timeout)
@@ -123,23 +123,30 @@ async def rebalance(
             rebalancer.assume(move)
             moved += 1
             continue
-        if await _order(client, move.pod):
+        if await _request_move(client, move.pod):
             click.echo(line)
             if why := await _await_move(client, move.pod, timeout):
                 print_warning(f"{_title(move.pod)} stays: {why}")
-            moved, failed = moved + (not why), failed + bool(why)
+                failed += 1
+            else:
+                moved += 1
         rebalancer = await read()
     rest = "; more could move without --max-moves" if move else ""
-    done = f"{moved} pod{'s' * (moved != 1)} {'would move' if dry_run else 'moved'}{rest}"
+    done = f"{_pod_count(moved)} {'would move' if dry_run else 'moved'}{rest}"
     click.echo(done if moved or failed else "no movable pod has a clearly better node")
     for why, count in sorted(rebalancer.left_alone().items()):
-        click.echo(f"left alone: {count} pod{'s' * (count != 1)} {why}")
+        click.echo(f"left alone: {_pod_count(count)} {why}")
     if failed:
         raise CommandError(f"{failed} of {moved + failed} moves failed")
 
 
+def _pod_count(count: int) -> str:
+    return "1 pod" if count == 1 else f"{count} pods"
+
+
 async def _read(client: Client, setting: Rebalancing, namespace: str, timeout: float | None) -> Rebalancer:
-    """Return the cluster at one revision. With a `timeout`, at one without a move under way."""
+    """Return a Rebalancer that knows the cluster at one revision. With a `timeout`, wait first until no move
+    is under way."""
     listing = await client.list(Pod)
     while timeout is not None and (other := next(filter(rebalancing.is_moving, listing.items), None)):
         click.echo(f"waiting for the move of {_title(other)}", err=True)
@@ -154,8 +161,8 @@ async def _read(client: Client, setting: Rebalancing, namespace: str, timeout: f
     return rebalancer
 
 
-async def _order(client: Client, pod: Pod) -> bool:
-    """False if the pod has changed since it was chosen."""
+async def _request_move(client: Client, pod: Pod) -> bool:
+    """Ask for the pod to be moved. Return False if it has changed since it was chosen."""
     try:
         await commit(client, [write_operation(rebalancing.ordered_to_move(pod), patch=True)], warn=False)
     except (ConflictError, NotFoundError):
@@ -164,7 +171,7 @@ async def _order(client: Client, pod: Pod) -> bool:
 
 
 async def _await_move(client: Client, pod: Pod, timeout: float) -> str:
-    """Wait until the pod has stopped, and return ""; or why it stays."""
+    """Wait for a pod's move. Return "" once the pod has stopped, or else the reason why it stays."""
     async with waiting_for(lambda: f"the move of {_title(pod)}, which continues", timeout):
         states = watch_object(client, Pod, pod.metadata.name, pod.metadata.namespace)
         last = await first(states, lambda each: each is None or not rebalancing.is_moving(each))

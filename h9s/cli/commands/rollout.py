@@ -41,7 +41,7 @@ _KINDS = (apps_pb2.Deployment, apps_pb2.StatefulSet, apps_pb2.DaemonSet)
 #: A rollout that stands still is diagnosed after the first number of seconds, then ever more rarely.
 _FIRST_LOOK, _RAREST_LOOK = 0.5, 8.0
 
-_targets_argument = objects_argument("KIND [NAME]... | KIND/NAME...", required=True)
+_workloads_argument = objects_argument("KIND [NAME]... | KIND/NAME...", required=True)
 
 
 @group("rollout")
@@ -55,40 +55,41 @@ def rollout_command() -> None:
 def _parse_workloads(
     arguments: tuple[str, ...], session: Session, selector: str, *, only_deployments: str = ""
 ) -> list[ObjectArgument]:
-    """Parse the targets. `only_deployments`: what can be done only to Deployments, such as "paused"."""
-    targets = parse_object_arguments(arguments)
-    for target in targets:
-        if target.kind.message not in _KINDS:
+    """Parse the arguments that name workloads. `only_deployments` names what can be done only to Deployments,
+    such as "paused"."""
+    parsed = parse_object_arguments(arguments)
+    for argument in parsed:
+        if argument.kind.message not in _KINDS:
             raise UsageError(
-                f"only Deployments, StatefulSets and DaemonSets have rollouts, not {target.kind.plural}"
+                f"only Deployments, StatefulSets and DaemonSets have rollouts, not {argument.kind.plural}"
             )
-        if only_deployments and target.kind.message is not apps_pb2.Deployment:
-            raise UsageError(f"only Deployments can be {only_deployments}, not {target.kind.plural}")
-    check_query(targets, Query(session.namespace, selector))
-    return targets
+        if only_deployments and argument.kind.message is not apps_pb2.Deployment:
+            raise UsageError(f"only Deployments can be {only_deployments}, not {argument.kind.plural}")
+    check_query(parsed, Query(session.namespace, selector))
+    return parsed
 
 
-async def _read_targets(
-    client: Client, targets: list[ObjectArgument], session: Session, selector: str
+async def _read_workloads(
+    client: Client, arguments: list[ObjectArgument], session: Session, selector: str
 ) -> list[ObjectArgument]:
     """Return the objects that are named, or all of a kind that match the selector."""
-    found = await read_arguments(client, targets, Query(session.namespace, selector))
-    named = [ObjectArgument(each.target.kind, obj.metadata.name) for each in found for obj in each.objects]
+    found = await read_arguments(client, arguments, Query(session.namespace, selector))
+    named = [ObjectArgument(each.argument.kind, obj.metadata.name) for each in found for obj in each.objects]
     if not named:
         raise CommandError(f"there are no such objects in namespace {session.namespace}")
     return named
 
 
-def _title(target: ObjectArgument) -> str:
-    """Return `deployment "web"`."""
-    return f'{target.kind.singular} "{target.name}"'
+def _title(argument: ObjectArgument) -> str:
+    """Return the workload's name in messages, such as `deployment "web"`."""
+    return f'{argument.kind.singular} "{argument.name}"'
 
 
 async def _read_revisions(
-    client: Client, target: ObjectArgument, namespace: str
+    client: Client, argument: ObjectArgument, namespace: str
 ) -> dict[int, rollouts.Revision]:
-    cls: Any = target.kind.message
-    rolled_out: RolledOut = await get_object(client, cls, target.name, namespace)
+    cls: Any = argument.kind.message
+    rolled_out: RolledOut = await get_object(client, cls, argument.name, namespace)
     kept_in: Any = apps_pb2.ReplicaSet if cls is apps_pb2.Deployment else apps_pb2.ControllerRevision
     selector = str(Selector.from_label_selector(rolled_out.spec.selector))
     listing = await client.list(kept_in, rolled_out.metadata.namespace, label_selector=selector)
@@ -96,7 +97,7 @@ async def _read_revisions(
 
 
 @rollout_command.command("status")
-@_targets_argument
+@_workloads_argument
 @selector_option
 @click.option(
     "-w",
@@ -106,40 +107,42 @@ async def _read_revisions(
 )
 @timeout_option(0.0, "How long to wait; 0 means no limit.")
 @pass_session
-def _status(session: Session, targets: tuple[str, ...], selector: str, watch: bool, timeout: float) -> None:
+def _status(session: Session, arguments: tuple[str, ...], selector: str, watch: bool, timeout: float) -> None:
     """Watch rollouts until they are complete. Fails if a rollout fails.
 
     If a rollout is stuck, the cause and the suggested fix are printed to standard error.
     """
-    wanted = _parse_workloads(targets, session, selector)
+    wanted = _parse_workloads(arguments, session, selector)
 
     async def work(client: Client) -> None:
-        under_way = ", ".join(_title(target) if target.name else target.kind.plural for target in wanted)
+        under_way = ", ".join(
+            _title(argument) if argument.name else argument.kind.plural for argument in wanted
+        )
         async with waiting_for(lambda: f"the rollout of {under_way}", timeout):
-            for target in await _read_targets(client, wanted, session, selector):
-                under_way = _title(target)
-                await _follow(client, target, session.namespace, watch=watch)
+            for argument in await _read_workloads(client, wanted, session, selector):
+                under_way = _title(argument)
+                await _follow(client, argument, session.namespace, watch=watch)
 
     session.run(work)
 
 
-async def _follow(client: Client, target: ObjectArgument, namespace: str, *, watch: bool) -> None:
+async def _follow(client: Client, argument: ObjectArgument, namespace: str, *, watch: bool) -> None:
     last_message = last_cause = ""
-    kind: Any = target.kind.message
+    kind: Any = argument.kind.message
 
     async def explain(workload: RolledOut) -> None:
         nonlocal last_cause
         try:
             [verdict] = await Reader(client).diagnose([workload])
         except H9sError as error:
-            print_warning(f"cannot tell what is blocking {_title(target)}: {error.message}")
+            print_warning(f"cannot tell what is blocking {_title(argument)}: {error.message}")
             return
         # While it watches, pods that only start are no news.
         is_news = verdict.is_unwell or verdict.state is State.PAUSED or (verdict.next_step and not watch)
         if is_news and verdict.cause != last_cause:
             last_cause = verdict.cause
             log = await last_lines(client, workload.metadata.namespace, verdict)
-            click.echo(verdict_text(_title(target), verdict, brief=True, log=log), err=True, nl=False)
+            click.echo(verdict_text(_title(argument), verdict, brief=True, log=log), err=True, nl=False)
 
     async def keep_explaining(workload: RolledOut) -> None:
         pause = _FIRST_LOOK
@@ -148,7 +151,7 @@ async def _follow(client: Client, target: ObjectArgument, namespace: str, *, wat
             await explain(workload)
             pause = min(2 * pause, _RAREST_LOOK)
 
-    async with aclosing(watch_object(client, kind, target.name, namespace)) as states:
+    async with aclosing(watch_object(client, kind, argument.name, namespace)) as states:
         current = await anext(states)
         while current is not None:
             try:
@@ -157,53 +160,55 @@ async def _follow(client: Client, target: ObjectArgument, namespace: str, *, wat
                 await explain(current)
                 raise
             if state.message != last_message:
-                click.echo(last_message := state.message)
+                last_message = state.message
+                click.echo(state.message)
             if state.done:
                 return
             if not watch:
                 await explain(current)
                 return
-            abandon(explaining := asyncio.create_task(keep_explaining(current)))
+            explaining = asyncio.create_task(keep_explaining(current))
+            abandon(explaining)
             try:
                 current = await anext(states)
             finally:
                 await cancel_and_wait(explaining)
-    raise NotFoundError(f'{target.kind.resource} "{target.name}" not found')
+    raise NotFoundError(f'{argument.kind.resource} "{argument.name}" not found')
 
 
 @rollout_command.command("history")
-@_targets_argument
+@_workloads_argument
 @selector_option
 @click.option("--revision", type=click.IntRange(min=1), help="Show this revision's pod template.")
 @pass_session
-def _history(session: Session, targets: tuple[str, ...], selector: str, revision: int | None) -> None:
+def _history(session: Session, arguments: tuple[str, ...], selector: str, revision: int | None) -> None:
     """List the revisions that `rollout undo` can roll back to."""
-    wanted = _parse_workloads(targets, session, selector)
+    wanted = _parse_workloads(arguments, session, selector)
 
     async def work(client: Client) -> None:
-        for target in await _read_targets(client, wanted, session, selector):
-            _print_history(target, await _read_revisions(client, target, session.namespace), revision)
+        for argument in await _read_workloads(client, wanted, session, selector):
+            _print_history(argument, await _read_revisions(client, argument, session.namespace), revision)
 
     session.run(work)
 
 
 def _print_history(
-    target: ObjectArgument, revisions: dict[int, rollouts.Revision], revision: int | None
+    argument: ObjectArgument, revisions: dict[int, rollouts.Revision], revision: int | None
 ) -> None:
     if revision is not None:
-        found = rollouts.find_revision(_title(target), revisions, revision)
+        found = rollouts.find_revision(_title(argument), revisions, revision)
         section = Section()
         add_pod_template(section, found.template)
-        click.echo(f"{target} with revision #{revision}")
+        click.echo(f"{argument} with revision #{revision}")
         click.echo("\n".join(section.lines()))
         return
     rows = [[str(number), each.cause or "<none>"] for number, each in revisions.items()]
-    click.echo(str(target))
+    click.echo(str(argument))
     click.echo(align([["REVISION", "CHANGE-CAUSE"], *rows]), nl=False)
 
 
 @rollout_command.command("undo")
-@_targets_argument
+@_workloads_argument
 @selector_option
 @click.option(
     "--to-revision",
@@ -212,24 +217,24 @@ def _print_history(
     help="The revision to roll back to; default: the previous one.",
 )
 @pass_session
-def _undo(session: Session, targets: tuple[str, ...], selector: str, to_revision: int) -> None:
+def _undo(session: Session, arguments: tuple[str, ...], selector: str, to_revision: int) -> None:
     """Roll back to an earlier revision."""
     # The next apply takes over what a rollback has written, but not a pause or a restart.
     session.field_manager = "howbectl-rollout-undo"
-    wanted = _parse_workloads(targets, session, selector)
+    wanted = _parse_workloads(arguments, session, selector)
 
     async def work(client: Client) -> list[tuple[ApiObject, str]]:
-        named = await _read_targets(client, wanted, session, selector)
-        return [await _undo_rollout(client, target, session, to_revision) for target in named]
+        named = await _read_workloads(client, wanted, session, selector)
+        return [await _undo_rollout(client, argument, session, to_revision) for argument in named]
 
     print_reports(session.run(work))
 
 
 async def _undo_rollout(
-    client: Client, target: ObjectArgument, session: Session, to_revision: int
+    client: Client, argument: ObjectArgument, session: Session, to_revision: int
 ) -> tuple[ApiObject, str]:
-    revisions = await _read_revisions(client, target, session.namespace)
-    earlier = rollouts.find_revision(_title(target), revisions, to_revision)
+    revisions = await _read_revisions(client, argument, session.namespace)
+    earlier = rollouts.find_revision(_title(argument), revisions, to_revision)
 
     def change(current: Any) -> None:
         _require_not_paused(current)
@@ -243,16 +248,16 @@ async def _undo_rollout(
 
     already = f"skipped rollback (the template already matches revision {earlier.number})"
     (report,) = await update_objects(
-        client, [target], change, session=session, done="rolled back", unchanged=already
+        client, [argument], change, session=session, done="rolled back", unchanged=already
     )
     return report
 
 
 def _update_all(
-    session: Session, targets: list[ObjectArgument], selector: str, change: Callable[[Any], None], done: str
+    session: Session, arguments: list[ObjectArgument], selector: str, change: Callable[[Any], None], done: str
 ) -> None:
     async def work(client: Client) -> list[tuple[ApiObject, str]]:
-        named = await _read_targets(client, targets, session, selector)
+        named = await _read_workloads(client, arguments, session, selector)
         return await update_objects(client, named, change, session=session, done=done)
 
     print_reports(session.run(work))
@@ -267,12 +272,12 @@ def _require_not_paused(current: RolledOut) -> None:
 
 
 @rollout_command.command("restart")
-@_targets_argument
+@_workloads_argument
 @selector_option
 @pass_session
-def _restart(session: Session, targets: tuple[str, ...], selector: str) -> None:
+def _restart(session: Session, arguments: tuple[str, ...], selector: str) -> None:
     """Restart a workload by replacing all its pods, following its update strategy."""
-    wanted = _parse_workloads(targets, session, selector)
+    wanted = _parse_workloads(arguments, session, selector)
     restarted_at = datetime.fromtimestamp(int(session.now), UTC).isoformat().replace("+00:00", "Z")
 
     def change(current: Any) -> None:
@@ -286,12 +291,12 @@ def _restart(session: Session, targets: tuple[str, ...], selector: str) -> None:
 
 
 @rollout_command.command("pause")
-@_targets_argument
+@_workloads_argument
 @selector_option
 @pass_session
-def _pause(session: Session, targets: tuple[str, ...], selector: str) -> None:
+def _pause(session: Session, arguments: tuple[str, ...], selector: str) -> None:
     """Pause rollouts. Changes have no effect until the Deployment is resumed."""
-    wanted = _parse_workloads(targets, session, selector, only_deployments="paused")
+    wanted = _parse_workloads(arguments, session, selector, only_deployments="paused")
 
     def change(deployment: apps_pb2.Deployment) -> None:
         if deployment.spec.paused:
@@ -302,12 +307,12 @@ def _pause(session: Session, targets: tuple[str, ...], selector: str) -> None:
 
 
 @rollout_command.command("resume")
-@_targets_argument
+@_workloads_argument
 @selector_option
 @pass_session
-def _resume(session: Session, targets: tuple[str, ...], selector: str) -> None:
+def _resume(session: Session, arguments: tuple[str, ...], selector: str) -> None:
     """Resume paused Deployments and roll out their changes."""
-    wanted = _parse_workloads(targets, session, selector, only_deployments="resumed")
+    wanted = _parse_workloads(arguments, session, selector, only_deployments="resumed")
 
     def change(deployment: apps_pb2.Deployment) -> None:
         if not deployment.spec.paused:

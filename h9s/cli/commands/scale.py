@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 @pass_session
 def scale_command(
     session: Session,
-    targets: tuple[str, ...],
+    arguments: tuple[str, ...],
     all_of_kind: bool,
     selector: str,
     replicas: int,
@@ -61,12 +61,12 @@ def scale_command(
     howbectl scale deploy --all --replicas=0
     """
     parse = parse_object_arguments if all_of_kind or selector else parse_named_arguments
-    wanted = parse(targets, session.kinds)
+    wanted = parse(arguments, session.kinds)
     query = Query(session.namespace, selector)
     check_query(wanted, query)
-    for target in wanted:
-        if not _can_scale(target):
-            raise UsageError(f"{target.kind.plural} have no replicas to scale")
+    for argument in wanted:
+        if not _can_scale(argument):
+            raise UsageError(f"{argument.kind.plural} have no replicas to scale")
 
     def change(message: Any) -> None:
         before = _exchange_replicas(message, session.kinds.of(message), replicas)
@@ -99,9 +99,9 @@ def _exchange_replicas(message: Any, kind: Kind, replicas: int) -> int:
     return before
 
 
-def _can_scale(target: ObjectArgument) -> bool:
-    if (version := target.kind.declared_version) is not None:
+def _can_scale(argument: ObjectArgument) -> bool:
+    if (version := argument.kind.declared_version) is not None:
         return version.subresources.HasField("scale")
-    spec = target.kind.message.DESCRIPTOR.fields_by_name.get("spec")
+    spec = argument.kind.message.DESCRIPTOR.fields_by_name.get("spec")
     fields = spec.message_type.fields_by_name if spec is not None and spec.message_type else {}
     return "replicas" in fields

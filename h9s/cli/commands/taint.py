@@ -58,7 +58,7 @@ def taint_command(
     changes = parse_changes([text for text in arguments if is_change(text)])
     if not changes.wanted and not changes.removed:
         raise UsageError("specify what to change: KEY=VALUE:EFFECT to set, or KEY- to remove")
-    if bool(names) + all_nodes + bool(selector) != 1:
+    if [bool(names), all_nodes, bool(selector)].count(True) != 1:
         raise UsageError("specify the nodes by name, or select them with --all or -l")
     change = partial(changes.apply_to, overwrite=overwrite)
 
@@ -80,7 +80,7 @@ async def _nodes(client: Client, names: list[str], selector: str) -> list[core_p
 
 
 class Removal(NamedTuple):
-    """Removes all taints with a key, or only the one with this effect."""
+    """The removal of all taints with a key, or of only the one with this effect."""
 
     key: str
     effect: str = ""

@@ -36,7 +36,7 @@ UNKNOWN = "<unknown>"
 
 
 class _TopGroup(HowbectlGroup):
-    """Also accepts the short and singular names of the kinds."""
+    """A group of commands that also accepts the short and singular names of the kinds."""
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         return super().get_command(ctx, _ALIASES.get(cmd_name, cmd_name))
@@ -139,17 +139,17 @@ class Usage(NamedTuple):
     memory_bytes: int
 
     def cells(self) -> list[str]:
-        """Return `12m` and `34Mi`; memory is rounded up."""
+        """Return the cells for CPU and memory, such as `12m` and `34Mi`. Memory is rounded up."""
         return [f"{self.cpu_millis}m", f"{-(-self.memory_bytes // _MEBIBYTE)}Mi"]
 
 
 def pod_amount(pod: api_pb2.PodUsage) -> Usage:
-    """Return the sum of a pod's containers."""
+    """Return the usage of all containers of a pod together."""
     return total(Usage(one.cpu_millis, one.memory_bytes) for one in pod.containers)
 
 
 def total(amounts: Iterable[Usage]) -> Usage:
-    """Return the sum."""
+    """Return the sum of these usages."""
     cpu = memory = 0
     for amount in amounts:
         cpu += amount.cpu_millis
@@ -157,8 +157,9 @@ def total(amounts: Iterable[Usage]) -> Usage:
     return Usage(cpu, memory)
 
 
-def _order(sort_by: str, name: Sequence[str], amount: Usage) -> tuple[int, Sequence[str]]:
-    """Sort key: the highest usage first if a column is given, else by name."""
+def _sort_key(sort_by: str, name: Sequence[str], amount: Usage) -> tuple[int, Sequence[str]]:
+    """Return the key for sorting: the highest usage comes first if a column is given, and otherwise the name
+    decides."""
     return (-amount[("cpu", "memory").index(sort_by)] if sort_by else 0), name
 
 
@@ -170,7 +171,7 @@ def pod_rows(
     sort_by: str,
     with_sum: bool = False,
 ) -> list[list[str]]:
-    """Return the table of pods or containers, header first. `sort_by`: "", cpu or memory."""
+    """Return the table of pods or containers, header first. `sort_by` is "", "cpu" or "memory"."""
     found: list[tuple[list[str], Usage]] = []
     for pod in usages:
         name = [pod.namespace, pod.name] if all_namespaces else [pod.name]
@@ -178,7 +179,7 @@ def pod_rows(
             found += (([*name, one.name], Usage(one.cpu_millis, one.memory_bytes)) for one in pod.containers)
         else:
             found.append((name, pod_amount(pod)))
-    found.sort(key=lambda row: _order(sort_by, *row))
+    found.sort(key=lambda row: _sort_key(sort_by, *row))
     header = [*(["NAMESPACE"] if all_namespaces else []), *(["POD", "NAME"] if containers else ["NAME"])]
     rows = [[*header, "CPU(cores)", "MEMORY(bytes)"], *([*name, *amount.cells()] for name, amount in found)]
     if with_sum:
@@ -198,7 +199,7 @@ def node_rows(
         node.metadata.name: node.status.allocatable for node in nodes
     }
     amounts = [(usage.name, Usage(usage.cpu_millis, usage.memory_bytes)) for usage in usages]
-    amounts.sort(key=lambda row: _order(sort_by, row[0], row[1]))
+    amounts.sort(key=lambda row: _sort_key(sort_by, row[0], row[1]))
     rows = [["NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)"]]
     for name, amount in amounts:
         there = allocatable.get(name, {})

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 @command("undo")
-@objects_argument("KIND NAME", name="target", required=True)
+@objects_argument("KIND NAME", required=True)
 @click.option(
     "--to-revision",
     type=click.IntRange(min=1),
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 @pass_session
 def undo_command(
     session: Session,
-    target: tuple[str, ...],
+    arguments: tuple[str, ...],
     to_revision: int | None,
     to_time: str | None,
     dry_run: bool,
@@ -59,7 +59,7 @@ def undo_command(
     howbectl undo deploy web --to-revision 812
     howbectl undo deploy web --to 10m --dry-run
     """
-    wanted = parse_object_argument(target, session.kinds)
+    wanted = parse_object_argument(arguments, session.kinds)
     if to_revision is None and to_time is None:
         raise UsageError(
             "specify --to-revision REVISION or --to TIME; `howbectl history` lists the revisions"
@@ -73,8 +73,8 @@ def undo_command(
         from h9s.client.objects.undo import ObjectToUndo, undo
 
         revision = await revision_at(client, point)
-        targets = [ObjectToUndo(wanted.kind, namespace, wanted.name)]
-        (restoration,) = await undo(client, targets, revision, partial(commit, client, dry_run=dry_run))
+        to_undo = [ObjectToUndo(wanted.kind, namespace, wanted.name)]
+        (restoration,) = await undo(client, to_undo, revision, partial(commit, client, dry_run=dry_run))
         return restoration, revision
 
     restoration, revision = session.run(work)

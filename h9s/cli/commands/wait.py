@@ -60,7 +60,7 @@ def _complete_goals(_ctx: click.Context, _param: click.Parameter, incomplete: st
 @selector_option
 @pass_session
 def wait_command(
-    session: Session, targets: tuple[str, ...], goal: str, timeout: float, all_of_kind: bool, selector: str
+    session: Session, arguments: tuple[str, ...], goal: str, timeout: float, all_of_kind: bool, selector: str
 ) -> None:
     """Wait until objects meet a condition, exist, or are deleted. Fails after the timeout.
 
@@ -71,12 +71,12 @@ def wait_command(
     howbectl wait --for=create cm/settings
     howbectl wait --for=delete pod -l app=web
     """
-    wanted = parse_object_arguments(targets, session.kinds)
+    wanted = parse_object_arguments(arguments, session.kinds)
     query = Query(session.namespace, selector)
     check_query(wanted, query)
-    if not all_of_kind and not selector and any(not target.name for target in wanted):
+    if not all_of_kind and not selector and any(not argument.name for argument in wanted):
         raise UsageError("specify the objects by name, or select them with --all or -l")
-    if goal == "create" and any(not target.name for target in wanted):
+    if goal == "create" and any(not argument.name for argument in wanted):
         raise UsageError("--for=create needs the names of the objects")
     is_met = None if goal in ("create", "delete") else _parse_goal(goal)
 
@@ -125,7 +125,9 @@ def _status_condition(goal: str) -> Callable[[Any], bool]:
     def is_met(message: Any) -> bool:
         found: Any = to_dict(message).get("status")
         conditions = found.get("conditions") if isinstance(found, dict) else None
-        for condition in conditions if isinstance(conditions, list) else ():
+        if not isinstance(conditions, list):
+            return False
+        for condition in conditions:
             if isinstance(condition, dict) and str(condition.get("type")).lower() == name.lower():
                 # A condition for an older generation of the spec does not count.
                 observed = condition.get("observedGeneration") or found.get("observedGeneration")
@@ -140,7 +142,7 @@ async def _wait_for_condition(
     client: Client, wanted: list[ObjectArgument], query: Query, is_met: Callable[[Any], bool], timeout: float
 ) -> None:
     found = await read_arguments(client, wanted, query)
-    waiting = {(each.target.kind, m.metadata.name): m for each in found for m in each.objects}
+    waiting = {(each.argument.kind, m.metadata.name): m for each in found for m in each.objects}
     if not waiting:
         raise CommandError("there are no such objects to wait for")
 
@@ -162,10 +164,10 @@ async def _wait_for_condition(
 async def _wait_for_creation(
     client: Client, wanted: list[ObjectArgument], query: Query, timeout: float
 ) -> None:
-    waiting = {str(target): target for target in wanted}
+    waiting = {str(argument): argument for argument in wanted}
 
-    async def wait(name: str, target: ObjectArgument) -> None:
-        states = watch_object(client, target.kind, target.name, query.namespace)
+    async def wait(name: str, argument: ObjectArgument) -> None:
+        states = watch_object(client, argument.kind, argument.name, query.namespace)
         await first(states, lambda current: current is not None)
         del waiting[name]
         click.echo(f"{name} condition met")
@@ -188,7 +190,7 @@ async def _wait_for_deletion(
 
 @dataclass(frozen=True)
 class JsonPathField:
-    """`{.status.containerStatuses[0].ready}`: a path to a single value."""
+    """A path to a single value, such as `{.status.containerStatuses[0].ready}`."""
 
     path: Path
 

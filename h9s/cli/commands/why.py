@@ -36,7 +36,9 @@ _MOST_LOGS = 20
 @all_namespaces_option
 @output_option("json", "yaml")
 @pass_session
-def why_command(session: Session, targets: tuple[str, ...], all_namespaces: bool, output: str | None) -> None:
+def why_command(
+    session: Session, arguments: tuple[str, ...], all_namespaces: bool, output: str | None
+) -> None:
     """Troubleshoot: show why something is unhealthy, and how to fix it.
 
     It shows the cause, the evidence and the next step. For a container that has crashed, it also shows the
@@ -51,9 +53,9 @@ def why_command(session: Session, targets: tuple[str, ...], all_namespaces: bool
     howbectl why server/m1      whether it answers, stalls or lacks disk space
     howbectl why pods           all unhealthy pods
     """
-    kind, *names = "/".join(targets).split("/")
+    kind, *names = "/".join(arguments).split("/")
     named = 0
-    if not targets:
+    if not arguments:
         found = session.run(lambda client: _everything(client, session, all_namespaces))
     elif kind.lower() in ("stack", "stacks"):
         if (named := len(names)) != 1 or all_namespaces:
@@ -64,7 +66,7 @@ def why_command(session: Session, targets: tuple[str, ...], all_namespaces: bool
         found = session.run(lambda client: _servers(client, names))
     else:
         wanted, query = (
-            parse_object_arguments(targets, session.kinds),
+            parse_object_arguments(arguments, session.kinds),
             Query("" if all_namespaces else session.namespace),
         )
         check_query(wanted, query)
@@ -126,7 +128,8 @@ async def _everything(client: Client, session: Session, all_namespaces: bool) ->
     except ForbiddenError:
         if namespace or all_namespaces:
             raise
-        found = await reader.unwell(namespace := session.namespace, or_starting=True)
+        namespace = session.namespace
+        found = await reader.unwell(namespace, or_starting=True)
         print_warning(f"this is only namespace {namespace}: you may not see the whole cluster")
     if not namespace and not servers:
         # A server that is unwell explains the silence of its other processes.
@@ -150,8 +153,8 @@ async def _servers(client: Client, names: Sequence[str]) -> _Found:
     return [found[name] for name in names] or [each for each in found.values() if each[1].is_unwell]
 
 
-async def _objects(client: Client, targets: Sequence[ObjectArgument], query: Query) -> _Found:
-    objects = [obj for each in await read_arguments(client, targets, query) for obj in each.objects]
+async def _objects(client: Client, arguments: Sequence[ObjectArgument], query: Query) -> _Found:
+    objects = [obj for each in await read_arguments(client, arguments, query) for obj in each.objects]
     return list(zip(map(subject_of, objects), await Reader(client).diagnose(objects), strict=True))
 
 

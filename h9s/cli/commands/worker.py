@@ -51,6 +51,8 @@ def worker_command(session: Session) -> None:
 
 @dataclass(frozen=True)
 class _JoinCommand:
+    """The token and the address with which a new machine joins."""
+
     token: str
     address: str
 

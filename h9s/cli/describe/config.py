@@ -69,7 +69,8 @@ def _add_quota(section: Section, title: str, quota: config_pb2.ResourceQuota) ->
 
 
 def _add_limits(section: Section, title: str, ranges: Sequence[config_pb2.LimitRange]) -> None:
-    rows = [row for found in ranges for item in found.spec.limits for row in _rows(item)]
+    items = [item for found in ranges for item in found.spec.limits]
+    rows = [row for item in items for row in _rows(item)]
     section.add_table(
         title,
         ["Type", "Resource", "Min", "Max", "Default Request", "Default Limit", "Max Limit/Request Ratio"],

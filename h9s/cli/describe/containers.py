@@ -154,7 +154,8 @@ def _part(part: volumes_pb2.VolumeProjection) -> list[str]:
 
 
 def _files(source: volumes_pb2.Volume | volumes_pb2.VolumeProjection) -> list[str]:
-    """Return the sources that volumes and their projections have in common; nothing for another one."""
+    """Describe one of the sources that volumes and their projections have in common. Return no lines for any
+    other source."""
     if source.HasField("config_map"):
         config = source.config_map
         return [f"configmap {config.name}{_optional(config.optional)}", *_items(config.items)]

@@ -48,14 +48,14 @@ _WITH_OWNER: Sequence[_Part] = (*_CREATION_FIRST, Description.add_owner)
 
 
 class _Describer(NamedTuple):
-    """How to describe a kind: first its `metadata`, then its own part."""
+    """The way to describe a kind: first its `metadata`, then its own part."""
 
     own_part: _Part
     metadata: Sequence[_Part] = _LABELS_FIRST
 
 
 def describe(message: ApiObject, related: Related, now: float) -> str:
-    """Return the description, ending in a newline; `now` in seconds since 1970."""
+    """Return the description of an object, ending in a newline. `now` is in seconds since 1970."""
     describer = _DESCRIBERS.get(type(message), _Describer(_describe_fields))
     description = Description(related, now)
     description.add_identity(message)
@@ -104,7 +104,8 @@ def _text(value: Any) -> str:
 
 
 def _title(name: str) -> str:
-    """`nodeName` as `Node Name`. Keys such as `example.com/tier` stay as they are."""
+    """Turn a field's name such as `nodeName` into `Node Name`. Keys such as `example.com/tier` stay as they
+    are."""
     if not name.isalnum():
         return name
     if name == "apiVersion":

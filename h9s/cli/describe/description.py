@@ -20,7 +20,7 @@ _INDENT = "  "
 
 
 class Section:
-    """Keys with their values, in the order in which they were added."""
+    """A part of a description: keys with their values, in the order in which they were added."""
 
     def __init__(self) -> None:
         self._entries: list[tuple[str, list[str] | Section]] = []
@@ -86,7 +86,7 @@ class _Table(Section):
 class Description(Section):
     """The description of one object, with the parts that all kinds have.
 
-    `related`: the other objects that the description needs. `now`: seconds since 1970.
+    `related` has the other objects that the description needs. `now` is in seconds since 1970.
     """
 
     def __init__(self, related: Related, now: float) -> None:
@@ -144,7 +144,7 @@ class Description(Section):
 
 
 def format_time(timestamp: Timestamp) -> str:
-    """`Mon, 02 Jan 2006 15:04:05 +0000`, in UTC; `<unknown>` if it is not set."""
+    """Format a time in UTC, as `Mon, 02 Jan 2006 15:04:05 +0000`. Return `<unknown>` if it is not set."""
     if not timestamp.seconds:
         return UNKNOWN
     return datetime.fromtimestamp(timestamp.seconds, UTC).strftime("%a, %d %b %Y %H:%M:%S +0000")

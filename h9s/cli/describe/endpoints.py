@@ -42,8 +42,8 @@ def endpoint_rows(
     selected: Iterable[core_pb2.Pod],
     events: Events,
 ) -> list[EndpointRow]:
-    """Return all endpoints, ready ones first. `selected`: the pods that match the selector; `events`: by
-    the uid of their pod."""
+    """Return all endpoints, ready ones first. `selected` are the pods that match the selector, and `events`
+    are keyed by the uid of their pod."""
     by_uid = {pod.metadata.uid: pod for pod in selected}
     rows = []
     for piece in endpoint_slices:
@@ -130,12 +130,12 @@ def ready_text(found: services_pb2.EndpointConditions) -> str:
 
 
 def target_text(endpoint: services_pb2.Endpoint) -> str:
-    """Return `pod/web-1`."""
+    """Return the `targetRef` of an endpoint as text, such as `pod/web-1`."""
     target = endpoint.target_ref
     return f"{target.kind.lower()}/{target.name}" if target.name else NONE
 
 
 def ports_text(ports: Iterable[services_pb2.EndpointSlicePort]) -> str:
-    """Return `http:8080/TCP,dns:53/UDP`."""
+    """Return the ports as text, such as `http:8080/TCP,dns:53/UDP`."""
     found = (f"{f'{port.name}:' if port.name else ''}{port.port}/{port.protocol or 'TCP'}" for port in ports)
     return ",".join(found) or NONE

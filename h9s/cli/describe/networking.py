@@ -75,15 +75,14 @@ def _backend_endpoints(backend: networking_pb2.IngressBackend, related: Related)
     )
     if port is None:
         return "the Service has no such port"
-    found = [
-        f"{endpoint.addresses[0]}:{each.port}"
-        for piece in related.endpoint_slices
-        if piece.metadata.labels.get(SERVICE_NAME_LABEL) == wanted.name
-        for each in piece.ports
-        if each.name == port.name
-        for endpoint in piece.endpoints
-        if endpoint.addresses and ready_text(endpoint.conditions) == "yes"
-    ]
+    found: list[str] = []
+    for piece in related.endpoint_slices:
+        if piece.metadata.labels.get(SERVICE_NAME_LABEL) != wanted.name:
+            continue
+        ready = [each for each in piece.endpoints if each.addresses and ready_text(each.conditions) == "yes"]
+        for served in piece.ports:
+            if served.name == port.name:
+                found += [f"{endpoint.addresses[0]}:{served.port}" for endpoint in ready]
     return shortened(found) if found else "no ready endpoints"
 
 

@@ -19,7 +19,8 @@ def describe_role(description: Description, role: rbac_pb2.Role | rbac_pb2.Clust
 
 
 def rule_rows(rules: Iterable[rbac_pb2.PolicyRule], *, merge: bool = False) -> list[list[str]]:
-    """Return a row for each resource or URL of each rule. `merge`: sorted, and one row for all verbs."""
+    """Return a row for each resource or URL of each rule. With `merge`, the rows are sorted, and one row has
+    all verbs."""
     found: list[tuple[tuple[str, str, str], Sequence[str]]] = []
     for rule in rules:
         names = f"[{' '.join(rule.resource_names)}]"
@@ -49,6 +50,6 @@ def describe_binding(
 
 
 def _qualified(resource: str, group: str) -> str:
-    """`deployments.apps/scale` for `deployments/scale` in `apps`."""
+    """Add the group to a resource: `deployments/scale` in `apps` becomes `deployments.apps/scale`."""
     plural, slash, subresource = resource.partition("/")
     return f"{plural}.{group}{slash}{subresource}" if group else resource

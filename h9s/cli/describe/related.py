@@ -105,7 +105,8 @@ class _Reader:
     async def _list(
         self, cls: type[M], *, namespace: str = "", labels: str = "", fields: str = ""
     ) -> list[M]:
-        """List objects, by default in the namespace of the object. Notes if the user may not."""
+        """List objects, by default in the namespace of the described object. If the user may not list them,
+        note that."""
         found = await self._try_list(
             cls, namespace or self._message.metadata.namespace, labels=labels, fields=fields
         )

@@ -55,6 +55,6 @@ async def revision_since(client: Client, point: PointInTime) -> int:
 
 
 def format_time(time: float, *, now: float) -> str:
-    """Return `2026-11-20T10:00:00Z (3m12s ago)`."""
+    """Format a time with its age, such as `2026-11-20T10:00:00Z (3m12s ago)`."""
     stamp = datetime.fromtimestamp(time, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     return f"{stamp} ({human_duration(now - time)} ago)"

@@ -40,8 +40,8 @@ def newest_replica_set(
 def history(
     rolled_out: RolledOut, revision_objects: Iterable[apps_pb2.ReplicaSet | apps_pb2.ControllerRevision]
 ) -> dict[int, Revision]:
-    """Return all revisions by number, ascending. `revision_objects`: ReplicaSets or ControllerRevisions,
-    also of other owners."""
+    """Return all revisions by number, ascending. `revision_objects` are ReplicaSets or ControllerRevisions,
+    and may include those of other owners."""
     if isinstance(rolled_out, apps_pb2.Deployment):
         replica_sets = (each for each in revision_objects if isinstance(each, apps_pb2.ReplicaSet))
         found = [

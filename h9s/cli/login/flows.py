@@ -30,8 +30,11 @@ _SLOW_DOWN_SECONDS = 5
 
 
 def with_browser(gateways: Gateways, ports: Sequence[int], *, opens: bool, **fields: str) -> dict[str, Any]:
-    """Return the provider sends the browser back to the first of the ports that is free. `opens`: start a
-    browser. `fields`: for the last step."""
+    """Sign in with a browser, which the provider sends back to the first free one of `ports`. Return the
+    gateway's answer.
+
+    With `opens`, a browser is started. `fields` are sent with the last step.
+    """
     with _listen(ports) as listener:
         redirect = f"http://localhost:{listener.getsockname()[1]}"
         begun = gateways.ask("begin", redirectUri=redirect)
@@ -47,7 +50,8 @@ def with_browser(gateways: Gateways, ports: Sequence[int], *, opens: bool, **fie
 
 
 def with_device_code(gateways: Gateways, *, clock: Clock, **fields: str) -> dict[str, Any]:
-    """Return the person signs in on any machine. `fields`: for the last step."""
+    """Sign in with a code that the person enters on any machine, and return the gateway's answer. `fields`
+    are sent with the last step."""
     begun = gateways.ask("begin-device")
     click.echo(
         f"Open this on any machine. The code is {printable(begun['userCode'])}\n\n  {begun['url']}\n",

@@ -22,10 +22,11 @@ _OTHER_NAME = 62
 
 
 class Gateways:
-    """Some gateways ("host:port") of one cluster. Blocks."""
+    """Some gateways ("host:port") of one cluster. All calls block."""
 
     def __init__(self, addresses: Sequence[str], ca: bytes) -> None:
-        """`ca`: the cluster's (PEM); empty: trust the machine's authorities. Raises UsageError."""
+        """Trust the cluster's `ca` (PEM) or, if it is empty, the authorities of this machine. Raises
+        UsageError."""
         self._addresses = addresses
         self._name = GATEWAY_NAME if ca else ""
         try:

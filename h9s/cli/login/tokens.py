@@ -22,7 +22,7 @@ _MARGIN_SECONDS = 60.0
 
 
 class Tokens(NamedTuple):
-    """Times are in seconds since 1970."""
+    """The tokens of one sign-in. Times are in seconds since 1970."""
 
     id_token: str
     refresh_token: str
@@ -31,7 +31,7 @@ class Tokens(NamedTuple):
 
 
 class TokenFile:
-    """Blocks. All methods raise CommandError."""
+    """The file that keeps the tokens of a configuration. All methods block, and raise CommandError."""
 
     def __init__(self, config: ClientConfig, *, clock: Clock) -> None:
         assert config.path is not None
@@ -41,7 +41,7 @@ class TokenFile:
         self._known: Tokens | None = None
 
     def current(self) -> Tokens:
-        """Tokens that have not expired. They are refreshed if it is time."""
+        """Return tokens that have not expired. They are refreshed first if that is due."""
         if self._known is None or self._clock.wall() >= self._known.refresh_at:
             with self._locked():
                 tokens = self._read()
@@ -89,7 +89,8 @@ class TokenFile:
 
     @contextmanager
     def _locked(self) -> Iterator[None]:
-        """Many providers end a sign-in whose refresh token is used twice, as by two commands at once."""
+        """Lock the file for the block. Two commands at once could otherwise use a refresh token twice, and
+        many providers then end the sign-in."""
         try:
             if sys.platform == "win32":
                 import msvcrt

@@ -16,12 +16,12 @@ DRY_RUN_REMARKS = {"none": "", "client": " (dry run)", "server": " (server dry r
 
 
 def key_name(key: api_pb2.ObjectKey) -> str:
-    """Return `object_name` for a key."""
+    """Return the name of the object with this key, in the form that `object_name` gives."""
     return f"{key.kind.lower()}{'.' if key.group else ''}{key.group}/{key.name}"
 
 
 def print_document(document: object, output: str, *, indent: int = 4) -> None:
-    """Print what is no stored object as yaml or json."""
+    """Print a document that is not a stored object, as yaml or json."""
     import json
 
     from h9s.api.manifests.yaml_text import dump
@@ -41,7 +41,7 @@ def print_reports(
 
 
 def print_objects(messages: Sequence[ApiObject], output: str, *, single: bool) -> None:
-    """Print objects as yaml, json or names. `single`: print one object by itself, not as a list."""
+    """Print objects as yaml, json or names. With `single`, one object is printed by itself, not as a list."""
     if output == "name":
         click.echo("".join(f"{object_name(message)}\n" for message in messages), nl=False)
     else:
@@ -67,7 +67,8 @@ def print_watch_event(event: str, message: ApiObject, output: str) -> None:
 
 
 def as_shown(message: ApiObject) -> ApiObject:
-    """Return it without managedFields, which are long and rarely of interest, unless the user wants them."""
+    """Return the object without managedFields, which are long and rarely of interest, unless the user wants
+    them."""
     context = click.get_current_context(silent=True)
     session = context.find_object(Session) if context else None
     if session and session.show_managed_fields:

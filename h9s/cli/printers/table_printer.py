@@ -18,7 +18,7 @@ from h9s.presentation.columns.registry import columns_of
 
 @dataclass(frozen=True)
 class TableOptions:
-    """What a table shows in addition to the columns of the kind."""
+    """The choice of what a table shows in addition to the columns of the kind."""
 
     wide: bool = False
     headers: bool = True
@@ -40,11 +40,11 @@ class TablePrinter:
     def show(self, found: Sequence[ReadResult], *, empty_message: str = "", event: str = "") -> None:
         """Print one table for each kind that has objects. If none has, print `empty_message` on stderr.
 
-        `event`: the type of a watch event, for a first column.
+        `event` is the type of a watch event, which is shown in a first column.
         """
         by_kind: dict[Kind, list[ApiObject]] = {}
         for each in found:
-            by_kind.setdefault(each.target.kind, []).extend(each.objects)
+            by_kind.setdefault(each.argument.kind, []).extend(each.objects)
         tables = [(kind, objects) for kind, objects in by_kind.items() if objects]
         if not tables and empty_message:
             click.echo(empty_message, err=True)

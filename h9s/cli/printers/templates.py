@@ -48,7 +48,10 @@ def _split(text: str) -> Sequence[str]:
     """Split at commas that are not in brackets."""
     parts, depth = [""], 0
     for char in text:
-        depth += (char == "[") - (char == "]")
+        if char == "[":
+            depth += 1
+        elif char == "]":
+            depth -= 1
         if char == "," and depth == 0:
             parts.append("")
         else:
@@ -80,7 +83,7 @@ def template_printer(
     """Return a function that prints objects. Its flag says whether this is the whole result; its text is the
     type of the watch event that a jsonpath template gets each object in, or "".
 
-    `single`: the user asked for one object by name.
+    `single` says that the user asked for one object by name.
     """
     widths = ColumnWidths()
     titles = [made.titles] if isinstance(made, CustomColumns) and headers else []

@@ -9,8 +9,8 @@ from h9s.diagnosis.verdict import Verdict, one_line, sentence
 
 
 def verdict_text(title: str, verdict: Verdict, *, brief: bool = False, log: Sequence[str] = ()) -> str:
-    """Return lines that end in a newline. `brief`: without the chain, the evidence and the nodes. `log`: the
-    last lines of its log."""
+    """Return a verdict as lines that end in a newline. With `brief`, the chain, the evidence and the nodes
+    are left out. `log` has the last lines of the verdict's log."""
     details = {
         "Chain": [" > ".join(f"{each.kind.lower()}/{each.name}" for each in verdict.chain)],
         "Evidence": list(map(one_line, verdict.evidence)),

@@ -1,4 +1,4 @@
-"""Applies manifests: plans what each one changes, and commits the changes. Can also delete objects that
+"""Applies manifests: works out what each one changes, and commits the changes. Can also delete objects that
 are in no manifest any more."""
 
 from __future__ import annotations
@@ -76,10 +76,11 @@ PRUNED_KINDS: tuple[type[ApiObject], ...] = (
 )
 
 
-def plan(manifest: Manifest, current: ApiObject | None, options: ApplyOptions) -> Step:
-    """Plan how to make an object as its manifest says; `current` is None if it does not exist.
+def step_for(manifest: Manifest, current: ApiObject | None, options: ApplyOptions) -> Step:
+    """Return the step that makes an object as its manifest says. `current` is None if the object does not
+    exist.
 
-    If the same manifest is applied to the result, nothing changes: `Action.UNCHANGED`.
+    If the same manifest is applied to the result, nothing changes: the action is `Action.UNCHANGED`.
     """
     try:
         wanted = apply_document(current, manifest.document, manifest.kind, options)
@@ -108,14 +109,16 @@ async def apply_manifests(
     changes after it was read, everything is read and merged again, unless a manifest has a resourceVersion.
     """
     kinds = {identity_of(manifest.message): manifest.kind for manifest in manifests}
-    #: What earlier transactions did, however often the rest was planned again.
+    #: What earlier transactions did, however often the rest was worked out again.
     done: dict[_Identity, Step] = {}
 
     async def write(steps: list[Step]) -> list[Step]:
         await _commit_steps(client, steps, kinds, done, dry_run=dry_run, strict=strict)
         return list(({identity_of(step.message): step for step in steps} | done).values())
 
-    read = partial(plan_apply, client, manifests, options, prune=prune, if_revision=if_revision, written=done)
+    read = partial(
+        read_apply_steps, client, manifests, options, prune=prune, if_revision=if_revision, written=done
+    )
     return await read_merge_write(client, read, write, is_race=_may_merge_again)
 
 
@@ -124,7 +127,7 @@ def _may_merge_again(_error: H9sError, before: list[Step], after: list[Step]) ->
     return old != new and not any(step.has_resource_version for step in before)
 
 
-async def plan_apply(
+async def read_apply_steps(
     client: Client,
     manifests: Sequence[Manifest],
     options: ApplyOptions,
@@ -139,7 +142,9 @@ async def plan_apply(
         find_object(client, each.kind, each.message.metadata.name, each.message.metadata.namespace)
         for each in manifests
     )
-    steps = [plan(manifest, current, options) for manifest, current in zip(manifests, currents, strict=True)]
+    steps = [
+        step_for(manifest, current, options) for manifest, current in zip(manifests, currents, strict=True)
+    ]
     if prune is not None:
         steps += [Step(Action.PRUNE, message, before=message) for message in await prune(client)]
     if if_revision is not None:

@@ -53,7 +53,9 @@ async def commit(
         raise TimeoutExpiredError(
             f"{error.message}; the change may have been made: check before you try again"
         ) from error
-    for warning in response.warnings if warn else ():
+    if not warn:
+        return response
+    for warning in response.warnings:
         operation = operations[warning.operation]
         about = (
             object_name(from_any(operation.object))

@@ -64,7 +64,7 @@ async def delete_objects(
 
 
 async def _read(client: Client, wanted: Sequence[tuple[ObjectArgument, Query]]) -> DeleteResult:
-    results = await gather_bounded((_read_target(client, target, query) for target, query in wanted))
+    results = await gather_bounded((_read_existing(client, argument, query) for argument, query in wanted))
     objects: dict[str, ApiObject] = {}
     missing: list[NotFoundError] = []
     for result in results:
@@ -75,24 +75,26 @@ async def _read(client: Client, wanted: Sequence[tuple[ObjectArgument, Query]]) 
     return DeleteResult(tuple(objects.values()), tuple(missing))
 
 
-async def _read_target(client: Client, target: ObjectArgument, query: Query) -> ReadResult | NotFoundError:
-    _, needs_conversion = split_fields(target.kind, query.field_selector)
-    if target.kind.definition is not None and not needs_conversion:
+async def _read_existing(
+    client: Client, argument: ObjectArgument, query: Query
+) -> ReadResult | NotFoundError:
+    _, needs_conversion = split_fields(argument.kind, query.field_selector)
+    if argument.kind.definition is not None and not needs_conversion:
         # As they are stored: objects can be deleted while their conversion webhook is down.
-        target = replace(target, kind=replace(target.kind, definition=None))
+        argument = replace(argument, kind=replace(argument.kind, definition=None))
     try:
-        return await read_argument_or_error(client, target, query)
+        return await read_argument_or_error(client, argument, query)
     except ForbiddenError:
-        if not target.name:
+        if not argument.name:
             raise
     # As with kubectl, deleting by name needs no permission to read.
     try:
         trial = await client.commit(
-            [operations.delete(target.kind, target.name, query.namespace)], dry_run=True
+            [operations.delete(argument.kind, argument.name, query.namespace)], dry_run=True
         )
     except NotFoundError as error:
         return error
-    return ReadResult(target, (from_object(trial.objects[0]),))
+    return ReadResult(argument, (from_object(trial.objects[0]),))
 
 
 async def wait_until_deleted(client: Client, objects: Sequence[ApiObject], *, timeout: float) -> None:

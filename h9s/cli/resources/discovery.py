@@ -80,7 +80,8 @@ class Discovery:
         return built_in_kind(name) or self.use([self.find_without_schema(name)])[0]
 
     def find_without_schema(self, name: str) -> Kind:
-        """As `find`, for commands that need only the names of a kind."""
+        """Return the kind as `find` does, but perhaps without its schema. This is enough for commands that
+        need only its names."""
         kind = built_in_kind(name) or self._custom_kind(name)
         if kind is not None:
             return kind
@@ -105,7 +106,8 @@ class Discovery:
 
     def custom_kinds(self) -> list[Kind]:
         """Return all custom kinds, each in its preferred version. They may lack their schemas."""
-        return [kind for definition in self._definitions() for kind in served_kinds(definition)[:1]]
+        versions = map(served_kinds, self._definitions())
+        return [served[0] for served in versions if served]
 
     def versions_of(self, group: str, kind: str) -> list[Kind]:
         """Return a custom kind in all versions that are served. They may lack their schemas."""
@@ -117,7 +119,8 @@ class Discovery:
         ]
 
     def try_cluster(self) -> None:
-        """For commands that work without a cluster: warn if it gives no definitions, and go on without."""
+        """Read the cluster's definitions. If that fails, warn and go on without them. This is for commands
+        that also work without a cluster."""
         try:
             self._definitions()
         except H9sError as error:
@@ -157,7 +160,9 @@ class Discovery:
     def _custom_kind(self, name: str) -> Kind | None:
         found: list[Kind] = []
         for definition in self._definitions():
-            found += [kind for kind in served_kinds(definition) if _is_called(kind, name)][:1]
+            versions = [kind for kind in served_kinds(definition) if _is_called(kind, name)]
+            if versions:
+                found.append(versions[0])
         if len(found) > 1:
             choices = " or ".join(kind.resource for kind in found)
             raise InvalidError(f"{name!r} could be {choices}: specify the group")

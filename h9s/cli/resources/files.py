@@ -21,8 +21,8 @@ _DOWNLOAD_LIMIT = 16 * 1024 * 1024
 def read_manifest_files(named: Sequence[str], *, recursive: bool) -> Iterator[tuple[str, str]]:
     """Yield the name and the text of every file, in order.
 
-    `named`: the values of -f. A folder stands for the manifests in it; if `recursive`, also for those in its
-    subfolders. Raises CommandError.
+    `named` are the values of -f. A folder stands for the manifests in it and, if `recursive`, for those in
+    its subfolders. Raises CommandError.
     """
     paths = [path for text in named for path in _split(text)]
     if paths.count(_STDIN) > 1:

@@ -35,11 +35,11 @@ async def load_and_wait(
     quiet: bool = False,
     outlook: str = "The nodes keep trying: see `howbectl image ls`",
 ) -> list[LoadedImage]:
-    """Load an archive, and wait for the nodes. Raises CommandError unless all ready ones have its images.
+    """Load an archive, and wait for the nodes. Raises CommandError unless all ready nodes have its images.
 
-    `read` gives the archive; with `can_repeat` it is called again if an apiserver is lost. `source`: what
-    messages call it. `name`, `size_bytes`: see `load_archive`. `quiet`: print only warnings.
-    `outlook`: how the error ends if a node lacks an image.
+    `read` gives the archive; with `can_repeat` it is called again if an apiserver is lost. `source` is what
+    messages call the archive. `name` and `size_bytes` are passed to `load_archive`. With `quiet`, only
+    warnings are printed. `outlook` is the end of the error if a node lacks an image.
     """
     from h9s.client.images import UploadBrokenError, load_archive
 
@@ -99,7 +99,7 @@ def _problems(name: str, found: Distribution) -> list[str]:
 
 
 def by_cause(causes: Mapping[str, str]) -> list[str]:
-    """`n1, n2: the cause`, for each cause."""
+    """Return a line such as `n1, n2: the cause` for each cause."""
     nodes: dict[str, list[str]] = {}
     for node, cause in causes.items():
         nodes.setdefault(cause, []).append(node)
@@ -107,6 +107,6 @@ def by_cause(causes: Mapping[str, str]) -> list[str]:
 
 
 def some(names: Sequence[str]) -> str:
-    """Return the first few, and how many others there are."""
+    """Return the first few names, and how many others there are."""
     more = len(names) - _NAMES_SHOWN
     return ", ".join(names[:_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")

@@ -16,7 +16,8 @@ _JOURNALS = ("-wal", "-journal", ".wal")
 
 
 class Leftovers:
-    """Of a folder that stays whole, only the folder is named."""
+    """The files that were at the destination before a transfer, and stay. If a whole folder stays, only the
+    folder is named."""
 
     def __init__(self) -> None:
         self._named: list[str] = []
@@ -29,16 +30,17 @@ class Leftovers:
         self._named = names[:_MOST_NAMED]
 
     def __str__(self) -> str:
-        """Empty if nothing stays."""
+        """Return the first few names and the number of the others, or "" if nothing stays."""
         more = self._count - len(self._named)
-        return ", ".join(self._named) + f" and {more} more" * bool(more)
+        names = ", ".join(self._named)
+        return f"{names} and {more} more" if more else names
 
 
 class ClaimListing:
     """Reads the names that a node sends before it unpacks, and compares them with the local `folder`."""
 
     def __init__(self, folder: Path | None) -> None:
-        """Without a folder, all that the claim has counts as a leftover."""
+        """Compare the claim with `folder`. Without a folder, all that the claim has counts as a leftover."""
         self._folder = folder
         self._rest = b""
         self.leftovers = Leftovers()
@@ -46,7 +48,7 @@ class ClaimListing:
         self.is_complete = False
 
     async def take(self, piece: bytes) -> None:
-        """The next piece of the node's output."""
+        """Read the names in the next piece of the node's output."""
         *names, self._rest = (self._rest + piece).split(b"\0")
         for name in map(os.fsdecode, names):
             if name == END_OF_NAMES:

@@ -30,10 +30,11 @@ _HINT = "; add --since=1h to read the logs of pods that were removed in the last
 
 @dataclass(frozen=True)
 class Wanted:
-    """What the user has asked for: a target, or else a selector. `since` is in seconds since 1970."""
+    """The logs that the user has asked for, by an argument or else by a selector. `since` is in seconds since
+    1970."""
 
     namespace: str
-    target: ObjectArgument | None
+    argument: ObjectArgument | None
     selector: str
     container: str
     all_containers: bool
@@ -43,8 +44,8 @@ class Wanted:
 
     @property
     def kind(self) -> str:
-        """The target's kind; empty for a selector."""
-        return "" if self.target is None else self.target.kind.kind
+        """The kind that the argument names. It is empty for a selector."""
+        return "" if self.argument is None else self.argument.kind.kind
 
     def takes(self, log: SavedLog) -> bool:
         """Return whether the log is of a container that was asked for."""
@@ -57,7 +58,7 @@ class Wanted:
 
 @dataclass(frozen=True)
 class Source:
-    """The log of one run of a container. `is_required`: the command fails if it cannot be read."""
+    """The log of one run of a container. If it `is_required`, the command fails when it cannot be read."""
 
     pod: str
     container: str
@@ -97,10 +98,10 @@ async def find_sources(client: Client, wanted: Wanted) -> tuple[list[Source], li
 
 async def _since(client: Client, wanted: Wanted, since: float) -> tuple[list[Source], list[Source]]:
     request = FindSavedLogsRequest(label_selector=wanted.selector)
-    if wanted.target is not None and wanted.kind in _OWNERS:
-        request.owner = f"{wanted.kind}/{wanted.target.name}"
-    elif wanted.target is not None:
-        found = await read_argument(client, wanted.target, Query(wanted.namespace))
+    if wanted.argument is not None and wanted.kind in _OWNERS:
+        request.owner = f"{wanted.kind}/{wanted.argument.name}"
+    elif wanted.argument is not None:
+        found = await read_argument(client, wanted.argument, Query(wanted.namespace))
         request.label_selector = pod_selector(found.objects[0])
     saved = list(filter(wanted.takes, await _find(client, request, wanted)))
     past = [Source(each.pod, each.container, each, is_required=False) for each in saved]
@@ -140,8 +141,8 @@ def _has_started(status: core_pb2.ContainerStatus) -> bool:
 
 async def _of_deleted_pod(client: Client, wanted: Wanted) -> list[Source]:
     """Return each container's last run or the one before; with `since`, all its runs since then."""
-    assert wanted.target is not None
-    name = wanted.target.name
+    assert wanted.argument is not None
+    name = wanted.argument.name
     found = await _find(client, FindSavedLogsRequest(pod=name), wanted)
     runs = list(filter(wanted.takes, found))
     if found and not runs:
@@ -175,20 +176,20 @@ async def _find(client: Client, request: FindSavedLogsRequest, wanted: Wanted) -
 
 
 async def _pods(client: Client, wanted: Wanted) -> list[core_pb2.Pod]:
-    target, namespace = wanted.target, wanted.namespace
-    if target is None:
+    argument, namespace = wanted.argument, wanted.namespace
+    if argument is None:
         listing = await client.list(core_pb2.Pod, namespace, label_selector=wanted.selector)
         if not listing.items:
             raise NoPodsError(f"no pods match {wanted.selector!r} in namespace {namespace!r}")
         return listing.items
     if wanted.kind == "CronJob":
-        await read_argument(client, target, Query(namespace))
+        await read_argument(client, argument, Query(namespace))
         found = (await client.list(core_pb2.Pod, namespace)).items
-        own = [pod for pod in found if f"CronJob/{target.name}" in owners_of(pod)]
+        own = [pod for pod in found if f"CronJob/{argument.name}" in owners_of(pod)]
         if not own:
-            raise NoPodsError(f"{target} has no pods")
+            raise NoPodsError(f"{argument} has no pods")
         return sorted(own, key=lambda pod: pod.metadata.creation_timestamp.seconds)
-    found = await find_pods(client, target, namespace)
+    found = await find_pods(client, argument, namespace)
     if not wanted.all_pods and len(found) > 1:
         click.echo(f"Found {len(found)} pods, using pod/{found[0].metadata.name}", err=True)
         return found[:1]
@@ -204,7 +205,7 @@ def _sources(found: Sequence[core_pb2.Pod], wanted: Wanted) -> list[Source]:
 
 
 def _all_names(pod: core_pb2.Pod) -> list[str]:
-    """Return all containers, in the order in which they start."""
+    """Return the names of all containers, in the order in which they start."""
     spec = pod.spec
     started = [each.name for each in (*spec.init_containers, *spec.containers)]
     return started + [each.name for each in spec.ephemeral_containers]

@@ -43,8 +43,8 @@ class ComposeFileError(CommandError):
 class Manifest:
     """One object and the file that it is from.
 
-    `document`: the manifest as a dict. The message does not tell whether the manifest has `paused: false` or
-    does not mention the field. For `apply` that is a difference.
+    `document` is the manifest as a dict. The message does not tell whether the manifest has `paused: false`
+    or does not mention the field. For `apply` that is a difference.
     """
 
     message: ApiObject
@@ -68,7 +68,7 @@ def read_manifests(
 
     Raises CommandError or InvalidError with the name of the file: if it has no objects, cannot be read or
     parsed, if an object is given twice or is not in the namespace of -n; if `strict`, also instead of a
-    warning. `offline`: the command also works if the cluster does not answer.
+    warning. With `offline`, the command also works if the cluster does not answer.
     """
     files = list(read_manifest_files(paths, recursive=session.recursive))
     if not (manifests := parse_manifests(files, session, strict=strict, offline=offline)):
@@ -84,7 +84,8 @@ def parse_manifests(
     offline: bool = False,
     compute: Compute = operator.call,
 ) -> list[Manifest]:
-    """As `read_manifests`, for the names and texts of files. These need not have any object."""
+    """Do what `read_manifests` does, given the names and texts of the files. A file need not have any
+    object."""
     # It loads YAML, which most commands never need.
     from h9s.api.manifests.pasted_text import is_compose_file
 

@@ -27,7 +27,7 @@ def resource_name(kind: Kind) -> str:
 
 
 def parse_object_arguments(arguments: Sequence[str], known: Discovery | None = None) -> list[ObjectArgument]:
-    """Parse the arguments; each target is returned once. Without `known`, only built-in kinds are
+    """Parse the arguments, and return each object or kind once. Without `known`, only built-in kinds are
     found. Raises UsageError, and InvalidError for an unknown kind."""
     known = known or Discovery()
     if not arguments:
@@ -46,20 +46,20 @@ def parse_object_arguments(arguments: Sequence[str], known: Discovery | None = N
 
 
 def parse_named_arguments(arguments: Sequence[str], known: Discovery | None = None) -> list[ObjectArgument]:
-    """Parse targets that must have a name."""
-    targets = parse_object_arguments(arguments, known)
-    for target in targets:
-        if not target.name:
-            raise UsageError(f"specify the {target.kind.singular}, such as `{target.kind.singular}/NAME`")
-    return targets
+    """Parse arguments that must each have a name."""
+    parsed = parse_object_arguments(arguments, known)
+    for argument in parsed:
+        if not argument.name:
+            raise UsageError(f"specify the {argument.kind.singular}, such as `{argument.kind.singular}/NAME`")
+    return parsed
 
 
 def parse_object_argument(arguments: Sequence[str], known: Discovery | None = None) -> ObjectArgument:
     """Parse arguments that name exactly one object."""
-    targets = parse_named_arguments(arguments, known)
-    if len(targets) > 1:
-        raise UsageError(f"specify one object, not {len(targets)}: {', '.join(map(str, targets))}")
-    return targets[0]
+    parsed = parse_named_arguments(arguments, known)
+    if len(parsed) > 1:
+        raise UsageError(f"specify one object, not {len(parsed)}: {', '.join(map(str, parsed))}")
+    return parsed[0]
 
 
 def parse_pod_argument(text: str) -> ObjectArgument:
@@ -87,5 +87,5 @@ def _parse_kinds(argument: str, known: Discovery) -> list[Kind]:
     return kinds
 
 
-def _unique(targets: Sequence[ObjectArgument]) -> list[ObjectArgument]:
-    return list(dict.fromkeys(targets))
+def _unique(parsed: Sequence[ObjectArgument]) -> list[ObjectArgument]:
+    return list(dict.fromkeys(parsed))

@@ -28,7 +28,7 @@ _IN_NAMESPACES = ("bindings", "history", "localsubjectaccessreviews", "secrethis
 
 
 class Resource(NamedTuple):
-    """What a rule calls a kind."""
+    """A kind under the name that the rules of roles use for it."""
 
     group: str
     plural: str
@@ -38,7 +38,7 @@ class Resource(NamedTuple):
 def find_resource(text: str, known: Discovery, *, impersonated: bool = False) -> Resource:
     """Return the resource of `deploy`, `widgets.example.com`, `*` or `*.apps`. Raises InvalidError.
 
-    `impersonated`: `users` are those of the verb `impersonate`, and not the objects of kind User.
+    With `impersonated`, `users` are those of the verb `impersonate`, and not the objects of kind User.
     """
     plural, _, group = text.lower().partition(".")
     if plural == "*" or (plural in ("pods", "nodes") and group == "metrics.k8s.io"):

@@ -23,17 +23,17 @@ class NoPodsError(CommandError):
     """A workload or a selector has no pods at present."""
 
 
-async def find_pods(client: Client, target: ObjectArgument, namespace: str) -> list[core_pb2.Pod]:
+async def find_pods(client: Client, argument: ObjectArgument, namespace: str) -> list[core_pb2.Pod]:
     """Return the pod itself, or the pods of a Deployment, a Service or the like, active pods first.
 
     Raises NotFoundError, UsageError for a kind that has no pods, NoPodsError if there are no pods yet.
     """
-    found: Any = (await read_argument(client, target, Query(namespace))).objects[0]
+    found: Any = (await read_argument(client, argument, Query(namespace))).objects[0]
     if isinstance(found, core_pb2.Pod):
         return [found]
     listing = await client.list(core_pb2.Pod, namespace, label_selector=pod_selector(found))
     if not listing.items:
-        raise NoPodsError(f"{target} has no pods")
+        raise NoPodsError(f"{argument} has no pods")
     return sorted(listing.items, key=lambda pod: (not is_active(pod), pod.metadata.name))
 
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Query:
-    """Where to look, and which objects to select. An empty namespace means all namespaces."""
+    """A namespace to look in, and the selectors for objects. An empty namespace means all namespaces."""
 
     namespace: str
     label_selector: str = ""
@@ -40,25 +40,25 @@ class Query:
 
 @dataclass(frozen=True)
 class ReadResult:
-    """The objects of one target, and the revision of the list (0 for a single object)."""
+    """The objects of one argument, and the revision of the list (0 for a single object)."""
 
-    target: ObjectArgument
+    argument: ObjectArgument
     objects: tuple[ApiObject, ...]
     revision: int = 0
 
 
-def check_query(targets: Sequence[ObjectArgument], query: Query) -> None:
+def check_query(arguments: Sequence[ObjectArgument], query: Query) -> None:
     """Check that names, selectors and --all-namespaces go together. Raises UsageError, and InvalidError
     for a selector that cannot be parsed."""
     Selector.parse(query.label_selector)
     fields = FieldSelector.parse(query.field_selector)
-    for target in targets:
-        split_fields(target.kind, query.field_selector)
-        fields.check(target.kind)
-    named = any(target.name for target in targets)
+    for argument in arguments:
+        split_fields(argument.kind, query.field_selector)
+        fields.check(argument.kind)
+    named = any(argument.name for argument in arguments)
     if named and query.selects:
         raise UsageError("specify names or a selector, not both")
-    if named and not query.namespace and any(target.kind.namespaced for target in targets):
+    if named and not query.namespace and any(argument.kind.namespaced for argument in arguments):
         raise UsageError("an object's name is unique only in its namespace, so a name cannot be used with -A")
 
 
@@ -73,53 +73,57 @@ def split_fields(kind: Kind, field_selector: str) -> tuple[str, FieldSelector]:
 
 
 def nothing_found(results: Sequence[ReadResult], namespace: str) -> str:
-    """Return the message for empty results. `namespace`: "" for all."""
-    is_scoped = namespace and any(each.target.kind.namespaced for each in results)
+    """Return the message for empty results. An empty `namespace` stands for all namespaces."""
+    is_scoped = namespace and any(each.argument.kind.namespaced for each in results)
     return f"No resources found in {namespace} namespace." if is_scoped else "No resources found"
 
 
-async def read_argument(client: Client, target: ObjectArgument, query: Query) -> ReadResult:
-    """Read one target. Raises NotFoundError if it names an object that does not exist."""
-    cls = target.kind
-    namespace = query.namespace if target.kind.namespaced else ""
-    if target.name:
-        found = await get_object(client, cls, target.name, namespace, revision=query.revision)
-        return ReadResult(target, (found,))
+async def read_argument(client: Client, argument: ObjectArgument, query: Query) -> ReadResult:
+    """Read the objects of one argument. Raises NotFoundError if it names an object that does not exist."""
+    cls = argument.kind
+    namespace = query.namespace if argument.kind.namespaced else ""
+    if argument.name:
+        found = await get_object(client, cls, argument.name, namespace, revision=query.revision)
+        return ReadResult(argument, (found,))
     stored, served = split_fields(cls, query.field_selector)
     listing = await client.list(
         cls, namespace, label_selector=query.label_selector, field_selector=stored, revision=query.revision
     )
     objects = await as_served(client, cls, listing.items)
-    return ReadResult(target, tuple(filter(served.matches, objects) if served else objects), listing.revision)
+    return ReadResult(
+        argument, tuple(filter(served.matches, objects) if served else objects), listing.revision
+    )
 
 
-async def read_arguments(client: Client, targets: Sequence[ObjectArgument], query: Query) -> list[ReadResult]:
-    """Read all targets at once. Raises the first NotFoundError."""
-    results = await read_arguments_or_errors(client, targets, query)
+async def read_arguments(
+    client: Client, arguments: Sequence[ObjectArgument], query: Query
+) -> list[ReadResult]:
+    """Read all arguments at once, and return a result for each. Raises the first NotFoundError."""
+    results = await read_arguments_or_errors(client, arguments, query)
     for result in results:
         if isinstance(result, NotFoundError):
             raise result
     return [result for result in results if isinstance(result, ReadResult)]
 
 
-async def read_objects(client: Client, targets: Sequence[ObjectArgument], query: Query) -> list[ApiObject]:
-    """Read the objects of all targets. Raises the first NotFoundError."""
-    return [message for each in await read_arguments(client, targets, query) for message in each.objects]
+async def read_objects(client: Client, arguments: Sequence[ObjectArgument], query: Query) -> list[ApiObject]:
+    """Read the objects of all arguments into one list. Raises the first NotFoundError."""
+    return [message for each in await read_arguments(client, arguments, query) for message in each.objects]
 
 
 async def read_arguments_or_errors(
-    client: Client, targets: Sequence[ObjectArgument], query: Query
+    client: Client, arguments: Sequence[ObjectArgument], query: Query
 ) -> list[ReadResult | NotFoundError]:
-    """Read all targets at once; return an error in place of each object that does not exist."""
-    return await gather_bounded(read_argument_or_error(client, target, query) for target in targets)
+    """Read all arguments at once, and return an error in place of each object that does not exist."""
+    return await gather_bounded(read_argument_or_error(client, argument, query) for argument in arguments)
 
 
 async def read_argument_or_error(
-    client: Client, target: ObjectArgument, query: Query
+    client: Client, argument: ObjectArgument, query: Query
 ) -> ReadResult | NotFoundError:
-    """Read a target, but return the NotFoundError instead of raising it."""
+    """Read the objects of one argument, but return the NotFoundError instead of raising it."""
     try:
-        return await read_argument(client, target, query)
+        return await read_argument(client, argument, query)
     except NotFoundError as error:
         return error
 
@@ -132,11 +136,11 @@ async def watch_query(
 
     If the history of the cluster no longer has the last revision, list the objects again and go on.
     """
-    target = found.target
-    cls = target.kind
-    namespace = query.namespace if target.kind.namespaced else ""
-    if target.name:
-        query = replace(query, field_selector=f"metadata.name={target.name}")
+    argument = found.argument
+    cls = argument.kind
+    namespace = query.namespace if argument.kind.namespaced else ""
+    if argument.name:
+        query = replace(query, field_selector=f"metadata.name={argument.name}")
     stored, served = split_fields(cls, query.field_selector)
     seen = _by_identity(found.objects)
     revision = found.revision

@@ -58,7 +58,8 @@ async def apply_settings(client: Client, text: str, *, source: str = "", dry_run
         print_warning(warning)
     for line in (*changes.lines, *(values.note for values in changes.groups if values.note)):
         click.echo(printable(line))
-    click.echo(f"settings {'configured' if changes.lines else 'unchanged'}{' (dry run)' * dry_run}")
+    result = "settings configured" if changes.lines else "settings unchanged"
+    click.echo(f"{result} (dry run)" if dry_run else result)
 
 
 async def _try_provider(client: Client, values: Oidc) -> list[str]:

@@ -57,7 +57,7 @@ _SHOW_SECONDS, _LOG_SECONDS = 0.2, 10.0
 
 @dataclass(frozen=True)
 class Transfer:
-    """Transfers of one claim. Methods raise CommandError."""
+    """The transfers of files to and from one claim. Its methods raise CommandError."""
 
     client: Client
     namespace: str
@@ -69,8 +69,11 @@ class Transfer:
     placement: PodSpec = field(default_factory=PodSpec)
 
     async def push(self, path: Path, holes: Collection[Path] = (), *, replace: bool = False) -> None:
-        """Add a folder's content to the claim, or a single file, and warn of what stays beside it. Of
-        `holes`, only a mount point. `replace`: nothing stays, unless it fails; then everything does."""
+        """Add a folder's content, or a single file, to the claim, and warn of what stays beside it.
+
+        Each of the `holes` gets only a mount point. With `replace`, nothing of the old content stays, unless
+        the push fails; then all of it does.
+        """
         listing, shown = ClaimListing(path), files.shown(path)
         cure = f"`howbectl volume push --replace -n {self.namespace} {self.claim} {shlex.quote(shown)}`"
         total, entries, fingerprint = await asyncio.to_thread(_survey, path, holes)
@@ -139,7 +142,8 @@ class Transfer:
 
     @asynccontextmanager
     async def pod(self, name: str = _NAME, sub_path: str = "") -> AsyncIterator[RemoteContainer]:
-        """A container that has the claim, or a folder of it, as `name` in `PARENT`."""
+        """Yield a container that has the claim, or a folder of it, as `name` in `PARENT`. Its pod is deleted
+        after the block."""
         for other in await helpers_of(self.client, self.namespace, [self.claim]):
             print_warning(f"an earlier transfer of {self.claim} is being stopped")
             await self._delete(other)
@@ -183,7 +187,8 @@ class Transfer:
         await read_merge_write(self.client, read, write)
 
     async def _grown(self, needed: int) -> tuple[int, str]:
-        """Return the size when it is enough or cannot become so, and why not."""
+        """Wait until the volume is large enough or cannot become so. Return its size, and why it cannot
+        grow."""
         began = self.client.clock.monotonic()
         while True:
             claim = await self.client.get(PersistentVolumeClaim, self.claim, self.namespace)
@@ -225,7 +230,8 @@ class Transfer:
         return pod
 
     async def _record(self, fingerprint: str, *, is_pulled: bool = False) -> None:
-        """A pull may have gone to another folder, so the last push counts on beside it."""
+        """Note the fingerprint of the transferred files in the claim. A pull may have gone to another folder,
+        so the fingerprint of the last push is kept beside that of a pull."""
 
         async def write(claim: PersistentVolumeClaim) -> None:
             annotations = claim.metadata.annotations
@@ -251,9 +257,8 @@ class Transfer:
                 f"{min(done, total) / 2**20:.1f} of {total / 2**20:.1f}" if total else f"{done / 2**20:.1f}"
             )
             if not self.quiet:
-                click.echo(
-                    "\r" * is_terminal + printable(f"{words}: {amount} MiB") + ending, nl=False, err=True
-                )
+                start = "\r" if is_terminal else ""
+                click.echo(start + printable(f"{words}: {amount} MiB") + ending, nl=False, err=True)
 
         def count(size: int) -> None:
             nonlocal done, shown_at
@@ -305,7 +310,8 @@ def _capacity(claim: PersistentVolumeClaim) -> int:
 
 
 def _survey(root: Path, holes: Collection[Path]) -> tuple[int, int, str]:
-    """Its bytes, entries and fingerprint. A file that cannot be read is found before anything is written."""
+    """Return the bytes, the number of entries and the fingerprint of a folder. Raises CommandError for a file
+    that cannot be read, before anything is written."""
     total = entries = 0
     for _, path, status in files.walk(root, holes):
         entries += 1
@@ -338,14 +344,15 @@ def _add(archive: tarfile.TarFile, root: Path, holes: Collection[Path]) -> None:
 
 
 def _with_numbers(member: tarfile.TarInfo) -> tarfile.TarInfo:
-    """Return a bind mount knows no names of users either."""
+    """Return the member with its owner as numbers only. A bind mount knows no names of users either."""
     member.uname = member.gname = ""
     member.uid, member.gid = files.SOURCE.get().owner or (member.uid, member.gid)
     return member
 
 
 def _restore_attributes(path: Path, member: tarfile.TarInfo) -> None:
-    """A database starts only on files with their owner and mode. No file becomes setuid."""
+    """Give an extracted file its owner, mode and time, because a database starts only on files that have
+    them. No file becomes setuid."""
     if sys.platform != "win32" and os.geteuid() == 0:
         os.chown(path, member.uid, member.gid, follow_symlinks=False)
     if member.isdir():

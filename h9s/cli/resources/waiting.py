@@ -33,7 +33,7 @@ async def waiting_for(what: Callable[[], str], timeout: float) -> AsyncIterator[
 
 
 async def first(states: AsyncGenerator[T, None], is_wanted: Callable[[T], object]) -> T:
-    """Return the first wanted one of the states of `watch_object` or `watch_selected`, and end the watch."""
+    """Return the first wanted state that `watch_object` or `watch_selected` yields, and end the watch."""
     async with aclosing(states):
         async for state in states:
             if is_wanted(state):

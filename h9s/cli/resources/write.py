@@ -89,7 +89,7 @@ async def replace_objects(
     """Replace existing objects, in one transaction if they fit; return them as stored, in the
     same order. Raises NotFoundError, and ConflictError if one has an old resourceVersion.
 
-    `patch`: it needs the permission `patch` instead of `update`.
+    With `patch`, it needs the permission `patch` instead of `update`.
     """
     replaced: list[ApiObject] = []
 
@@ -156,9 +156,9 @@ async def update_objects(
     """Read each object anew, let `change` change it in place, and write it back, one after the other.
 
     Returns what `print_reports` takes: each object as stored, with `done`, or with `unchanged` if that is
-    given and the object is as before. `dry_run`: the value of --dry-run. It needs the permission `patch` for
-    the subresource, as kubectl does. Only `status` and `approval` write the status,
-    and then nothing else.
+    given and the object is as before. `dry_run` is the value of --dry-run. It needs the permission `patch`
+    for the subresource, as kubectl does. Only `status` and `approval` write the status, and then nothing
+    else.
     """
 
     async def write(kind: Kind, current: ApiObject) -> tuple[ApiObject, bool]:

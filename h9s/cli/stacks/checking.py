@@ -15,7 +15,7 @@ _WORDS = {RUNS: "runs", LOSES: "loses a function", REFUSED: "refused"}
 
 
 def print_check(stacks: Sequence[Checked], skipped: Sequence[str], output: str, *, notes: bool) -> int:
-    """Return the exit code."""
+    """Print the result of the check, and return the exit code."""
     counts = {verdict: sum(each.verdict == verdict for each in stacks) for verdict in _WORDS}
     if output == "text":
         lines = [line for each in stacks for line in _lines(each, notes=notes)]
@@ -28,7 +28,9 @@ def print_check(stacks: Sequence[Checked], skipped: Sequence[str], output: str, 
         print_document(
             {"stacks": [*map(_document, stacks)], "summary": counts, "notChecked": list(skipped)}, output
         )
-    return 1 if counts[REFUSED] else 3 if counts[LOSES] else 0
+    if counts[REFUSED]:
+        return 1
+    return 3 if counts[LOSES] else 0
 
 
 def _lines(stack: Checked, *, notes: bool) -> list[str]:

@@ -65,9 +65,9 @@ class StackDeployment:
         if self.builds:
             await images.require_permission_to_load(self.client, self.builds[0].service)
         objects = self.conversion(built or {}).objects
-        planned = await self._writer.write(objects, dry_run=True, check=self._require_unchanged)
+        checked = await self._writer.write(objects, dry_run=True, check=self._require_unchanged)
         await self._writer.warn_of_risks(objects)
-        return planned
+        return checked
 
     async def preview(self) -> list[Step]:
         """Return the steps of `check` as the cluster would store them, if builds gave the images in use."""
@@ -84,11 +84,11 @@ class StackDeployment:
             print_warning(
                 f"a plan builds nothing: if their sources have changed, these get new pods: {names}"
             )
-        planned = await self.check(self._images_of_services(built))
-        stored = {object_name(each): each for each in planned.stored}
+        checked = await self.check(self._images_of_services(built))
+        stored = {object_name(each): each for each in checked.stored}
         return [
             replace(step, message=stored.get(object_name(step.message), step.message))
-            for step in planned.steps
+            for step in checked.steps
         ]
 
     async def _require_unchanged(self, steps: Sequence[Step], but: tuple[type[ApiObject], ...] = ()) -> None:
@@ -129,7 +129,8 @@ class StackDeployment:
         return done
 
     def _images_of_services(self, built: Sequence[BuiltImage]) -> dict[str, str]:
-        """A service without `build` may name the image that another one builds."""
+        """Return the built image of each service that has one. A service without `build` may name the image
+        that another one builds."""
         by_name = {
             short_name(build.image): image.name for build, image in zip(self.builds, built, strict=True)
         }
@@ -149,7 +150,7 @@ class StackDeployment:
             )
 
     def conversion(self, built: Mapping[str, str]) -> Conversion:
-        """Return what the project becomes in this cluster. `built`: images by service."""
+        """Return what the project becomes in this cluster. `built` has the built images by service."""
         if self.converted is not None:
             return copy.deepcopy(self.converted)
         stack = self.stack

@@ -33,7 +33,8 @@ async def require_permission_to_load(client: Client, service: str) -> None:
 
 
 async def missing_images(client: Client, stack: Stack, built: Iterable[BuiltImage]) -> list[BuiltImage]:
-    """Return those that no ready node has. The cluster may list them all the same, as after a restore."""
+    """Return the built images that no ready node has. The cluster may list them all the same, as after a
+    restore."""
     listed = await built_images(client, stack)
     ready = {node.metadata.name for node in ready_nodes((await client.list(Node)).items)}
     present = {name for name, image in listed.items() if ready.intersection(holders(image))}

@@ -50,9 +50,10 @@ async def wait_until_removed(client: Client, stack: Stack, done: removal.Removal
     async with waiting_for(lambda: f"the deletion of {', '.join(left)}", timeout):
         stranded = await _wait_for_pods(client, stack, lambda _: True, left)
         # Claims and the namespace stay as long as pods use them.
-        for message in () if stranded else done.deleted:
-            left[:] = [object_name(message)]
-            await wait_until_deleted(client, [message], timeout=0)
+        if not stranded:
+            for message in done.deleted:
+                left[:] = [object_name(message)]
+                await wait_until_deleted(client, [message], timeout=0)
 
 
 async def wait_until_stopped(
@@ -70,7 +71,8 @@ async def wait_until_stopped(
 async def _wait_for_pods(
     client: Client, stack: Stack, counts: Callable[[Pod], bool], left: list[str]
 ) -> bool:
-    """Keep the names of the remaining pods in `left`. Return whether any stay on lost nodes."""
+    """Wait until the stack's pods are gone, and keep the names of the remaining ones in `left`. Return
+    whether any stay on lost nodes."""
     async with aclosing(watch_selected(client, Pod, stack.namespace, stack.selector)) as states:
         async for pods in states:
             own = [pod for pod in pods if pod.metadata.owner_references and counts(pod)]

@@ -20,7 +20,7 @@ from h9s.syntax.durations import human_duration
 
 
 def stack_rows(workloads: Sequence[Workload], are_up: Sequence[bool], now: float) -> list[list[str]]:
-    """One row for each stack that has a workload."""
+    """Return one row for each stack that has a workload."""
     stacks: defaultdict[tuple[str, str], list[tuple[Workload, bool]]] = defaultdict(list)
     for each, is_up in zip(workloads, are_up, strict=True):
         stacks[stack_of(each), each.metadata.namespace].append((each, is_up))
@@ -34,7 +34,7 @@ def stack_rows(workloads: Sequence[Workload], are_up: Sequence[bool], now: float
 
 
 def service_rows(members: Sequence[ApiObject], snapshot: Snapshot) -> list[list[str]]:
-    """One row for each service."""
+    """Return one row for each service."""
     ports: defaultdict[str, list[str]] = defaultdict(list)
     for each in members:
         if isinstance(each, Service):
@@ -55,7 +55,7 @@ def service_rows(members: Sequence[ApiObject], snapshot: Snapshot) -> list[list[
 
 
 def pod_rows(pods: Sequence[Pod], verdicts: Sequence[Verdict], now: float) -> list[list[str]]:
-    """One row for each pod, with what keeps it from being ready."""
+    """Return one row for each pod, with what keeps it from being ready."""
     rows = [["NAME", "SERVICE", "IMAGE", "NODE", "READY", "STATUS", "RESTARTS", "AGE", "ERROR"]]
     judged = zip(pods, verdicts, strict=True)
     for pod, verdict in sorted(judged, key=lambda each: (service_of(each[0]), each[0].metadata.name)):

@@ -61,7 +61,7 @@ class StackVolumes:
 
     @classmethod
     async def read(cls, client: Client, stack: Stack, *, timeout: float, quiet: bool) -> StackVolumes:
-        """From the cluster."""
+        """Read the stack's claims and workloads from the cluster."""
         return cls(client, stack, *await read_deployed(client, stack), timeout, quiet)
 
     def to_push(self, conversion: Conversion) -> list[Folder]:
@@ -93,7 +93,7 @@ class StackVolumes:
             yield folder, f"{fact}, and services do not see that"
 
     def warn_of_changes(self, conversion: Conversion) -> None:
-        """Name the `changed_folders`."""
+        """Print a warning for each of the `changed_folders`."""
         for folder, fact in self.changed_folders(conversion):
             command = (
                 f"howbectl volume push -n {self.stack.namespace} {folder.claim} {files.shown(folder.path)}"
@@ -102,7 +102,7 @@ class StackVolumes:
 
     async def push(self, conversion: Conversion, nodes: Mapping[str, str]) -> None:
         """Create and fill the claims of `to_push`. One that is not filled stays pending for the next time.
-        `nodes`: of the claims that must be beside a host folder."""
+        `nodes` has the node of each claim that must be beside a host folder."""
         folders = self.to_push(conversion)
         if folders:
             with suppress(AlreadyExistsError, ForbiddenError):
@@ -123,8 +123,8 @@ class StackVolumes:
                 await self._transfer(folder.claim, placement).push(path, folder.holes)
 
     async def to_carry(self, objects: Sequence[ApiObject], *, may_lose: bool) -> list[Carry]:
-        """Ask the pods from before h9s kept unnamed volumes what they have. Changes nothing.
-        `may_lose`: what cannot be carried gets a warning, in place of a CommandError."""
+        """Ask the pods from before h9s kept unnamed volumes what they have. This changes nothing. With
+        `may_lose`, what cannot be carried gets a warning in place of a CommandError."""
 
         def lose(text: str) -> None:
             if not may_lose:
@@ -215,11 +215,12 @@ class StackVolumes:
 
     async def tell_of_unnamed(self) -> None:
         """Name the claims that the cluster has made for images' VOLUMEs since the deploy began."""
-        for claim in (
-            () if self.quiet else await read_members(self.client, self.stack, [PersistentVolumeClaim])
-        ):
-            folders = claim.metadata.annotations.get(stack_volumes.UNNAMED, "").splitlines()
-            for folder in () if claim.metadata.name in self.claims else folders:
+        if self.quiet:
+            return
+        for claim in await read_members(self.client, self.stack, [PersistentVolumeClaim]):
+            if claim.metadata.name in self.claims:
+                continue
+            for folder in claim.metadata.annotations.get(stack_volumes.UNNAMED, "").splitlines():
                 path = stack_volumes.path_in_container(folder)
                 text = f"{posixpath.dirname(folder)}: its image keeps data in {path}"
                 click.echo(printable(f"{text}, which is the volume {claim.metadata.name}"), err=True)
@@ -286,8 +287,10 @@ class StackVolumes:
                     terms = _node_terms(spec)
                     (terms[0] if terms else terms.add()).match_expressions.extend(term.match_expressions)
                 # A service that runs has its devices itself.
-                for container in () if service_of(workload) in running else own.containers:
-                    resources.limits.update({k: v for k, v in container.resources.limits.items() if "/" in k})
+                if service_of(workload) not in running:
+                    for container in own.containers:
+                        devices = {k: v for k, v in container.resources.limits.items() if "/" in k}
+                        resources.limits.update(devices)
         for name in sorted(group):
             spec.volumes.add().persistent_volume_claim.claim_name = name
         return spec

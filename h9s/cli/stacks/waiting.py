@@ -43,9 +43,9 @@ async def wait_for_services(
     quiet: bool,
     rolled_back: Collection[str] = (),
 ) -> None:
-    """Wait until these services are up; print each change unless `quiet`. Raises CommandError with the
-    causes if one has failed, or after `timeout` seconds (0: no limit). `rolled_back`: the services whose
-    rollback happened earlier, and is no failure of this change."""
+    """Wait until these services are up; print each change unless `quiet`. Raises CommandError with the causes
+    if one has failed, or after `timeout` seconds (0: no limit). `rolled_back` are the services whose rollback
+    happened earlier, and is no failure of this change."""
     began = steady_since = client.clock.monotonic()
     settle = SETTLE_SECONDS if has_changed else 0.0
     before: list[ServiceState] = []
@@ -57,8 +57,9 @@ async def wait_for_services(
         now = client.clock.monotonic()
         if states != before:
             before, steady_since = states, now
-        for state in () if quiet else states:
-            if said.get(state.name) != (line := _line(state)):
+        for state in states:
+            line = _line(state)
+            if not quiet and said.get(state.name) != line:
                 said[state.name] = line
                 click.echo(printable(line))
                 if state.problem and state.problem.is_unwell and not state.has_failed:
@@ -83,7 +84,8 @@ async def wait_for_services(
 
 @contextmanager
 def _unless_busy(task: str) -> Iterator[None]:
-    """Starting the services can keep small servers too busy to answer, which is no failure of the deploy."""
+    """Turn a retriable error of the block into a warning. Starting the services can keep small servers too
+    busy to answer, which is no failure of the deploy."""
     try:
         yield
     except H9sError as error:
@@ -93,12 +95,15 @@ def _unless_busy(task: str) -> Iterator[None]:
 
 
 async def _warn_of_ports_in_use(client: Client, stack: Stack) -> None:
-    """Only a node's proxy knows that a program of its machine has a published port."""
+    """Warn of published ports that a program of a machine has taken. Only the node's proxy knows that, and
+    reports it in an event."""
     try:
         events = (await client.list(Event, stack.namespace, field_selector="reason=PortInUse")).items
     except ForbiddenError:
         return
-    for service in await read_members(client, stack, [Service]) if events else ():
+    if not events:
+        return
+    for service in await read_members(client, stack, [Service]):
         for text in sorted({e.message for e in events if e.involved_object.uid == service.metadata.uid}):
             print_warning(printable(f"service {service_of(service)} may not be reached: {text}"))
 
@@ -124,7 +129,8 @@ async def _read_states(
     *,
     asks_scheduler: bool = False,
 ) -> list[ServiceState]:
-    """`asks_scheduler` reads the whole cluster for a pod that finds no node: too much for every look."""
+    """Return the state of each of these services. With `asks_scheduler`, the whole cluster is read for a pod
+    that finds no node, which is too much for every look."""
     members = await read_members(client, stack, WORKLOAD_KINDS)
     workloads = {service_of(each): each for each in members if isinstance(each, Workload)}
     if gone := [name for name in services if name not in workloads]:
@@ -138,7 +144,12 @@ async def _read_states(
 def _line(state: ServiceState) -> str:
     if state.is_up and not state.problem:
         return f"{state.name}: {state.replicas}, up"
-    word = "not running" if state.is_up else "failed" if state.has_failed else "waiting"
+    if state.is_up:
+        word = "not running"
+    elif state.has_failed:
+        word = "failed"
+    else:
+        word = "waiting"
     cause = f": {one_line(state.problem.cause)}" if state.problem else ""
     return f"{state.name}: {state.replicas}, {word}{cause}"
 

@@ -50,7 +50,7 @@ class Packages:
         self._fetched: dict[tuple[str, ...], list[Path]] = {}
 
     def fetch(self, names: Sequence[str]) -> list[Path]:
-        """Return the packages and all that they depend on, the needed before who needs them. Raises
+        """Return the packages and all that they depend on, each after its dependencies. Raises
         PackageError."""
         if (key := tuple(names)) not in self._fetched:
             self._fetched[key] = self._download(names)
@@ -86,14 +86,14 @@ class Packages:
 
 @contextmanager
 def debian_packages() -> Iterator[Packages]:
-    """Packages in a temporary folder."""
+    """Yield a `Packages` in a temporary folder, which is removed after the block."""
     with tempfile.TemporaryDirectory(prefix="h9s-packages-") as folder:
         yield Packages(Path(folder))
 
 
 def package_files(package: Path) -> Iterator[tuple[tarfile.TarInfo, IO[bytes] | None]]:
-    """Yield what a package puts where: entries with paths relative to the root, and files' contents. To be
-    used one by one. Raises PackageError."""
+    """Yield the entries of a package, with paths relative to the root, and the contents of its files. Use
+    each entry before you take the next. Raises PackageError."""
     with (
         subprocess.Popen(["dpkg-deb", "--fsys-tarfile", package], stdout=PIPE) as unpacking,
         tarfile.open(fileobj=unpacking.stdout, mode="r|") as archive,

@@ -49,7 +49,7 @@ class Recipe:
     instructions: Sequence[str] = ()
 
     def digest(self) -> str:
-        """Changes when the recipe does."""
+        """Return a hash that changes whenever the recipe does."""
         described = [
             list(self.command),
             dict(self.files),

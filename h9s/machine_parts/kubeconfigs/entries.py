@@ -26,7 +26,9 @@ def own_name(document: Document, owner: str) -> str:
 
 def free_name(wanted: str, documents: Iterable[Document]) -> str:
     """Return `wanted`, with a number if one of the documents uses it."""
-    taken = [entry.get("name") for one in documents for name in LISTS for entry in _entries(one, name)]
+    taken = []
+    for document in documents:
+        taken += [entry.get("name") for name in LISTS for entry in _entries(document, name)]
     return next(name for name in chain([wanted], (f"{wanted}-{n}" for n in count(2))) if name not in taken)
 
 

@@ -26,6 +26,8 @@ class _Scalar(str):
 
 
 class _Loader(yaml.SafeLoader):
+    """A YAML loader that remembers how each scalar was written."""
+
     def construct_as_written(self, node: yaml.Node) -> _Scalar:
         if not isinstance(node, yaml.ScalarNode):
             raise InvalidError(f"line {node.start_mark.line + 1} has an invalid tag")
@@ -34,12 +36,14 @@ class _Loader(yaml.SafeLoader):
         return scalar
 
     def construct_collection(self, node: Any) -> Any:
-        """Unlike the usual constructors, refuse a value that contains itself."""
+        """Construct a list or a map. Unlike the usual constructors, refuse a value that contains itself."""
         is_list = isinstance(node, yaml.SequenceNode)
         return self.construct_sequence(node) if is_list else self.construct_mapping(node)
 
 
 class _Dumper(yaml.SafeDumper):
+    """A YAML dumper that writes each loaded scalar as it was written."""
+
     def represent_as_written(self, scalar: _Scalar) -> yaml.ScalarNode:
         return yaml.ScalarNode(scalar.node.tag, scalar.node.value, style=scalar.node.style)
 
@@ -55,7 +59,8 @@ class KubeconfigText:
     """The content of one file: YAML or JSON, in UTF-8 or UTF-16, with either kind of line ends."""
 
     def __init__(self, content: bytes) -> None:
-        """Raises InvalidError if it is not a kubeconfig. The message quotes nothing: there may be secrets."""
+        """Parse the content. Raises InvalidError if it is not a kubeconfig. The message quotes nothing,
+        because there may be secrets."""
         self._mark = next((mark for mark in _MARKS if content.startswith(mark)), b"")
         self._encoding = _MARKS.get(self._mark, "utf-8")
         try:
@@ -150,4 +155,5 @@ def _end(node: yaml.Node) -> int:
     follow."""
     while isinstance(node, yaml.CollectionNode) and not node.flow_style:
         node = node.value[-1][1] if isinstance(node, yaml.MappingNode) else node.value[-1]
-    return int(node.end_mark.line) + (node.end_mark.column > 0)
+    line = int(node.end_mark.line)
+    return line + 1 if node.end_mark.column > 0 else line

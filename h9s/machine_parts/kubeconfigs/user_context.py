@@ -24,6 +24,9 @@ from h9s.machine_parts.kubeconfigs.text import Document
 
 @dataclass
 class _Record:
+    """The note in the cluster's directory about whether the user wants the context, and which files have
+    it."""
+
     is_wanted: bool = True
     files: list[str] = field(default_factory=list)
     #: Files and directories that did not exist before. They go with the context if nothing else is in them.
@@ -33,15 +36,17 @@ class _Record:
 
 
 class UserContext:
-    """All methods block, and raise UsageError with the name of a file that cannot be used."""
+    """The context of one cluster in its user's kubeconfig files. All methods block, and raise UsageError with
+    the name of a file that cannot be used."""
 
     def __init__(self, directory: Path) -> None:
-        """`directory`: the cluster's own."""
+        """Keep the record in `directory`, which is the cluster's own."""
         self._owner = str(directory)
         self.record_file = directory / ".kubeconfig-files.json"
 
     def choose(self, is_wanted: bool | None) -> bool:
-        """Remember whether the user wants the context, and return it. None: as before, at first yes."""
+        """Remember whether the user wants the context, and return that. None keeps the earlier choice, which
+        at first is yes."""
         record = self._load()
         if is_wanted is not None:
             # The $KUBECONFIG of this choice counts, not that of an earlier one.
@@ -71,10 +76,10 @@ class UserContext:
         switch: bool = True,
         replaces: Path | None = None,
     ) -> str:
-        """Add the context or update it; return a sentence about that.
+        """Add the context or update it, and return a sentence about that.
 
-        `switch`: it becomes the current context even if there is one. `replaces`: the directory of a cluster
-        whose context gives way.
+        With `switch`, it becomes the current context even if there is one. `replaces` is the directory of a
+        cluster whose context gives way.
         """
         paths = [Path(each) for each in self._load().postponed] or files.user_files()
         path = files.file_for_new_entries(paths)
@@ -113,7 +118,8 @@ class UserContext:
             self._change_all(map(Path, record.files), update)
 
     def remove(self, *own: Path) -> None:
-        """Remove the context wherever it is. `own`: files of `write_own`; other entries in them stay too."""
+        """Remove the context wherever it is. `own` are the files of `write_own`; other entries in them stay
+        too."""
         record = self._load()
         created = [*own, *map(Path, record.created)]
 
@@ -128,7 +134,8 @@ class UserContext:
                 path.rmdir()
 
     def _change_all(self, paths: Iterable[Path], change: Callable[[Path, Document], None]) -> None:
-        """One file that cannot be used does not keep the others from being changed."""
+        """Apply `change` to each file that has the context. One file that cannot be used does not keep the
+        others from being changed."""
         problems = []
         for path in filter(os.path.exists, paths):
             try:

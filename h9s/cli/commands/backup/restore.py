@@ -87,16 +87,16 @@ def restore_command(
     if spec.reach and not has_pods:
         raise UsageError("--reach is for the copy of a namespace or a stack: it needs --as")
     runner = click.get_current_context().with_resource(asyncio.Runner())
-    planned = run(session, lambda client: _plan(client, spec, joins=lost and not dry_run), runner)
-    plan = restore_steps.steps_of(planned.status)
-    for step in plan:
+    proposed = run(session, lambda client: _propose_restore(client, spec, joins=lost and not dry_run), runner)
+    steps = restore_steps.steps_of(proposed.status)
+    for step in steps:
         click.echo(printable(step.text))
-    objection = _objection(planned)
+    objection = _objection(proposed)
     asks = replace and not yes and sys.stdin.isatty()
-    stops = planned.status.phase == backups.FAILED or bool(objection) or dry_run
-    goes_on = not stops and (not asks or click.confirm(_question(plan)))
-    ended = run(session, lambda client: _finish(client, planned, goes_on=goes_on), runner)
-    printed = {step.text for step in plan}
+    stops = proposed.status.phase == backups.FAILED or bool(objection) or dry_run
+    goes_on = not stops and (not asks or click.confirm(_question(steps)))
+    ended = run(session, lambda client: _finish(client, proposed, goes_on=goes_on), runner)
+    printed = {step.text for step in steps}
     for step in restore_steps.steps_of(ended.status):
         if step.text not in printed:
             click.echo(printable(step.text))
@@ -107,33 +107,36 @@ def restore_command(
     click.echo(f"restored from {spec.backup_name}" if goes_on else "nothing was changed")
 
 
-def _objection(planned: BackupRestore) -> str:
+def _objection(proposed: BackupRestore) -> str:
     """Return why the plan of an older server must not be confirmed, or ""."""
-    if restore_steps.is_exposed_copy(planned):
+    if restore_steps.is_exposed_copy(proposed):
         cause, way_out = backups.EXPOSED_COPY, f"add --reach {backups.REACH_ALL}"
-    elif restore_steps.may_hide_claims(planned):
+    elif restore_steps.may_hide_claims(proposed):
         cause, way_out = backups.HIDDEN_CLAIMS, "restore in parts, with --stack or --claim"
     else:
         return ""
     return f"{cause}, so nothing was changed: upgrade it, or {way_out}"
 
 
-def _question(plan: Sequence[RestoreStep]) -> str:
-    """In a long plan, the lines about claims may have scrolled out of sight."""
-    claims = [step.name for step in plan if step.type == restore_steps.REPLACE_DATA]
+def _question(steps: Sequence[RestoreStep]) -> str:
+    """Return the question that confirms the restore. It repeats the claims that lose their data, because in a
+    long list of steps they may have scrolled out of sight."""
+    claims = [step.name for step in steps if step.type == restore_steps.REPLACE_DATA]
     if not claims:
         return "Go on?"
     return printable(f"These claims lose their present data: {', '.join(claims)}. Go on?")
 
 
-async def _plan(client: Client, spec: BackupRestoreSpec, *, joins: bool) -> BackupRestore:
-    """`joins`: follow the restore with which the cluster began, if that is under way."""
+async def _propose_restore(client: Client, spec: BackupRestoreSpec, *, joins: bool) -> BackupRestore:
+    """Create an unconfirmed restore, and return it once the coordinator has answered. With `joins`, return
+    the restore with which the cluster began instead, if that is under way."""
     if (await client.look_up(ClusterBackup, spec.backup_name))[0] is None:
         raise CommandError(
             f"there is no backup {spec.backup_name!r}. New backups of other clusters appear within an hour, "
             "or when you run `howbectl backup target set NAME`"
         )
-    for other in (await client.list(BackupRestore)).items if joins else ():
+    others = (await client.list(BackupRestore)).items if joins else []
+    for other in others:
         if other.spec.confirmed and not other.spec.namespace:
             is_same = other.spec.backup_name == spec.backup_name and not (
                 spec.node_name or spec.storage_class_name

@@ -83,8 +83,8 @@ def add(session: Session, /, name: str, url: str, **options: Any) -> None:
         return target, sum(each.spec.target_name == name for each in (await client.list(ClusterBackup)).items)
 
     target, count = run(session, create)
-    click.echo(f"target {name} added: {views.plans_of(target)}")
-    click.echo(f"It has {count} backup{'s' * (count != 1)}.")
+    click.echo(f"target {name} added: {views.schedule_text(target)}")
+    click.echo("It has 1 backup." if count == 1 else f"It has {count} backups.")
     click.echo("Keep these outside the cluster. Without them, nobody can restore anything:")
     click.echo(f"  the URL {url}")
     for key in sorted(data, key=lambda key: (key != "password", key)):
@@ -110,14 +110,12 @@ def change(session: Session, /, name: str, **options: Any) -> None:
         if tried.status.phase != backups.READY:
             if data:
                 await _write_and_try(client, target, before)
-            raise CommandError(
-                printable(tried.status.message)
-                + ". The settings are saved"
-                + ", but not the keys" * bool(data)
-            )
+            saved = "The settings are saved, but not the keys" if data else "The settings are saved"
+            raise CommandError(f"{printable(tried.status.message)}. {saved}")
+
         return tried
 
-    click.echo(f"target {name} changed: {views.plans_of(run(session, update))}")
+    click.echo(f"target {name} changed: {views.schedule_text(run(session, update))}")
 
 
 @target_command.command("ls")
@@ -127,7 +125,8 @@ def list_targets(session: Session) -> None:
     targets = run(session, lambda client: client.list(BackupTarget)).items
     snapshot = Snapshot(session.now)
     rows = [
-        (it.metadata.name, of_target(it, snapshot).label, it.spec.url, views.plans_of(it)) for it in targets
+        (it.metadata.name, of_target(it, snapshot).label, it.spec.url, views.schedule_text(it))
+        for it in targets
     ]
     click.echo(align([("NAME", "STATUS", "URL", "PLANS"), *rows]) if rows else "No targets yet.\n", nl=False)
     for target in targets:
@@ -166,13 +165,14 @@ async def _write_and_try(client: Client, target: BackupTarget, data: dict[str, b
 
     await read_merge_write(client, partial(client.look_up, BackupTarget, name), write)
     tried = await until(client, await client.get(BackupTarget, name), lambda it: it.status.phase)
-    for warning in tried.status.warnings if tried.status.phase == backups.READY else ():
-        print_warning(printable(warning))
+    if tried.status.phase == backups.READY:
+        for warning in tried.status.warnings:
+            print_warning(printable(warning))
     return tried
 
 
 async def _delete(client: Client, name: str) -> None:
-    secret = operations.delete(Secret, backups.secret_name(name), backups.NAMESPACE)
-    await client.commit(
-        [operations.delete(BackupTarget, name), *[secret] * bool(await keys_of(client, name))]
-    )
+    deletions = [operations.delete(BackupTarget, name)]
+    if await keys_of(client, name):
+        deletions.append(operations.delete(Secret, backups.secret_name(name), backups.NAMESPACE))
+    await client.commit(deletions)

@@ -18,7 +18,7 @@ def listing(
     restores: Sequence[BackupRestore],
     now: float,
 ) -> Iterator[str]:
-    """For `backup ls`."""
+    """Yield the lines of `howbectl backup ls`."""
     own = {"", *(each.status.owner for each in targets)}
     rows = [("NAME", "TARGET", "STATUS", "AGE", "SIZE", "TRIAL", "CLUSTER")]
     for each in sorted(
@@ -52,7 +52,7 @@ def listing(
 
 
 def description(backup: ClusterBackup, now: float) -> Iterator[str]:
-    """Yield what it has, and what it has not."""
+    """Yield the lines that say what a backup contains, and what it lacks."""
     status = backup.status
     added = size_text(sum(part.added_bytes for part in status.parts))
     yield f"backup {backup.metadata.name} on {backup.spec.target_name}: {status.phase or 'Pending'}"
@@ -87,12 +87,12 @@ def description(backup: ClusterBackup, now: float) -> Iterator[str]:
     yield from (f"warning: {each}" for each in status.warnings)
 
 
-def plans_of(target: BackupTarget) -> str:
-    """Its schedule and retention."""
+def schedule_text(target: BackupTarget) -> str:
+    """Describe the schedule, the retention and the trial restores of a target."""
     spec = target.spec
     trials = f"a trial restore every {spec.trial_days} days" if spec.trial_days else "no trial restores"
     if spec.schedule == backups.NEVER:
-        return f"no schedule{', append-only' * spec.append_only}; {trials}"
+        return f"no schedule, append-only; {trials}" if spec.append_only else f"no schedule; {trials}"
     kept = f"{spec.keep_daily} daily, {spec.keep_weekly} weekly and {spec.keep_monthly} monthly"
     retention = "append-only, so all are kept" if spec.append_only else f"of which {kept} are kept"
     return f'a backup at "{spec.schedule}" ({spec.time_zone or "UTC"}), {retention}; {trials}'

@@ -31,7 +31,8 @@ T = TypeVar("T")
 def run(
     session: Session, work: Callable[[Client], Coroutine[Any, Any, T]], runner: asyncio.Runner | None = None
 ) -> T:
-    """`Session.run`, with a plain message from older servers."""
+    """Run `work` as `Session.run` does, but fail with a plain message if the servers are too old for backup
+    targets."""
     try:
         return session.run(work, runner)
     except InvalidError as error:
@@ -43,7 +44,8 @@ def run(
 
 
 async def until(client: Client, obj: R, is_over: Callable[[R], object]) -> R:
-    """Return the object when that holds. The work goes on if this is interrupted. Raises NotFoundError."""
+    """Wait until `is_over` holds for the object, and return the object. The cluster's work goes on if this is
+    interrupted. Raises NotFoundError."""
     hint, shown = asyncio.create_task(warn_of_silence(client, backups.LEASE)), ""
     try:
         async with aclosing(watch_object(client, type(obj), obj.metadata.name, "")) as states:
@@ -54,7 +56,8 @@ async def until(client: Client, obj: R, is_over: Callable[[R], object]) -> R:
                     return current
                 status = current.status
                 if status.phase in (backups.PENDING, backups.RUNNING) and status.message not in ("", shown):
-                    click.echo(f"  {printable(shown := status.message)}", err=True)
+                    shown = status.message
+                    click.echo(f"  {printable(shown)}", err=True)
     finally:
         await cancel_and_wait(hint)
     raise NotFoundError(f"{object_name(obj)} was deleted meanwhile")

@@ -195,7 +195,8 @@ async def list_components(client: Client) -> list[Component]:
 
 
 async def _list_backup_targets(client: Client) -> list[BackupTarget] | None:
-    """From any replica. None if they cannot be read, or the apiserver is too old to have any."""
+    """List the backup targets from any replica. Return None if they cannot be read, or if the apiserver is
+    too old to have any."""
     try:
         async with time_limit(_COMPONENTS_TIMEOUT):
             return (await client.list(BackupTarget, stale_ok=True)).items

@@ -9,7 +9,7 @@ import click
 from h9s._pb.maintenance_pb2 import MaintenanceSpec
 from h9s.api.machines.maintenance import REBOOT
 from h9s.cli.completion import complete_nodes
-from h9s.cli.maintenance import carry_out, order_options
+from h9s.cli.maintenance import carry_out, maintenance_options
 from h9s.cli.options import command, pass_session
 from h9s.cli.session import Session
 
@@ -31,7 +31,7 @@ from h9s.cli.session import Session
     "--force", is_flag=True, help="Also evict pods that have no controller. They are not recreated."
 )
 @click.option("--ignore-unready", is_flag=True, help="Do not wait for workloads that are already unhealthy.")
-@order_options
+@maintenance_options
 @pass_session
 def reboot_command(session: Session, /, nodes: tuple[str, ...], **options: Any) -> None:
     """Reboot all machines or the named ones, one at a time.

@@ -14,9 +14,9 @@ from h9s.cli.session import Session
 
 
 def creates(build: Callable[..., ApiObject]) -> Callable[..., None]:
-    """Decorate a function that makes an object. The command gives that its name and namespace, creates it and
-    prints the result. The function gets its own options, and `session`, `name` and `dry_run` if it has
-    these parameters."""
+    """Turn a function that makes an object into a command, which sets the object's name and namespace,
+    creates it and prints the result. The function gets its own options, and `session`, `name` and `dry_run`
+    if it has these parameters."""
 
     @creation_options
     @pass_session

@@ -131,8 +131,10 @@ def _parse_verbs(texts: Sequence[str]) -> list[str]:
 
 
 def _warn_of_verbs(verbs: Sequence[str], dry_run: str) -> None:
-    """Warn of unknown verbs if the cluster, which would do so, does not get the role."""
-    for verb in verbs if dry_run == "client" else ():
+    """Warn of unknown verbs in a dry run on the client. In all other cases the cluster warns of them."""
+    if dry_run != "client":
+        return
+    for verb in verbs:
         if verb not in VERBS:
             print_warning(f"{verb!r} is not a known verb{suggestion(verb, VERBS)}")
 

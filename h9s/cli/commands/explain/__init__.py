@@ -76,7 +76,8 @@ def _split_path(parts: list[str], known: Discovery) -> tuple[Kind, Sequence[str]
 
 
 def _may_be_field(kind: Kind, rest: Sequence[str]) -> bool:
-    """Return whether `rest` is no group, as it is in `services.serving.knative.dev`: groups have a dot."""
+    """Return whether `rest` may be a path of fields, and not a group as in `services.serving.knative.dev`. A
+    single word is never a group, because groups have a dot."""
     return len(rest) == 1 or rest[0] in kind.message.DESCRIPTOR.fields_by_camelcase_name
 
 
@@ -101,7 +102,11 @@ def _print(kind: Kind, found: Help) -> None:
 
 
 def _row(field: FieldHelp) -> list[str]:
-    remark = f"no effect: {field.remark}" if field.remark else "required" if field.required else ""
+    remark = ""
+    if field.remark:
+        remark = f"no effect: {field.remark}"
+    elif field.required:
+        remark = "required"
     return [f"{_INDENT * (field.depth + 1)}{field.name}", f"<{field.type}>", remark]
 
 

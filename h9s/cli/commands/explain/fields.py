@@ -12,8 +12,8 @@ from h9s.syntax.suggestions import suggestion
 
 @dataclass(frozen=True)
 class FieldHelp:
-    """One field. `depth`: levels below the field of the command line. `remark`: why the field has no
-    effect, or ""."""
+    """The help for one field. `depth` counts the levels below the field that the command line names. `remark`
+    says why the field has no effect, or is empty."""
 
     name: str
     type: str

@@ -66,7 +66,11 @@ def _remark(descriptor: Descriptor, field: FieldDescriptor) -> str:
 
 def _type(field: FieldDescriptor) -> str:
     content = map_value(field) or field
-    prefix = "map[string]" if content is not field else "[]" if field.is_repeated else ""
+    prefix = ""
+    if content is not field:
+        prefix = "map[string]"
+    elif field.is_repeated:
+        prefix = "[]"
     message = content.message_type
     if message is None:
         return prefix + _SCALARS.get(content.type, "string")

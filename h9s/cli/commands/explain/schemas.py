@@ -57,7 +57,7 @@ def _enum_value(value: Any) -> str:
 
 
 def _content(schema: Schema) -> Schema:
-    """Return the schema of what lists and maps hold; any other as it is."""
+    """Return the schema of the elements of a list or map. Any other schema is returned as it is."""
     inner = schema.get("items") or schema.get("additionalProperties")
     return _content(inner) if isinstance(inner, dict) else schema
 

@@ -44,7 +44,7 @@ async def read(client: Client) -> Secret:
 
 
 async def show(client: Client) -> None:
-    """Raises CommandError unless there is a setting that a server follows."""
+    """Print the saved setting. Raises CommandError unless there is one that a server follows."""
     await _describe(client, await read(client), looks=0)
 
 

@@ -41,7 +41,7 @@ _PAUSE = 1.0
 
 
 @command("port-forward")
-@click.argument("target", metavar="POD | KIND/NAME", shell_complete=complete_pods)
+@click.argument("argument", metavar="POD | KIND/NAME", shell_complete=complete_pods)
 @click.argument("ports", nargs=-1, required=True, metavar="[LOCAL:]REMOTE...")
 @click.option(
     "--address",
@@ -53,7 +53,7 @@ _PAUSE = 1.0
 @running_timeout_option
 @pass_session
 def port_forward_command(
-    session: Session, target: str, ports: tuple[str, ...], addresses: str, timeout: float
+    session: Session, argument: str, ports: tuple[str, ...], addresses: str, timeout: float
 ) -> None:
     """Forward local ports to a pod.
 
@@ -66,7 +66,7 @@ def port_forward_command(
     howbectl port-forward svc/web :http
     howbectl port-forward deploy/web 8080 8443 --address 0.0.0.0
     """
-    wanted = parse_pod_argument(target)
+    wanted = parse_pod_argument(argument)
 
     async def work(client: Client) -> None:
         found: Any = (await read_argument(client, wanted, Query(session.namespace))).objects[0]

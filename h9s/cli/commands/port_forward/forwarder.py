@@ -113,7 +113,7 @@ def _listener(address: str, port: int) -> socket.socket:
 
 
 def describe_listener(listener: socket.socket, pair: ForwardedPort) -> str:
-    """Return `Forwarding from 127.0.0.1:8080 -> 80`."""
+    """Return the line for a listener, such as `Forwarding from 127.0.0.1:8080 -> 80`."""
     return f"Forwarding from {format_address(listener.getsockname()[0], pair.local)} -> {pair.remote}"
 
 
@@ -229,7 +229,7 @@ def _print_line(text: str) -> None:
 
 
 class ForwardedPort(NamedTuple):
-    """A port to forward. `local`: 0 means a free port. `remote`: the port of the pod."""
+    """A port to forward. A `local` port of 0 means any free port. `remote` is the port of the pod."""
 
     local: int
     remote: int
@@ -253,12 +253,12 @@ def _parse_port(argument: str, pod: core_pb2.Pod, service: services_pb2.Service 
     if not remote or ":" in local:
         raise UsageError(f"{argument!r} is not a port: use REMOTE, LOCAL:REMOTE or :REMOTE")
     if service is not None:
-        own, target = _service_port(remote, service, pod)
+        own, pod_port = _service_port(remote, service, pod)
     else:
-        own = target = _pod_port(remote, pod)
+        own = pod_port = _pod_port(remote, pod)
     if not colon:
-        return ForwardedPort(own, target)
-    return ForwardedPort(0 if local in ("", "0") else port_number(local), target)
+        return ForwardedPort(own, pod_port)
+    return ForwardedPort(0 if local in ("", "0") else port_number(local), pod_port)
 
 
 def _service_port(text: str, service: services_pb2.Service, pod: core_pb2.Pod) -> tuple[int, int]:

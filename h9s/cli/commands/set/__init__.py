@@ -29,7 +29,7 @@ def set_command() -> None:
 
 
 @set_command.command("image")
-@objects_argument("KIND [NAME]... | KIND/NAME... CONTAINER=IMAGE...", name="arguments", required=True)
+@objects_argument("KIND [NAME]... | KIND/NAME... CONTAINER=IMAGE...", required=True)
 @selector_option
 @dry_run_option
 @object_output_option("yaml", "json", "name")
@@ -45,9 +45,9 @@ def _image(
     howbectl set image ds -l tier=node '*=agent:2'
     """
     images = _assignments(arguments)
-    targets = parse_workload_arguments([argument for argument in arguments if "=" not in argument])
+    workloads = parse_workload_arguments([argument for argument in arguments if "=" not in argument])
     change = partial(_set_images, images=images)
-    change_and_report(session, targets, selector, change, subject="image", output=output, dry_run=dry_run)
+    change_and_report(session, workloads, selector, change, subject="image", output=output, dry_run=dry_run)
 
 
 def _assignments(arguments: tuple[str, ...]) -> dict[str, str]:

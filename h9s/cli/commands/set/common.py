@@ -20,19 +20,19 @@ Change = Callable[[ApiObject], None]
 
 
 def parse_workload_arguments(arguments: Sequence[str]) -> list[ObjectArgument]:
-    """Parse the targets. Raises UsageError for a kind without containers."""
-    targets = parse_object_arguments(arguments)
-    for target in targets:
-        if pod_spec_of(target.kind.message()) is None:
-            raise UsageError(f"{target.kind.plural} have no containers")
-    return targets
+    """Parse the arguments that name pods or workloads. Raises UsageError for a kind without containers."""
+    workloads = parse_object_arguments(arguments)
+    for workload in workloads:
+        if pod_spec_of(workload.kind.message()) is None:
+            raise UsageError(f"{workload.kind.plural} have no containers")
+    return workloads
 
 
-def read_existing(session: Session, targets: Sequence[ObjectArgument], selector: str) -> list[ApiObject]:
-    """Read all targets. Raises CommandError if there are no objects."""
+def read_existing(session: Session, workloads: Sequence[ObjectArgument], selector: str) -> list[ApiObject]:
+    """Read the objects that the arguments name. Raises CommandError if there are none."""
     query = Query(session.namespace, selector)
-    check_query(targets, query)
-    objects = session.run(lambda client: read_objects(client, targets, query))
+    check_query(workloads, query)
+    objects = session.run(lambda client: read_objects(client, workloads, query))
     if not objects:
         raise CommandError(f"there are no such objects in namespace {session.namespace}")
     return objects
@@ -40,7 +40,7 @@ def read_existing(session: Session, targets: Sequence[ObjectArgument], selector:
 
 def change_and_report(
     session: Session,
-    targets: Sequence[ObjectArgument],
+    workloads: Sequence[ObjectArgument],
     selector: str,
     change: Change,
     *,
@@ -51,7 +51,7 @@ def change_and_report(
 ) -> None:
     """Change each object and print the result: `deployment.apps/web image updated`. Raises CommandError if
     there are no objects."""
-    objects = read_existing(session, targets, selector)
+    objects = read_existing(session, workloads, selector)
     done, unchanged = f"{subject} updated", f"{subject} unchanged"
     reports = session.run(
         lambda client: update_objects(

@@ -33,7 +33,7 @@ from h9s.errors import UsageError
 
 
 @command("env")
-@objects_argument("KIND [NAME]... | KIND/NAME... NAME=VALUE... NAME-...", name="arguments", required=True)
+@objects_argument("KIND [NAME]... | KIND/NAME... NAME=VALUE... NAME-...", required=True)
 @click.option(
     "-e",
     "--env",
@@ -77,12 +77,12 @@ def env_command(
     howbectl set env deploy/web --from=secret/db --prefix=DB_
     howbectl set env deploy/web --list
     """
-    targets = parse_workload_arguments([each for each in arguments if not is_change(each)])
+    workloads = parse_workload_arguments([each for each in arguments if not is_change(each)])
     changes = parse_changes([*(each for each in arguments if is_change(each)), *more])
     if lists:
         if changes.wanted or changes.removed or source:
             raise UsageError("--list cannot be used together with changes")
-        _show(read_existing(session, targets, selector), pattern)
+        _show(read_existing(session, workloads, selector), pattern)
         return
     referred = _variables_from(session, source, keys, prefix) if source else []
     if not (changes.wanted or changes.removed or referred):
@@ -93,7 +93,7 @@ def env_command(
         for container in matching_containers(message, pattern):
             set_variables(container, added, changes.removed, overwrite=overwrite)
 
-    change_and_report(session, targets, selector, change, subject="env", output=output, dry_run=dry_run)
+    change_and_report(session, workloads, selector, change, subject="env", output=output, dry_run=dry_run)
 
 
 def set_variables(

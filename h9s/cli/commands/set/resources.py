@@ -22,7 +22,7 @@ from h9s.syntax import quantity
 
 
 @command("resources")
-@objects_argument("KIND [NAME]... | KIND/NAME...", name="arguments", required=True)
+@objects_argument("KIND [NAME]... | KIND/NAME...", required=True)
 @click.option(
     "-c", "--containers", "pattern", default="*", help="The containers to change, such as app or a*."
 )
@@ -48,11 +48,11 @@ def resources_command(
     howbectl set resources deploy/web --requests=cpu=100m,memory=64Mi --limits=memory=256Mi
     howbectl set resources deploy/web -c app --limits=cpu=0
     """
-    targets = parse_workload_arguments(arguments)
+    workloads = parse_workload_arguments(arguments)
     wanted_requests, wanted_limits = _amounts("--requests", requests), _amounts("--limits", limits)
     if not (wanted_requests or wanted_limits):
         raise UsageError("specify what to set with --requests or --limits")
-    are_pods = {target.kind.kind == "Pod" for target in targets}
+    are_pods = {workload.kind.kind == "Pod" for workload in workloads}
     if len(are_pods) > 1:
         raise UsageError("pods are resized in place: change them in a separate command")
 
@@ -63,7 +63,7 @@ def resources_command(
 
     change_and_report(
         session,
-        targets,
+        workloads,
         selector,
         change,
         subject="resource requirements",
@@ -75,8 +75,10 @@ def resources_command(
 
 def _amounts(option: str, text: str) -> dict[str, str]:
     """Parse `NAME=AMOUNT,...`; return canonical amounts. Raises UsageError, InvalidError."""
+    if not text:
+        return {}
     found = {}
-    for entry in text.split(",") if text else ():
+    for entry in text.split(","):
         name, sign, amount = entry.partition("=")
         if not (name and sign and amount):
             raise UsageError(f"{option}: expected NAME=AMOUNT, got {entry!r}")

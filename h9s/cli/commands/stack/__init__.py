@@ -132,8 +132,9 @@ def _ps(session: Session, name: str, quiet: bool, output: str) -> None:
             for pod, each in zip(pods, verdicts, strict=True)
             if each.is_unwell
         }
-        for service, step in () if quiet else steps.items():
-            click.echo(printable(f"Next step for {service}: {one_line(step)}"), err=True)
+        if not quiet:
+            for service, step in steps.items():
+                click.echo(printable(f"Next step for {service}: {one_line(step)}"), err=True)
         if not quiet and (stopped := sorted(service_of(each) for each in workloads if is_stopped(each))):
             click.echo(printable(f"These services are stopped: {', '.join(stopped)}."), err=True)
 

@@ -28,12 +28,13 @@ waiting_options = combined(
 
 
 def named_stack(session: Session, name: str) -> Stack:
-    """Return the stack in the namespace that -n names, or else in that of its name."""
+    """Return the stack in the namespace that -n names, or else in the namespace of the stack's name."""
     return Stack(name, session.explicit_namespace or plain_name(name))
 
 
 async def existing_stack(session: Session, client: Client, name: str) -> Stack:
-    """Whoever may not look into the namespace of its name has it in their own, where `stack ls` looks."""
+    """Return the stack as `named_stack` does. Without -n, a user who may not read the namespace of the
+    stack's name gets the stack in their own namespace, where `stack ls` looks."""
     stack = named_stack(session, name)
     if not session.explicit_namespace:
         try:

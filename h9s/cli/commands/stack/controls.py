@@ -179,8 +179,9 @@ def remove_command(
                     f" `howbectl stack rm --volumes {stack.arguments}` deletes them.",
                     err=True,
                 )
-        for stack, removal in () if detach else removals:
-            await wait_until_removed(client, stack, removal, timeout=timeout)
+        if not detach:
+            for stack, removal in removals:
+                await wait_until_removed(client, stack, removal, timeout=timeout)
 
     _run_if_agreed(session, preview, work, yes=yes)
 
@@ -192,7 +193,8 @@ def _run_if_agreed(
     *,
     yes: bool,
 ) -> None:
-    """`preview` returns what to work on, and whether it has warned of a loss of data."""
+    """Run `preview`, ask the user if data may be lost, and then run `work`. `preview` returns what to work
+    on, and whether it has warned of a loss of data."""
     with asyncio.Runner() as runner:
         subject, may_lose_data = session.run(preview, runner)
         if may_lose_data and not goes_on_despite("Continue?", yes=yes):

@@ -262,7 +262,7 @@ def deploy_command(
 
 
 def _print_warnings(conversion: Conversion) -> None:
-    """Lost functions come last, where they are seen."""
+    """Print the warnings of a conversion. Those about lost functions come last, where the user sees them."""
     from h9s.compose import LOST
 
     for note in conversion.notes:

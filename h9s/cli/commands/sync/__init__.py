@@ -284,14 +284,19 @@ def _remove(session: Session, name: str) -> None:
     click.echo(f"sync {name} removed; what it has deployed keeps running")
 
 
+def _whole_seconds(seconds: float) -> int:
+    """Round a duration up for the API. 0 becomes -1, because to the API 0 would mean the default."""
+    if seconds == 0:
+        return -1
+    return min(math.ceil(seconds), 2**30)
+
+
 def _configure(sync: Sync, options: Mapping[str, Any]) -> None:
-    """Checked here too, so that a URL with a password is sent nowhere."""
+    """Set the given options in the sync's spec, and validate it. The cluster would do that too, but a URL
+    with a password must be sent nowhere. Raises UsageError."""
     for field, value in options.items():
         if value is not None:
-            # To the API, a duration of 0 would mean the default.
-            setattr(
-                sync.spec, field, min(math.ceil(value), 2**30) or -1 if field.endswith("_seconds") else value
-            )
+            setattr(sync.spec, field, _whole_seconds(value) if field.endswith("_seconds") else value)
     defaults.set_defaults(sync)
     if problems := validation.validate_create(
         Sync(metadata=ObjectMeta(name=sync.metadata.name), spec=sync.spec)

@@ -51,8 +51,11 @@ key_options = combined(
 
 
 def read_keys(options: dict[str, Any]) -> dict[str, bytes]:
-    """Return the Secret's data from the options that are given, and take these out. Raises H9sError."""
-    found = {syncs.USERNAME: user.encode()} if (user := options.pop("username")) else {}
+    """Return the data for the sync's Secret from the options that are given, and remove these from `options`.
+    Raises H9sError."""
+    found = {}
+    if user := options.pop("username"):
+        found[syncs.USERNAME] = user.encode()
     for name, (key, pattern, what) in _FILES.items():
         if (path := options.pop(name)) is not None:
             text = read_key_file(path).strip()
@@ -90,13 +93,11 @@ def complete_keys(url: str, given: Mapping[str, bytes], stored: Mapping[str, byt
 
 def _trusted_host_key(remote: syncs.Remote) -> bytes:
     host = remote.host if remote.port == 22 else f"[{remote.host}]:{remote.port}"
-    for file in (
-        (Path.home() / ".ssh/known_hosts", "/etc/ssh/ssh_known_hosts") if shutil.which("ssh-keygen") else ()
-    ):
-        if lines := run_blocking(
-            ["ssh-keygen", "-F", host.lower(), "-f", str(file)], seconds=30, error=UsageError
-        ).output:
-            return lines.encode()
+    if shutil.which("ssh-keygen"):
+        for file in (Path.home() / ".ssh/known_hosts", "/etc/ssh/ssh_known_hosts"):
+            command = ["ssh-keygen", "-F", host.lower(), "-f", str(file)]
+            if lines := run_blocking(command, seconds=30, error=UsageError).output:
+                return lines.encode()
     raise UsageError(
         f"the host key of {remote.host} is not in ~/.ssh/known_hosts: save it with `ssh-keyscan -p"
         f" {remote.port} {remote.host} > known-hosts`, compare `ssh-keygen -lf known-hosts` with the"
@@ -126,7 +127,7 @@ def account_objects(sync: Sync) -> list[ApiObject]:
 
 
 def powers(sync: Sync, *, is_created: bool) -> str:
-    """Say what somebody who can push may do."""
+    """Describe what somebody who can push to the repository may do in the cluster."""
     account, namespace = sync.spec.service_account, syncs.account_of(sync)[0]
     if not is_created:
         can = (

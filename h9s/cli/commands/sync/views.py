@@ -83,7 +83,8 @@ async def describe(client: Client, sync: Sync) -> dict[str, Any]:
 
 
 async def _are_gone(client: Client, orphans: Sequence[SyncObject]) -> bool:
-    """Return the status only learns at a later run that somebody has deleted them."""
+    """Return whether all these orphans have been deleted. The sync's status learns that only at a later
+    run."""
     try:
         for each in filter(syncs.is_stack, orphans):
             if await read_members(client, Stack(each.name, each.namespace)):
@@ -98,11 +99,13 @@ def _folder(folder: SyncFolder, edits: Sequence[str], troubles: Sequence[Verdict
         folder.state,
         worst(sorted(troubles, key=lambda it: it.is_dependent)) if troubles else None,
     )
-    if state == syncs.SYNCED and (edits or trouble):
-        state = "Changed" if edits or not trouble else "Unhealthy" if trouble.is_unwell else "Starting"
-    stays = f"commit {syncs.short(folder.deployed_commit)} stays deployed" * (
-        state in (syncs.FAILED, syncs.SKIPPED) and bool(folder.deployed_commit)
-    )
+    if state == syncs.SYNCED and edits:
+        state = "Changed"
+    elif state == syncs.SYNCED and trouble:
+        state = "Unhealthy" if trouble.is_unwell else "Starting"
+    stays = ""
+    if state in (syncs.FAILED, syncs.SKIPPED) and folder.deployed_commit:
+        stays = f"commit {syncs.short(folder.deployed_commit)} stays deployed"
     parts = (folder.message, stays, listed(edits, _NAMED_CHANGES), trouble and trouble.cause)
     return {
         "path": folder.path,
@@ -131,9 +134,11 @@ def _joined(parts: Iterable[str]) -> str:
 async def _edit(client: Client, entry: SyncObject, is_deleted: bool, *, with_author: bool) -> str:
     text = f"{syncs.title(entry)} was {'deleted' if is_deleted else 'changed'}"
     key = ObjectKey(group=entry.group, kind=entry.kind, namespace=entry.namespace, name=entry.name)
+    if not with_author:
+        return text
     # The history may be forbidden or over, and a custom kind may be gone.
     with suppress(ForbiddenError, CompactedError, InvalidError):
-        for change in (await client.history.revisions(key, limit=100)).changes if with_author else ():
+        for change in (await client.history.revisions(key, limit=100)).changes:
             if change.author and (
                 change.after is None if is_deleted else not has_changed(entry, change.before)
             ):
@@ -142,7 +147,7 @@ async def _edit(client: Client, entry: SyncObject, is_deleted: bool, *, with_aut
 
 
 def general_warnings(sync: Sync) -> list[str]:
-    """Return what is about no single folder, except the sync's error."""
+    """Return the warnings that are about no single folder, without the sync's error."""
     problems = (
         str(it) for topic, it in problems_of(sync).items() if not topic.startswith(("folders/", "repository"))
     )
@@ -172,9 +177,10 @@ def print_sync(described: dict[str, Any], *, with_warnings: bool) -> None:
         for it in described["folders"]
     ]
     click.echo(align([("FOLDER", "COMMIT", "STATE", "WARNINGS", "MESSAGE"), *rows]) if rows else "", nl=False)
-    for folder in described["folders"] if with_warnings else ():
-        for line in (*(f"in a deploy: {it}" for it in folder["changes"]), *folder["warnings"]):
-            print_warning(f"{folder['path']}: {line}")
+    if with_warnings:
+        for folder in described["folders"]:
+            for line in (*(f"in a deploy: {it}" for it in folder["changes"]), *folder["warnings"]):
+                print_warning(f"{folder['path']}: {line}")
     for warning in described["warnings"]:
         print_warning(warning)
 

@@ -77,27 +77,27 @@ def _create(session: Session, /, name: str, groups: tuple[str, ...], **options: 
     The private key is generated locally and stored only in these files. Use -n to set the user's default
     namespace. The user has no permissions until a role is bound to them or to one of their groups.
     """
-    order = _WantedFiles.parse(session, name, **options)
+    wanted = _WantedFiles.parse(session, name, **options)
     user = User()
     user.metadata.name = name
     user.spec.groups.extend(dict.fromkeys(groups))
 
     async def work(client: Client) -> float:
-        addresses = await _find_addresses(client, order)
+        addresses = await _find_addresses(client, wanted)
         try:
             (created,) = await create_objects(client, [user], session=session)
         except AlreadyExistsError as error:
             hint = f"`howbectl user issue {shlex.quote(name)}` writes new files"
             raise AlreadyExistsError(f"{error.message}; {hint}") from error
         try:
-            return await _issue_files(client, order, addresses)
+            return await _issue_files(client, wanted, addresses)
         except (Exception, asyncio.CancelledError):
             await _remove_again(client, name, created.metadata.uid)
             raise
 
     expiry = session.run(work)
     print_reports([(user, "created")])
-    _print_files(order, expiry)
+    _print_files(wanted, expiry)
     if "system:masters" in groups:
         print_warning("members of system:masters can do everything, regardless of roles")
         return
@@ -108,7 +108,7 @@ def _create(session: Session, /, name: str, groups: tuple[str, ...], **options: 
         f"\nPermissions come from roles that are bound to the user{' or their groups' if groups else ''}, "
         "for example:"
     )
-    click.echo(f"  howbectl {binding} -n {order.namespace}")
+    click.echo(f"  howbectl {binding} -n {wanted.namespace}")
 
 
 @user_command.command("issue")
@@ -121,12 +121,12 @@ def _issue(session: Session, /, name: str, **options: Any) -> None:
     Earlier files stay valid. If one has been compromised, revoke the user and create them again. Their role
     bindings then apply again.
     """
-    order = _WantedFiles.parse(session, name, **options)
+    wanted = _WantedFiles.parse(session, name, **options)
 
     async def work(client: Client) -> float:
-        return await _issue_files(client, order, await _find_addresses(client, order))
+        return await _issue_files(client, wanted, await _find_addresses(client, wanted))
 
-    _print_files(order, session.run(work))
+    _print_files(wanted, session.run(work))
 
 
 @user_command.command("list")
@@ -174,7 +174,7 @@ def _token(session: Session, name: str, duration: int | None) -> None:
 
 @dataclass(frozen=True)
 class _WantedFiles:
-    """Which files are wanted."""
+    """The files that are to be written for a user, as the options describe them."""
 
     name: str
     namespace: str
@@ -195,7 +195,7 @@ class _WantedFiles:
         address: str | None,
         overwrite: bool,
     ) -> _WantedFiles:
-        """Raises UsageError, and CommandError if files are in the way."""
+        """Check the options. Raises UsageError, and CommandError if files are in the way."""
         from h9s.cli.gateway_addresses import parse_address
 
         if not name:
@@ -208,12 +208,14 @@ class _WantedFiles:
 
 @dataclass(frozen=True)
 class _Addresses:
+    """The addresses of apiservers and gateways that go into a user's files."""
+
     servers: Sequence[str]
     #: By the name of their context.
     gateways: dict[str, str]
 
 
-async def _find_addresses(client: Client, order: _WantedFiles) -> _Addresses:
+async def _find_addresses(client: Client, wanted: _WantedFiles) -> _Addresses:
     from h9s.cli.gateway_addresses import NoGatewayError, find_contexts, usual_contexts
 
     replicas = (await client.cluster_status()).replicas
@@ -223,7 +225,7 @@ async def _find_addresses(client: Client, order: _WantedFiles) -> _Addresses:
     ]
     try:
         gateways = (
-            {CONTEXT: order.address} if order.address else await find_contexts(client, CONTEXT, local=False)
+            {CONTEXT: wanted.address} if wanted.address else await find_contexts(client, CONTEXT, local=False)
         )
     except NoGatewayError:
         gateways = usual_contexts(CONTEXT, replicas, local=False)
@@ -231,20 +233,22 @@ async def _find_addresses(client: Client, order: _WantedFiles) -> _Addresses:
     return _Addresses(list(dict.fromkeys(servers)), gateways)
 
 
-async def _issue_files(client: Client, order: _WantedFiles, addresses: _Addresses) -> float:
-    """Write the files; return when their certificate ends."""
-    key, request = make_csr(order.name)
+async def _issue_files(client: Client, wanted: _WantedFiles, addresses: _Addresses) -> float:
+    """Write the user's files, and return the time at which their certificate expires."""
+    key, request = make_csr(wanted.name)
     with naming_duration_option():
-        answer = await client.access.issue_certificate(order.name, request, expiration_seconds=order.seconds)
+        answer = await client.access.issue_certificate(
+            wanted.name, request, expiration_seconds=wanted.seconds
+        )
     config = ClientConfig(
         servers=tuple(addresses.servers),
         ca=answer.trusted_ca_pem,
         certificate=answer.certificate_pem,
         key=key,
-        namespace=order.namespace,
+        namespace=wanted.namespace,
     )
     # The gateways' certificates do not have the host of --address.
-    order.files.write(config, addresses.gateways, server_name=GATEWAY_NAME if order.address else "")
+    wanted.files.write(config, addresses.gateways, server_name=GATEWAY_NAME if wanted.address else "")
     return answer.expires_at.seconds
 
 
@@ -258,8 +262,8 @@ async def _remove_again(client: Client, name: str, uid: str) -> None:
         )
 
 
-def _print_files(order: _WantedFiles, expiry: float) -> None:
+def _print_files(wanted: _WantedFiles, expiry: float) -> None:
     until = datetime.fromtimestamp(expiry, UTC).strftime("%Y-%m-%d %H:%M UTC")
-    click.echo(f"Files for {order.name}, valid until {until}. They contain the private key:")
-    click.echo(f"  howbectl --config {shlex.quote(str(order.files.config))} auth whoami")
-    click.echo(f"  kubectl --kubeconfig {shlex.quote(str(order.files.kubeconfig))} auth whoami")
+    click.echo(f"Files for {wanted.name}, valid until {until}. They contain the private key:")
+    click.echo(f"  howbectl --config {shlex.quote(str(wanted.files.config))} auth whoami")
+    click.echo(f"  kubectl --kubeconfig {shlex.quote(str(wanted.files.kubeconfig))} auth whoami")

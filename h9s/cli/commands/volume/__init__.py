@@ -65,11 +65,11 @@ def take(session: Session, claim: str, name: str | None, node: str) -> None:
     """
     claim = _claim_name(claim)
     name = name or f"{claim[:_LONGEST_PREFIX]}-{time.strftime('%Y%m%d-%H%M%S', time.gmtime(session.now))}"
-    order = ClaimSnapshot(
+    request = ClaimSnapshot(
         metadata=meta_pb2.ObjectMeta(name=name, namespace=session.namespace),
         spec=ClaimSnapshotSpec(claim_name=claim, node_name=node),
     )
-    taken = session.run(lambda client: carry_out(client, order))
+    taken = session.run(lambda client: carry_out(client, request))
     click.echo(
         f"snapshot/{name} taken: {size_of(taken)} on {' and '.join(snapshots.nodes_of(taken))}, "
         f"frozen for {taken.status.frozen_milliseconds / 1000:.2f}s"
@@ -90,10 +90,10 @@ def restore(session: Session, snapshot: str, claim: str | None, node: str) -> No
     snapshot = snapshot.removeprefix("snapshot/")
 
     async def work(client: Client) -> ClaimRestore:
-        target = (
+        destination = (
             claim or (await get_object(client, ClaimSnapshot, snapshot, session.namespace)).spec.claim_name
         )
-        spec = ClaimRestoreSpec(snapshot_name=snapshot, claim_name=_claim_name(target), node_name=node)
+        spec = ClaimRestoreSpec(snapshot_name=snapshot, claim_name=_claim_name(destination), node_name=node)
         try:
             users = filter(pods.is_active, (await client.list(Pod, session.namespace)).items)
         except ForbiddenError:
@@ -103,7 +103,7 @@ def restore(session: Session, snapshot: str, claim: str | None, node: str) -> No
         else:
             if kept := restored_data.beside(users, [restored_data.claim_place(spec.claim_name)]):
                 print_warning(printable(restored_data.mixture(kept)))
-        return await carry_out(client, _restore_order(session, spec))
+        return await carry_out(client, _restore_request(session, spec))
 
     done = session.run(work)
     _warn_of(done)
@@ -125,7 +125,7 @@ def copy(session: Session, source: str, new_claim: str, node: str) -> None:
         spec.snapshot_name = source.removeprefix("snapshot/")
     else:
         spec.source_claim_name = _claim_name(source)
-    done = session.run(lambda client: carry_out(client, _restore_order(session, spec)))
+    done = session.run(lambda client: carry_out(client, _restore_request(session, spec)))
     _warn_of(done)
     click.echo(f"persistentvolumeclaim/{spec.claim_name} created on {done.status.node_name}")
 
@@ -210,10 +210,10 @@ def push(
             metadata = meta_pb2.ObjectMeta(name=name, namespace=namespace, annotations=annotations)
             await client.create(stack_volumes.new_claim(metadata))
             click.echo(f"persistentvolumeclaim/{name} created{suggestion(name, claims)}")
-            # Beside the one pushed before, since a service may need both.
+            # Put the claim beside one that was pushed before, since a service may need both.
             pushed = [n for n, each in claims.items() if stack_volumes.CONTENT in each.metadata.annotations]
-            for other in () if node else pushed[:1]:
-                placement.volumes.add().persistent_volume_claim.claim_name = other
+            if pushed and not node:
+                placement.volumes.add().persistent_volume_claim.claim_name = pushed[0]
         await Transfer(client, namespace, name, timeout, quiet, placement).push(folder, replace=replace)
 
     session.run(work)
@@ -333,11 +333,11 @@ def promote(
     if not claim:
         replication_commit.promote_all(session, lost_node, yes=yes, timeout=timeout)
         return
-    claim, plan = (
+    claim, make_change = (
         _claim_name(claim),
         partial(replication_changes.promotion, node=node, now=now_timestamp(session.clock)),
     )
-    promoted = replication_commit.change(session, claim, plan, "" if yes else "Promote it?")
+    promoted = replication_commit.change(session, claim, make_change, "" if yes else "Promote it?")
     replication_commit.wait_until_mounted(session, promoted, timeout)
     click.echo(f"persistentvolumeclaim/{claim} promoted on {promoted.status.primary}")
 
@@ -371,11 +371,11 @@ def discard(session: Session, claim: str, node: str, yes: bool) -> None:
     """Discard one of two copies that differ. A new copy is made from the other one."""
     from h9s.cli.commands.volume import replication_changes, replication_commit
 
-    claim, plan = (
+    claim, make_change = (
         _claim_name(claim),
         partial(replication_changes.discarding, node=node, now=now_timestamp(session.clock)),
     )
-    replication_commit.change(session, claim, plan, "" if yes else "Discard it?")
+    replication_commit.change(session, claim, make_change, "" if yes else "Discard it?")
     click.echo(f"persistentvolumeclaim/{claim}: the copy on {node} is discarded")
 
 
@@ -402,6 +402,6 @@ def _warn_of(done: ClaimRestore) -> None:
         print_warning(printable(done.status.message))
 
 
-def _restore_order(session: Session, spec: ClaimRestoreSpec) -> ClaimRestore:
+def _restore_request(session: Session, spec: ClaimRestoreSpec) -> ClaimRestore:
     metadata = meta_pb2.ObjectMeta(generate_name="restore-", namespace=session.namespace)
     return ClaimRestore(metadata=metadata, spec=spec)

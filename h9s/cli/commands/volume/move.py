@@ -1,4 +1,4 @@
-"""`howbectl volume move`: orders the move, shows its steps, and cancels it on Ctrl-C."""
+"""`howbectl volume move`: requests the move, shows its steps, and cancels it on Ctrl-C."""
 
 from __future__ import annotations
 
@@ -26,18 +26,18 @@ _STEPS = {
 
 
 def move_volume(session: Session, spec: ClaimRestoreSpec, *, quiet: bool) -> None:
-    """Return when the volume has moved. Raises CommandError."""
+    """Move a volume, and wait until it has moved. Raises CommandError."""
     if spec.claim_name.startswith("/"):
         spec.claim_name = host_folders.claim_name(host_folders.plain(spec.claim_name))
-    order = ClaimRestore(metadata=ObjectMeta(generate_name="move-", namespace=session.namespace), spec=spec)
+    request = ClaimRestore(metadata=ObjectMeta(generate_name="move-", namespace=session.namespace), spec=spec)
 
     def show(now: ClaimRestore) -> None:
-        if not quiet and now.status.phase != order.status.phase and now.status.phase in _STEPS:
+        if not quiet and now.status.phase != request.status.phase and now.status.phase in _STEPS:
             click.echo(f"{spec.claim_name}: {_STEPS[now.status.phase]}", err=True)
-        order.CopyFrom(now)
+        request.CopyFrom(now)
 
     try:
-        status = session.run(lambda client: carry_out(client, order, show)).status
+        status = session.run(lambda client: carry_out(client, request, show)).status
     except InvalidError as error:
         # An earlier version sees a restore without a source.
         if "exactly one of snapshotName" in error.message:
@@ -46,10 +46,10 @@ def move_volume(session: Session, spec: ClaimRestoreSpec, *, quiet: bool) -> Non
             ) from error
         raise
     except KeyboardInterrupt:
-        if order.metadata.name:
+        if request.metadata.name:
             with suppress(NotFoundError):
                 session.run(
-                    lambda client: client.delete(ClaimRestore, order.metadata.name, session.namespace)
+                    lambda client: client.delete(ClaimRestore, request.metadata.name, session.namespace)
                 )
             print_warning("the move is cancelled, unless it has just ended: see `howbectl volume ls`")
         raise

@@ -32,7 +32,8 @@ class RecordChange(NamedTuple):
 
 
 class RecordChanges(NamedTuple):
-    """The same for several volumes. `left_out`: the claims for which the person has to decide one by one."""
+    """The records of several volumes to store, and what the person agrees to. `left_out` has the claims for
+    which the person has to decide one by one."""
 
     records: Sequence[ReplicatedVolume]
     consequences: Sequence[str] = ()
@@ -42,7 +43,8 @@ class RecordChanges(NamedTuple):
 def promotions(
     stored: Iterable[ReplicatedVolume], ready: Collection[str], *, lost: str, now: Timestamp
 ) -> RecordChanges:
-    """Go on with the other copy of each volume that waits for the lost node, unless that may be damaged."""
+    """Return the changes that promote the other copy of each volume that waits for the lost node, unless that
+    copy may be damaged."""
     if lost in ready:
         raise RefusedError(f"node {lost!r} is ready, so its volumes start by themselves")
     changed, left_out, lines = [], [], []
@@ -53,16 +55,16 @@ def promotions(
             continue
         others = (each.node_name for each in known if each.node_name != lost and each.state != NEW)
         try:
-            plan = promotion(record, ready, node=next(others, ""), now=now)
-            why = next((each for each in plan.consequences if each.startswith(_DANGER)), "")
+            change = promotion(record, ready, node=next(others, ""), now=now)
+            why = next((each for each in change.consequences if each.startswith(_DANGER)), "")
         except RefusedError as error:
             why = error.message
         if why:
             left_out.append(claim_of(record))
             lines.append(f"{claim_of(record)} is left out: {why}")
         else:
-            changed.append(plan.record)
-            alike[tuple(plan.consequences)].append(claim_of(record))
+            changed.append(change.record)
+            alike[tuple(change.consequences)].append(claim_of(record))
     if not changed:
         raise RefusedError("; ".join(lines) or f"no volume waits for node {lost!r}")
     for consequences, claims in alike.items():
@@ -71,7 +73,8 @@ def promotions(
 
 
 def promotion(record: ReplicatedVolume, ready: Collection[str], *, node: str, now: Timestamp) -> RecordChange:
-    """Go on with the copy on this node; without one, with the only copy on a ready node."""
+    """Return the change that promotes the copy on this node or, without a node, the only copy on a ready
+    node."""
     status = record.status
     if why := _why_needless(record, ready):
         raise RefusedError(f"no copy needs to be promoted: {why}")
@@ -159,7 +162,7 @@ def _dangers(chosen: VolumeCopy, *, is_restored: bool) -> Iterator[str]:
 def discarding(
     record: ReplicatedVolume, ready: Collection[str], *, node: str, now: Timestamp
 ) -> RecordChange:
-    """Give up one of two copies that differ."""
+    """Return the change that gives up one of two copies that differ."""
     own, other = copy_on(record, node), peer_of(record, node)
     if own is None or own.failure:
         raise RefusedError(f"node {node!r} has no copy that is in use")
@@ -181,7 +184,7 @@ def discarding(
 
 
 def comparison(record: ReplicatedVolume, ready: Collection[str]) -> RecordChange:
-    """Ask the primary to compare the copies now."""
+    """Return the change that asks the primary to compare the copies now."""
     status = record.status
     if status.phase != replication.REPLICATED:
         raise RefusedError(f"a comparison needs two current copies: {status.message or status.phase}")

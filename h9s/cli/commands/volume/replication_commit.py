@@ -38,30 +38,30 @@ _State: TypeAlias = tuple[dict[str, ReplicatedVolume], set[str]]
 def change(
     session: Session,
     claim: str,
-    plan: Callable[[ReplicatedVolume, set[str]], RecordChange],
+    make_change: Callable[[ReplicatedVolume, set[str]], RecordChange],
     question: str = "",
 ) -> ReplicatedVolume:
-    """`change_all` for the volume of one claim. Returns its record."""
+    """Do what `change_all` does for the volume of one claim, and return its record."""
     name = bound_volume(
         session.run(lambda client: get_object(client, PersistentVolumeClaim, claim, session.namespace))
     )
 
-    def plan_one(stored: Iterable[ReplicatedVolume], ready: set[str]) -> RecordChanges:
+    def change_one(stored: Iterable[ReplicatedVolume], ready: set[str]) -> RecordChanges:
         for record in stored:
             if record.metadata.name == name:
-                new, consequences = plan(record, ready)
+                new, consequences = make_change(record, ready)
                 return RecordChanges([new], consequences)
         raise CommandError(f"claim {claim} has no replicated volume")
 
-    return change_all(session, plan_one, question).records[0]
+    return change_all(session, change_one, question).records[0]
 
 
 def change_all(
     session: Session,
-    plan: Callable[[Iterable[ReplicatedVolume], set[str]], RecordChanges],
+    make_changes: Callable[[Iterable[ReplicatedVolume], set[str]], RecordChanges],
     question: str = "",
 ) -> RecordChanges:
-    """Show the plan's consequences, ask the question if there is one, and store all its records or none.
+    """Show the consequences of the changes, ask the question if there is one, and store all records or none.
     Raises CommandError if an epoch or the consequences have changed meanwhile."""
 
     async def read(client: Client) -> _State:
@@ -69,8 +69,11 @@ def change_all(
         return stored, ready_names((await client.list(Node)).items)
 
     def decide(state: _State) -> tuple[RecordChanges, object]:
-        plans = plan(state[0].values(), state[1])
-        return plans, (plans.consequences, [_version(state[0][each.metadata.name]) for each in plans.records])
+        changes = make_changes(state[0].values(), state[1])
+        return changes, (
+            changes.consequences,
+            [_version(state[0][each.metadata.name]) for each in changes.records],
+        )
 
     shown, agreed = decide(session.run(read))
     for line in shown.consequences:
@@ -79,14 +82,14 @@ def change_all(
         raise CommandError("nothing was changed")
 
     async def write(client: Client, state: _State) -> RecordChanges:
-        plans, basis = decide(state)
+        changes, basis = decide(state)
         if basis != agreed:
             raise CommandError("the volume has changed meanwhile, so nothing was done: run the command again")
-        resized = (each for each in plans.records if each.spec != state[0][each.metadata.name].spec)
+        resized = (each for each in changes.records if each.spec != state[0][each.metadata.name].spec)
         await commit(
-            client, [*map(operations.update, resized), *map(operations.update_status, plans.records)]
+            client, [*map(operations.update, resized), *map(operations.update_status, changes.records)]
         )
-        return plans
+        return changes
 
     return session.run(
         lambda client: read_merge_write(client, lambda: read(client), lambda state: write(client, state))
@@ -94,14 +97,15 @@ def change_all(
 
 
 def _version(record: ReplicatedVolume) -> object:
-    """Unlike the resourceVersion, it stays when a node only reports its progress."""
+    """Return a version of the record that, unlike its resourceVersion, stays the same when a node only
+    reports its progress."""
     return record.metadata.uid, record.status.epoch, record.status.restored, dict(record.status.remembered)
 
 
 def promote_all(session: Session, lost: str, *, yes: bool, timeout: float) -> None:
     """Promote the volumes that wait for a lost node. Raises CommandError unless all get mounted."""
-    plan = partial(promotions, lost=lost, now=now_timestamp(session.clock))
-    done = change_all(session, plan, "" if yes else "Promote them?")
+    make_changes = partial(promotions, lost=lost, now=now_timestamp(session.clock))
+    done = change_all(session, make_changes, "" if yes else "Promote them?")
     failures = [f"{claim} was left out: see `howbectl volume promote` for it" for claim in done.left_out]
     began = session.now
     for record in done.records:
@@ -118,7 +122,8 @@ def promote_all(session: Session, lost: str, *, yes: bool, timeout: float) -> No
 
 
 def wait_until_mounted(session: Session, promoted: ReplicatedVolume, timeout: float) -> None:
-    """Raises CommandError if the promoted copy is given up again."""
+    """Wait until the new primary has mounted the promoted copy. Raises CommandError if the copy is given up
+    again."""
     node = promoted.status.primary
 
     def is_mounted(record: ReplicatedVolume) -> bool:
@@ -134,7 +139,8 @@ def wait_until_mounted(session: Session, promoted: ReplicatedVolume, timeout: fl
 
 
 def wait_until_compared(session: Session, asked: ReplicatedVolume, timeout: float) -> ReplicatedVolume:
-    """Return the record with the result. Raises CommandError if the copies lose each other."""
+    """Wait until the copies are compared, and return the record with the result. Raises CommandError if the
+    copies lose each other."""
 
     def is_compared(record: ReplicatedVolume) -> bool:
         status = record.status

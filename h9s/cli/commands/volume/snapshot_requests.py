@@ -17,14 +17,14 @@ if TYPE_CHECKING:
 
 
 async def carry_out(
-    client: Client, order: snapshots.S, show: Callable[[snapshots.S], None] = lambda _: None
+    client: Client, request: snapshots.S, show: Callable[[snapshots.S], None] = lambda _: None
 ) -> snapshots.S:
     """Create the object and return it as it ends. Only a snapshot that is ready stays. Raises CommandError
     if it has failed. `show` gets each state before the end."""
     try:
-        created = await client.create(order)
+        created = await client.create(request)
     except AlreadyExistsError as error:
-        raise CommandError(f"snapshot {order.metadata.name!r} exists already") from error
+        raise CommandError(f"snapshot {request.metadata.name!r} exists already") from error
     except InvalidError as error:
         if is_unknown_kind(error):
             raise CommandError("the cluster runs a version of h9s without snapshots: upgrade it") from error
@@ -40,12 +40,12 @@ async def carry_out(
     return ended
 
 
-async def _end_of(client: Client, order: snapshots.S, show: Callable[[snapshots.S], None]) -> snapshots.S:
+async def _end_of(client: Client, request: snapshots.S, show: Callable[[snapshots.S], None]) -> snapshots.S:
     from h9s.client.results import EventType
 
-    cls, name, namespace = type(order), order.metadata.name, order.metadata.namespace
-    after = int(order.metadata.resource_version)
-    while not snapshots.is_over(order):
+    cls, name, namespace = type(request), request.metadata.name, request.metadata.namespace
+    after = int(request.metadata.resource_version)
+    while not snapshots.is_over(request):
         try:
             async with aclosing(client.watch(cls, namespace, name=name, after_revision=after)) as changes:
                 async for batch in changes:
@@ -59,5 +59,5 @@ async def _end_of(client: Client, order: snapshots.S, show: Callable[[snapshots.
             listing = await client.list(cls, namespace, field_selector=f"metadata.name={name}")
             if not listing.items:
                 raise CommandError(f"{cls.__name__.lower()} {name!r} was deleted meanwhile") from None
-            order, after = listing.items[0], listing.revision
-    return order
+            request, after = listing.items[0], listing.revision
+    return request

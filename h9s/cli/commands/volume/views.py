@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Storage:
-    """What the user may know. `forbidden`: the plurals of the rest."""
+    """The objects about volumes that the user may read. `forbidden` has the plurals of the other kinds."""
 
     claims: Sequence[PersistentVolumeClaim]
     snapshots: Sequence[ClaimSnapshot]
@@ -41,13 +41,15 @@ class Storage:
 
 
 class _Summary(NamedTuple):
+    """The state of a claim, as the columns STATUS, COPIES and MESSAGE show it."""
+
     status: str
     copies: str
     message: str = ""
 
 
 async def read_storage(client: Client, namespace: str) -> Storage:
-    """Of one namespace, or of all if it is ""."""
+    """Read the claims of one namespace, or of all if it is "", and the objects that belong to them."""
     forbidden = []
 
     async def read(cls: type[M], where: str = "") -> list[M]:
@@ -69,12 +71,13 @@ async def read_storage(client: Client, namespace: str) -> Storage:
 
 
 def bound_volume(claim: PersistentVolumeClaim) -> str:
-    """Return the name of its volume, or "". A claim that is not bound may name another's."""
+    """Return the name of the claim's volume, or "" if the claim is not bound. Such a claim may name the
+    volume of another."""
     return claim.spec.volume_name if claim.status.phase == "Bound" else ""
 
 
 def table(seen: Storage, now: float, *, namespaces: bool, wide: bool) -> str:
-    """One line for each claim."""
+    """Return the table of `volume ls`, with one line for each claim."""
     rows = [["NAMESPACE", "CLAIM", "CLASS", "SIZE", "STATUS", "AGE", "COPIES", "MESSAGE"]]
     for claim in seen.claims:
         metadata, (status, copies, message) = claim.metadata, _summary(seen, claim)
@@ -84,7 +87,7 @@ def table(seen: Storage, now: float, *, namespaces: bool, wide: bool) -> str:
 
 
 def description(seen: Storage, claim: PersistentVolumeClaim, now: float) -> str:
-    """Return the claim with its copies and snapshots."""
+    """Describe a claim with its copies and snapshots."""
     section, summary = Section(), _summary(seen, claim)
     section.add("Claim", claim.metadata.name)
     section.add("Namespace", claim.metadata.namespace)
